@@ -34,20 +34,26 @@ class Placement(Protocol):
         """
 
     def of_data(self, name: str) -> str | None:
-        """Like :meth:`of_app`, for the machine on which an app has to be deployed."""
+        """Return the machine on which an app has to be deployed; None for this one."""
 
     def check_here(self, name: str) -> None:
-        """:raises OodError: an app doesn't run on this machine; names those that run it."""
+        """Check that this machine runs an app.
+
+        :raises OodError: an app doesn't run on this machine; names those that run it.
+        """
 
     def updates_here(self, name: str) -> bool:
         """Whether this is the one machine that updates an app automatically."""
 
 
 class RelocationChecks(Protocol):
-    """Checks changes of the setting ``machines``."""
+    """Checks that moving an app to other machines of a cluster leaves no data behind."""
 
     def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
-        """:raises InvalidError: a new name is not that of a machine."""
+        """Check the names that are added to an app's ``machines`` setting.
+
+        :raises InvalidError: a new name is not that of a machine.
+        """
 
     async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
         """Return warnings about the data that stays behind.
@@ -66,14 +72,14 @@ class RelocationChecks(Protocol):
 
 
 class DeletedApps(Protocol):
-    """Knows where deleted apps have left their data."""
+    """A record of the cluster machines on which deleted apps have left their data."""
 
     async def record(self, name: str, machines: Sequence[str]) -> None: ...
     def machines(self, name: str) -> Sequence[str]: ...
 
 
 class ClusterOperations(Protocol):
-    """Performs the operations of ``Machines`` on all reachable machines of a cluster."""
+    """App operations, such as restart and purge, across a cluster's reachable machines."""
 
     @property
     def placement(self) -> Placement: ...
@@ -83,7 +89,7 @@ class ClusterOperations(Protocol):
     def deleted(self) -> DeletedApps: ...
 
     async def lock(self, name: str) -> ClusterLock:
-        """Acquire the right to change an app's releases and data."""
+        """Acquire the cluster-wide lock on an app's releases and data."""
 
     async def until_member(self) -> None:
         """Wait until this machine is known to be in the cluster."""
@@ -92,7 +98,10 @@ class ClusterOperations(Protocol):
         """Restart one machine at a time, so that either all or none are restarted."""
 
     def check_purged(self, name: str) -> None:
-        """:raises ConflictError: a machine still has the data of a purged app with this name."""
+        """Check that a name can be reused for a new app.
+
+        :raises ConflictError: a machine still has the data of a purged app with this name.
+        """
 
     def pinned(self, app: App) -> App: ...
     def has_release(self, name: str, release: str) -> bool: ...

@@ -40,7 +40,9 @@ from ood.system.runner import Runner
 
 @implementer(IController)
 class Controller:
-    """Creates the objects that execute commands, and binds their methods to :class:`IController`.
+    """The entry point for all commands that read or change apps and settings.
+
+    It creates the objects that execute them, and binds their methods to :class:`IController`.
 
     The API uses only that interface. The rest of the service also uses the objects themselves.
 

@@ -42,7 +42,9 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 @dataclass(frozen=True, kw_only=True)
 class Dependencies:
-    """The dependencies of commands. None has a default, which could turn a safeguard off.
+    """The services and callbacks that the controller's commands share.
+
+    No field has a default, which could turn a safeguard off.
 
     :ivar access_logs: the access logs.
     :ivar nodes: provides versions of Node.

@@ -27,7 +27,9 @@ log = Logger()
 
 @dataclass(frozen=True)
 class ListeningSockets:
-    """:ivar http: one socket per address family, or none if the port is 0; likewise ``https``.
+    """The service's bound sockets for HTTP, HTTPS and the API.
+
+    :ivar http: one socket per address family, or none if the port is 0; likewise ``https``.
     :ivar api: the API's loopback socket.
     :ivar api_tls: the API's socket for other machines, with its TLS options; None if disabled.
     :ivar api_tls_fault: why that socket is missing although it is configured.
@@ -71,7 +73,8 @@ def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets
 def _bind_api(port: int) -> socket.socket:
     """Bind the API's port, or a different port if another user has taken it.
 
-    Otherwise any user could prevent all apps from starting. Clients find the port in ood's home.
+    Otherwise any user could prevent all apps from starting. Clients find the port in the state
+    directory.
     """
     try:
         return bind(LOOPBACK, port, what=API)

@@ -111,7 +111,7 @@ class Machines:
             await self.cluster.send_signal(name, signal)
 
     async def clear_cache(self, name: str, path: str) -> None:
-        """Like :meth:`~ood.interfaces.ICaches.clear`, on other machines."""
+        """Clear an app's response cache on the other machines."""
         if self.cluster is not None:
             await self.cluster.clear_cache(name, path)
 
@@ -179,7 +179,7 @@ class Machines:
         return await self._nodes.choose(self._releases.placed(name, app))
 
     async def provide_node(self, name: str, app: App) -> NodeChoice | None:
-        """Like :meth:`choose_node`, but a release keeps its Node if that is still installed."""
+        """Choose an app's Node, keeping its release's version if that is still installed."""
         version = app.node_version()
         if not keeps_node_version(app) or version not in self._nodes.present():
             return await self.choose_node(name, app)
@@ -187,7 +187,7 @@ class Machines:
         return app.node_choice
 
     async def settled_here(self, name: str, *, again: bool, now: bool) -> None:
-        """Like :meth:`settled`, for the workers of this machine."""
+        """Wait until an app's workers on this machine have converged; see :meth:`settled`."""
         app, wanted = self._apps.find(name), self._store.document.apps.get(name)
         if wanted is not None and not wanted.running:
             await app.settled()
@@ -203,7 +203,7 @@ class Machines:
     async def restart_here(
         self, name: str, candidate: App | None, verification: Verification = Verification.SKIP
     ) -> None:
-        """Like :meth:`restart`, for the workers of this machine."""
+        """Replace an app's workers on this machine; see :meth:`restart`."""
         app = self._store.document.app(name) if candidate is None else candidate
         placed = None if candidate is None else self._releases.placed(name, candidate)
         # Old workers keep their files until they have ended; see deploying/handover.py.
@@ -238,7 +238,7 @@ class Machines:
             await self.restart(name, None, Verification.COMPARE)
 
     async def send_signal_here(self, name: str, signal: str) -> None:
-        """Like :meth:`send_signal`, for the workers of this machine."""
+        """Send a signal to an app's workers on this machine."""
         await self._apps.find(name).send_signal(Signals[signal])
 
     def runs_here(self, app: App) -> bool:
@@ -264,7 +264,7 @@ class Machines:
         return self.cluster is not None and len(app.machines) != 1
 
     def leads(self, app: App) -> bool:
-        """Whether this machine does for an app what only one of its machines should."""
+        """Whether this machine runs the app's tasks that only one machine may run."""
         return self.cluster is None or self.cluster.leads(app)
 
     def pinned(self, app: App) -> App:
@@ -311,7 +311,7 @@ class Machines:
         return None if self.cluster is None else self.cluster.placement.of_data(name)
 
     def check_restorable(self, name: str) -> None:
-        """Like :meth:`check_here`, but this machine may take over an app that has no other."""
+        """Check that this machine runs an app, or may take it over because no other does."""
         if not self._is_orphan(name):
             self.check_here(name)
 

@@ -18,6 +18,7 @@ from ood.traffic.traffic import HANDOFF, RequestCounts, Traffic
 
 
 def app_metrics(statuses: Iterable[AppStatus]) -> list[Metric]:
+    """Return the metrics of apps and their workers, caches, jobs and upstream servers."""
     metrics = []
     for status in statuses:
         app = {"app": status.name}
@@ -127,6 +128,7 @@ def _one_per_instance(workers: Iterable[WorkerStatus]) -> list[WorkerStatus]:
 
 
 def proxy_metrics(counters: ProxyTotals) -> list[Metric]:
+    """Return the proxy's connection, request and response counters as metrics."""
     totals = {
         "connections": ("Client connections accepted.", counters.connections),
         "handed_off": ("Connections handed off to workers.", counters.handed_off),
@@ -154,6 +156,7 @@ def proxy_metrics(counters: ProxyTotals) -> list[Metric]:
 
 
 def tls_metrics(counters: ProxyTotals) -> list[Metric]:
+    """Return the proxy's TLS handshake and connection counters as metrics."""
     metrics = [
         Metric("ood_tls_handshakes", "Complete handshakes.", count, {"version": word}, total=True)
         for word, count in sorted(counters.handshakes.items())
@@ -179,7 +182,7 @@ BACKUP_TIMES = {
 
 
 def backup_metrics(status: BackupStatus) -> list[Metric]:
-    """Return the times of existing backups, and whether there is a problem."""
+    """Return metrics for the times of the last backups, and whether backups are failing."""
     times = {kind: getattr(status, kind) for kind in BACKUP_TIMES}
     return [
         *(
@@ -202,6 +205,7 @@ def backup_metrics(status: BackupStatus) -> list[Metric]:
 
 
 def problem_metrics(problems: Sequence[Problem]) -> list[Metric]:
+    """Return metrics for the number of unsilenced problems, and when each problem began."""
     unsilenced = sum(problem.silenced_until is None for problem in problems)
     return [
         Metric("ood_problems", "Problems that aren't silenced.", unsilenced, {}),
@@ -222,7 +226,7 @@ def problem_metrics(problems: Sequence[Problem]) -> list[Metric]:
 
 
 def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
-    """Return metrics of all apps' requests, by how they were transferred."""
+    """Return metrics of all apps' requests, labelled as proxied or handed off."""
     metrics: list[Metric | Histogram] = []
     for entry in traffic.all_apps():
         proxied = {"app": entry.app, "via": "proxied"}

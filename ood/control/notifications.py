@@ -27,14 +27,14 @@ from ood.notify.senders import has_apprise
 
 
 class UndeliveredError(OodError):
-    """The test message to a new channel failed; nothing was saved."""
+    """The test message to a new notification channel failed; nothing was saved."""
 
     code = "undelivered"
     http_status = 502
 
 
 class InvalidMailServerError(InvalidError):
-    """A new channel is invalid because of its mail server."""
+    """A new notification channel is invalid because of its mail server."""
 
     def json_fields(self) -> dict[str, object]:
         return {**super().json_fields(), "invalidKey": "smtp"}
@@ -49,6 +49,8 @@ def _check_mail_server(values: Mapping[str, Any]) -> None:
 
 
 class NotificationChannels:
+    """Implements ``ood notify``: lists, tests, adds and removes notification channels."""
+
     def __init__(self, deps: Dependencies) -> None:
         self._store, self._notifier = deps.store, deps.notifier
 
@@ -60,7 +62,7 @@ class NotificationChannels:
 
     @deferred
     async def add(self, values: Mapping[str, Any]) -> TargetStatus:
-        """Test a target, then save it in place of one with the same address and apps."""
+        """Test a channel, then save it in place of one with the same address and apps."""
         document = self._store.document
         _check_mail_server(values)
         try:

@@ -1,4 +1,4 @@
-"""Looks at what an app's visitors get once a command has started or replaced its workers."""
+"""Checks that an app works after a command has started or replaced its workers."""
 
 from __future__ import annotations
 
@@ -23,25 +23,31 @@ from ood.procmon.verification.visitor import UNAVAILABLE, PageVisit
 
 
 class ReadinessVerdict(NamedTuple):
-    """:ivar causes: why an app is not ready."""
+    """The result of checking whether an app is ready to serve visitors.
+
+    :ivar causes: why an app is not ready.
+    """
 
     causes: list[str]
     warnings: list[str | Remark]
 
 
 class SwitchMode(Enum):
-    """How the workers came to serve."""
+    """The way an app's new workers went live: verified, forced or by a rollback."""
 
     VERIFIED = auto()
-    """They have had their time to warm up."""
+    """The workers have had their time to warm up."""
     FORCED = auto()
     """The user has accepted that the home page may fail."""
     ROLLED_BACK = auto()
-    """They got visitors at once, and may still be warming up."""
+    """The workers got visitors at once, and may still be warming up."""
 
 
 async def required_verification(deps: Dependencies, name: str) -> Verification:
-    """Return what to demand of an app's next release, given how the current one does."""
+    """Return how strictly to check the home page of an app's next release.
+
+    It is required to work if the current release's does.
+    """
     app, checks = deps.store.document.app(name), deps.first_start
     if not (app.running and needs_verification(app)):
         return Verification.COMPARE
@@ -54,7 +60,7 @@ async def required_verification(deps: Dependencies, name: str) -> Verification:
 
 
 async def home_page_fails(deps: Dependencies, name: str) -> bool:
-    """Whether an app's home page keeps giving an error other than that of a start."""
+    """Whether an app's home page keeps returning an error other than 503 (still starting)."""
     checks = deps.first_start
     visitor = checks.visitor(name, deps.store.document.app(name), deps.apps.find(name).connect)
     visit = await check_home_page(visitor, error_grace_seconds)
@@ -62,7 +68,7 @@ async def home_page_fails(deps: Dependencies, name: str) -> bool:
 
 
 async def check_after_switch(deps: Dependencies, name: str, switch: SwitchMode) -> ReadinessVerdict:
-    """Report a home page that fails, and background workers that don't start."""
+    """Check an app's home page and background workers after its workers were replaced."""
     verdict = await _home_page(deps, name, switch)
     verdict.warnings.extend(
         await background_worker_warnings(deps.clock, name, deps.apps.find(name))

@@ -37,7 +37,7 @@ Deploy = Callable[[str, DeployOrder, OnStep], "Deferred[AppStatus]"]
 
 
 class ClusterWebhooks(Protocol):
-    """The webhooks of a cluster."""
+    """Shares webhook secrets and forwards git pushes among the machines of a cluster."""
 
     def secrets(self, app: str) -> Sequence[PushSecret]:
         """Return the secrets that all machines accept; none if they aren't known."""
@@ -48,12 +48,12 @@ class ClusterWebhooks(Protocol):
     async def pass_on(self, app: str, commits: Collection[str]) -> bool:
         """Hand a push to the machine on which an app is deployed; False if that is this one.
 
-        :raises UnavailableError: that machine is away, or has no majority.
+        :raises UnavailableError: that machine is away, or has no quorum.
         """
 
 
 class PushHooks(Service):
-    """Handles webhooks by deploying the app.
+    """Receives git push webhooks, and deploys the app or its previews.
 
     At most one deployment of an app is in progress, and one more is queued.
 

@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class StartupResult(Generic[T]):
-    """Result of the start.
+    """The configuration store, settings and sockets with which the service starts.
 
     :ivar settings: the effective settings.
     :ivar listening: the bound sockets.
@@ -47,7 +47,7 @@ class StartupResult(Generic[T]):
 def start_with_document(
     home: Path, overrides: Mapping[str, int], listen: Callable[[Settings], T]
 ) -> StartupResult[T]:
-    """Open the store of ``home`` and bind its ports.
+    """Load the configuration and bind its ports, falling back to the last one that worked.
 
     :param overrides: command line options that replace settings, by their key.
     :param listen: binds every port of the settings, or raises and keeps none.

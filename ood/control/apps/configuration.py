@@ -1,4 +1,4 @@
-"""Reads and changes keys of settings and apps, after checking them for conflicts."""
+"""Reads and changes global and app settings, after checking them for conflicts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ from ood.net import interfaces
 
 
 class ConfigCommands:
-    """Implements ``ood config``."""
+    """Shows and changes settings (``ood config``), and adds apps that have no source."""
 
     def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
         self._deps = deps
@@ -57,7 +57,7 @@ class ConfigCommands:
         self._deployments = deployments
 
     def show(self, name: str | None) -> dict[str, Any]:
-        """Return the settings, or an app's keys, including defaults."""
+        """Return an app's settings with defaults; the global ones if ``name`` is None."""
         return self._shown(self._store.document, name)
 
     def _shown(self, document: Document, name: str | None) -> dict[str, Any]:
@@ -68,7 +68,7 @@ class ConfigCommands:
 
     @deferred
     async def add(self, name: str, values: Mapping[str, Any]) -> dict[str, Any]:
-        """Add an app; return its keys, and whether it is new."""
+        """Add an app; return its settings, and whether it is new."""
         check_settable(values)
         existing = self._store.document.apps.get(name)
         if existing is not None:
@@ -115,7 +115,7 @@ class ConfigCommands:
 
     @deferred
     async def change(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
-        """Change the settings or an app's keys; return all keys, and whether any changed."""
+        """Change an app's or the global settings; return them all, and whether any changed."""
         overwrite = changes.get(OVERWRITE, False)
         changes, conditions = split_conditions(changes)
         check_settable(changes)
@@ -192,7 +192,10 @@ class ConfigCommands:
         return document
 
     def _ready_for_previews(self, document: Document, name: str) -> Document:
-        """:raises OodError: every push would fail."""
+        """Check that an app can have previews, and generate their password if needed.
+
+        :raises OodError: every push would fail.
+        """
         app = document.app(name)
         preview_original(document, name)
         if not app.preview_unisolated:

@@ -40,15 +40,15 @@ SHARED_WITH_API = (
 )
 """Settings of a new app that also apply to its API."""
 ONLY_FOR_API = ("releaseCommand",)
-"""The API has the database."""
+"""Settings that apply only to the API, because it has the database."""
 
 _CLEANUP_FAILED = "can't remove the data or the user created for {}"
 
 
 class _Leftovers(NamedTuple):
-    """What a deleted app has left under a name.
+    """The data that a deleted app has left under its name.
 
-    :ivar engines: those of its databases.
+    :ivar engines: the engines of its databases.
     """
 
     exist: bool
@@ -210,7 +210,7 @@ class AppCreator:
                         await run_shielded(self._remove(name, user, earlier))
 
     def _sandboxed(self, name: str, app: App, progress: DeploymentProgress) -> App:
-        """Confine a new app; if a machine's ood can't, say so and add it as that ood would."""
+        """Enable a new app's sandbox, or warn if a machine's ood is too old for it."""
         outdated = ", ".join(self._machines.outdated())
         if not outdated:
             return msgspec.structs.replace(app, confine=True)
@@ -222,7 +222,7 @@ class AppCreator:
         return app
 
     def _check_databases(self, name: str, order: DeployOrder) -> None:
-        """Check that an existing app, or one of its parts, has the requested databases.
+        """Check that an existing app, or one of its components, has the requested databases.
 
         :raises ConflictError: one is missing.
         """

@@ -17,6 +17,8 @@ from ood.model.apps.types import PROXY
 
 
 class AppDeleter:
+    """Implements ``ood delete``: removes an app, its components and optionally their data."""
+
     def __init__(
         self,
         deps: Dependencies,
@@ -41,7 +43,10 @@ class AppDeleter:
             await self.delete_single(app, purge=purge)
 
     async def check_purge(self, name: str) -> None:
-        """:raises ConflictError: another app needs the data of this app or its components."""
+        """Check that an app's data can be removed.
+
+        :raises ConflictError: another app needs the data of this app or its components.
+        """
         names = (name, *self._store.document.components(name))
         await self._check_databases_unshared(names)
         await self._check_directories_unshared(names)
@@ -58,9 +63,11 @@ class AppDeleter:
             if document.apps[component].type != PROXY
         ):
             raise ConflictError(
-                f"{name} has moved, but its component {component} and its data are still on this server",
+                f"{name} has moved, but its component {component} and its data are "
+                "still on this server",
                 f"move it (ood move {quote(component)} USER@SERVER), keep it here (ood config -a "
-                f"{quote(component)} --unset partOf), or remove it (ood delete {quote(component)} --purge)",
+                f"{quote(component)} --unset partOf), or remove it "
+                f"(ood delete {quote(component)} --purge)",
             )
 
     async def _check_directories_unshared(self, names: Sequence[str]) -> None:

@@ -25,6 +25,8 @@ from ood.model.status import AppStatus, Remark
 
 
 class AppLifecycle:
+    """Starts, stops and restarts an app together with its components."""
+
     def __init__(
         self,
         deps: Dependencies,
@@ -61,7 +63,10 @@ class AppLifecycle:
         return await self._readiness.after_start(status, *warnings)
 
     async def _start(self, name: str, warnings: list[str | Remark], *, now: bool = True) -> None:
-        """:param now: whether a job also runs at once."""
+        """Start an app without its components, and check that it works.
+
+        :param now: whether a job also runs at once.
+        """
         await self._deps.snapshots.resumed(name)
         again = self._store.document.app(
             name

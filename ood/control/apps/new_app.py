@@ -38,7 +38,9 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 
 class NewAppTarget:
-    """See :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
+    """The app-side steps of a first deployment, which ends by adding the app.
+
+    Implements :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
 
     :param free_port: whether ood chose the port, which another app may take during the build.
     """

@@ -14,6 +14,8 @@ from ood.model.status import AppStatus
 
 
 class ProxyCommands:
+    """Turns an app's maintenance mode on or off, and clears its response cache."""
+
     def __init__(self, deps: Dependencies, machines: Machines, statuses: AppStatuses) -> None:
         self._deps, self._store = deps, deps.store
         self._machines = machines

@@ -15,7 +15,7 @@ from ood.model.values.names import unknown_app
 
 
 class AppSource(Protocol):
-    """Provides the apps of certain types.
+    """A subsystem that runs the apps of certain types, such as the process monitor.
 
     :ivar apps: by name; may include others that are being stopped.
     """
@@ -33,9 +33,9 @@ LocalAdapter = Callable[[str, App], App]
 
 @implementer(IApps)
 class AppRegistry:
-    """Passes each document to the sources of apps, and finds an app in the source for its type.
+    """Looks up this machine's apps, and passes configuration changes to their subsystems.
 
-    :param sources: by type of app.
+    :param sources: the subsystem that runs each type of app.
     """
 
     def __init__(self, sources: Mapping[str, AppSource]) -> None:
@@ -63,14 +63,17 @@ class AppRegistry:
         self._having = {name: self._sources[app.type] for name, app in document.apps.items()}
 
     def find(self, name: str) -> IApp:
-        """:raises NotFoundError: there is no such app."""
+        """Return the app with this name.
+
+        :raises NotFoundError: there is no such app.
+        """
         source = self._having.get(name)
         if source is None:
             raise unknown_app(name, self._having)
         return source.apps[name]
 
     def usage(self, name: str) -> tuple[float, int]:
-        """Return processor use and memory of an app's workers."""
+        """Return CPU usage and memory of an app's workers."""
         try:
             workers = self.find(name).status().all_workers
         except NotFoundError:

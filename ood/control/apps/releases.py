@@ -32,7 +32,10 @@ from ood.model.status import AppStatus
 
 
 class ReleaseCommands:
-    """:ivar security: patches vulnerabilities by deploying."""
+    """The commands that plan, deploy and roll back an app's releases.
+
+    :ivar security: patches vulnerabilities by deploying.
+    """
 
     def __init__(
         self,

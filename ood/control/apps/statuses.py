@@ -1,4 +1,4 @@
-"""Assembles app statuses from all parts, with advice about unprotected admin tools."""
+"""Assembles app statuses from all subsystems, with advice about unprotected admin tools."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _NAME = re.compile(
 
 
 class AppStatuses:
-    """Adds data from other parts to an app's status."""
+    """Builds apps' full statuses from their workers, certificates, caches and problems."""
 
     def __init__(self, deps: Dependencies, machines: Machines, readiness: ReadinessChecker) -> None:
         self._deps = deps
@@ -148,7 +148,7 @@ def _missing_parent_warning(document: Document, name: str) -> Iterator[str]:
 
 
 def unprotected_tool_advice(name: str, app: App) -> tuple[Advice, ...]:
-    """Return advice to protect an app if it is one of :data:`UNPROTECTED_TOOLS`."""
+    """Advise setting a password if the app is a known admin tool that is open to anyone."""
     if not app.running or not app.serves_http or app.basic_auth or app.allow:
         return ()
     found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")

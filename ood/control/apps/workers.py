@@ -26,6 +26,8 @@ from ood.model.status import Advice, AppStatus
 
 
 class WorkerCommands:
+    """Scales and signals an app's workers, runs cron jobs and prepares one-off commands."""
+
     log = Logger()
 
     def __init__(

@@ -44,7 +44,10 @@ from ood.system.accounts import blocking_path, find_account
 
 @dataclass(frozen=True, kw_only=True)
 class Cloner:
-    """:ivar apps: the directory with all apps' files."""
+    """Gives a clone its release and data, by copying the original app or deploying afresh.
+
+    :ivar apps: the directory with all apps' files.
+    """
 
     apps: Path
     deps: Dependencies
@@ -61,7 +64,9 @@ class Cloner:
         order: CloneOrder,
         visitors: Mapping[str, str],
     ) -> list[CloneBlueprint]:
-        """:param names: the clones by their originals.
+        """Return a blueprint for the clone of each app in ``names``.
+
+        :param names: the clones by their originals.
         :param ports: by clone.
         """
         apps = {original: self.deps.store.document.app(original) for original in names}
@@ -93,7 +98,7 @@ class Cloner:
         return read_app_variables(self.apps, name, replace(app, env={}, source=None, root=""))
 
     def _paths(self, apps: Mapping[str, App], names: Mapping[str, str]) -> dict[str, str]:
-        """Return the clones' paths for all those that their originals can write to."""
+        """Map each path that the originals can write to onto the clone's equivalent."""
         paths = {}
         for original, app in apps.items():
             for name in (original, *app.former_names):
@@ -157,7 +162,8 @@ class Cloner:
             await store.update(partial(_with_inherited_source, blueprint))
         if found.redacted:
             progress.note(
-                f"passwords are overwritten in the clone's copy of {abbreviate_names(found.redacted)}"
+                "passwords are overwritten in the clone's copy of "
+                f"{abbreviate_names(found.redacted)}"
             )
         is_built = record.build or any(
             entry.kind == plan.BUILD and entry.value != plan.NONE
@@ -186,7 +192,7 @@ class Cloner:
             progress.note(f"to restore the clone's previous data: {replaced.undo}")
 
     def _copy_facts(self, blueprint: CloneBlueprint) -> Path:
-        """Spare the clone the analysis of the same release."""
+        """Copy the original's cached source analysis to the clone; return the new file."""
         source, target = (
             Path(release_directory(str(self.apps), name, str(blueprint.app.release)) + FACTS)
             for name in (blueprint.original, blueprint.name)
@@ -197,7 +203,7 @@ class Cloner:
         return target
 
     def check_target(self, original: str, name: str, *, exists: bool) -> None:
-        """Check that loading data under a name can't replace any but a clone's.
+        """Check that loading data into ``name`` would overwrite only a clone's data.
 
         :raises OodError: it could.
         """

@@ -32,7 +32,9 @@ from ood.system.redaction import (
 
 @dataclass
 class ConversionResult:
-    """:ivar redacted: the files that had a password, apart from env files.
+    """The passwords and addresses found while converting a saved app into a clone.
+
+    :ivar redacted: the files that had a password, apart from env files.
     :ivar has_traces: whether the release's files have the original's addresses or passwords.
     """
 
@@ -43,7 +45,10 @@ class ConversionResult:
 def convert_to_clone(
     saved: SavedAppDirectory, blueprint: CloneBlueprint, record: Release
 ) -> ConversionResult:
-    """:param record: that of the saved release."""
+    """Rewrite a saved app in place, so that restoring it creates the clone.
+
+    :param record: the record of the saved release.
+    """
     for name in (CERTIFICATES, app_secrets.DIRECTORY, referenced_files.DIRECTORY):
         with suppress(FileNotFoundError):
             shutil.rmtree(saved.path / name)
@@ -70,7 +75,10 @@ def _edit_trees(
     traces: Collection[bytes],
     variables: Collection[str] | None,
 ) -> ConversionResult:
-    """:param variables: those to remove from env files; None for all."""
+    """Retarget links, and remove variables and passwords, in a saved app's files.
+
+    :param variables: those to remove from env files; None for all.
+    """
     found = ConversionResult()
 
     def edit(tree: str, content: bytes) -> bytes:

@@ -31,11 +31,14 @@ from ood.system.redaction import TEXT_BYTES_MAX
 from ood.system.usertree import UserTree
 
 DELAYS_SECONDS = (0.0, 15.0, 60.0, 300.0, 3600.0)
-"""Before each attempt: production's server may start after ood, but an attempt pauses the app."""
+"""Delay before each attempt: the database server may start late, but attempts pause the app."""
 
 
 class DatabaseMover(BackgroundService):
-    """:param notice: writes to an app's log."""
+    """Moves misplaced databases to the right database server: production's or a clone's.
+
+    :param notice: writes to an app's log.
+    """
 
     def __init__(
         self,
@@ -67,7 +70,7 @@ class DatabaseMover(BackgroundService):
 
     def _begin(self, names: set[str]) -> None:
         if lasting := sorted(names - self._unfinished.names):
-            # It outlives a command, and so its rights and its progress display.
+            # It outlives a command, and so its cluster locks and its progress display.
             Context().run(self._background.run, "moving databases", self._move_all(lasting))
 
     async def _move_all(self, names: list[str]) -> None:
@@ -118,7 +121,10 @@ class DatabaseMover(BackgroundService):
         self._notice(name, text)
 
     async def _check_users(self, name: str, login: Login) -> None:
-        """:raises ConflictError: an app would keep the old address."""
+        """Check that no app has hard-coded the database's address.
+
+        :raises ConflictError: an app would keep the old address.
+        """
         users = [*await self._archives.sharing(name, login)]
         if uses_database((await self._archives.variables()).get(name, {}), login):
             users.append(name)

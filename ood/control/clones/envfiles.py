@@ -1,4 +1,4 @@
-"""Leaves a clone its own env files when it is refreshed. All of this blocks."""
+"""Preserves a clone's own env files when it is refreshed. All functions block."""
 
 from __future__ import annotations
 
@@ -20,11 +20,12 @@ from ood.text.dotenv import parse_dotenv
 
 
 def keep_env_files(saved: SavedAppDirectory, home: Path, clone: App) -> set[str]:
-    """Exclude env files from a saved original; return the names of the variables in them.
+    """Remove env files from a saved app, so that refreshing its clone keeps the clone's own.
 
-    Only those remain that are in its release, and that nobody has changed in the clone.
+    An env file stays only if it is in the release and nobody has changed it in the clone.
 
     :param home: the directory with the clone's files.
+    :return: the names of the variables in the removed files.
     """
     return offloading.run_in_child_if_large(
         partial(_exclude, saved, home, clone), [saved.path, home]
@@ -47,7 +48,7 @@ def _exclude(saved: SavedAppDirectory, home: Path, clone: App) -> set[str]:
 
 
 def _own_files(saved: SavedAppDirectory, home: Path, clone: App) -> dict[str, set[str]]:
-    """Return the clone's shared and edited env files by tree, where the saved release has them."""
+    """Return the clone's persistent and edited env files, as paths in the saved trees."""
     with AppFiles.opened(home, find_account(clone.user, clone.group)) as files:
         persistent = {path for path, _ in files.data.scan(UNWATCHED) if is_env_file(path)}
         own = {DATA: persistent, RELEASE: set[str]()}

@@ -31,6 +31,8 @@ USER = "staging"
 
 
 class CloneLifecycle:
+    """Creates, refreshes and removes the clone of an app and its components."""
+
     log = Logger()
 
     def __init__(
@@ -124,7 +126,7 @@ class CloneLifecycle:
             raise
 
     def _names(self, original: str, name: str) -> dict[str, str]:
-        """Return the clones by their originals, the app first. Parts that are jobs get none."""
+        """Map an app, then its components, to their clones' names. Jobs aren't cloned."""
         document = self._store.document
         existing = {
             document.apps[component].clone_of: component for component in document.components(name)
@@ -189,7 +191,7 @@ class CloneLifecycle:
     ) -> list[str]:
         """Give clones their releases and data; return those that have to be built again."""
         stale = []
-        for blueprint in reversed(blueprints):  # an app routes to its parts
+        for blueprint in reversed(blueprints):  # an app routes to its components
             if blueprint.order.data:
                 async with self._unfinished.scratch(blueprint.name) as directory:
                     if await self._cloner.restore_as_clone(blueprint, directory, progress):

@@ -34,6 +34,8 @@ LOG_LINES = 30
 
 @dataclass(frozen=True)
 class RehearsalRunner:
+    """Tries an update on a temporary clone, and reports its effect on pages and data."""
+
     controller: IController
     lifecycle: CloneLifecycle
     cloner: Cloner
@@ -48,7 +50,9 @@ class RehearsalRunner:
         unisolated: bool,
         digests: Mapping[str, str],
     ) -> RehearsalResult:
-        """:param digests: by app, those of the sources that the real update has fetched.
+        """Clone an app, update and check the clone, and remove it.
+
+        :param digests: by app, those of the sources that the real update has fetched.
         :raises RehearsalError: the update has failed.
         :raises InconclusiveRehearsalError: it never used the clone's databases.
         """
@@ -75,7 +79,8 @@ class RehearsalRunner:
                 result = await self._update(names, order, progress, digests)
             except WorkerError as error:
                 raise RehearsalError(
-                    f"the rehearsal failed, so {name} was not updated: {_with_original_names(names, error.message)}",
+                    f"the rehearsal failed, so {name} was not updated: "
+                    f"{_with_original_names(names, error.message)}",
                     Remedy("fix the cause and try again; see", "ood help staging"),
                     error.log or await self._log(clone.name),
                 ).with_details(*omitted) from None
@@ -170,7 +175,7 @@ async def _statuses(original: str, visitor: PageVisitor) -> dict[str, int]:
 
 
 def _with_original_names(names: Mapping[str, str], message: str) -> str:
-    """Replace the temporary names in a message; those of parts begin with the app's."""
+    """Replace temporary names in a message; components' first, as they contain the app's."""
     for original, clone in reversed([*names.items()]):
         message = message.replace(f"{clone} ", f"the clone of {original} ")
         message = message.replace(f"{clone}:", f"the clone of {original}:")

@@ -17,7 +17,7 @@ _REFUSED = re.compile(
 
 
 def add_connection_advice(error: WorkerError) -> None:
-    """Add advice to a clone's error about a connection."""
+    """If a clone failed to connect, add a remedy saying that it can't reach production."""
     is_refused = any(map(_REFUSED.search, (error.message, *error.log)))
     if is_refused and Remedy(PRODUCTION_IS_CLOSED) not in error.remedies:
         advice = f"if it couldn't connect to its database: {PRODUCTION_IS_CLOSED}"
@@ -25,7 +25,7 @@ def add_connection_advice(error: WorkerError) -> None:
 
 
 async def database_activity(databases: IDatabases, names: Mapping[str, str]) -> dict[str, int]:
-    """Return the servers' counters, by a description of each database of the clones.
+    """Return the activity counter of each clone's database, keyed by a description.
 
     :param names: the clones by their originals.
     """
@@ -44,8 +44,9 @@ def unused_databases(
     migrated: Mapping[str, int] | None,
     after: Mapping[str, int],
 ) -> list[str]:
-    """Describe the databases that a rehearsal says nothing about, by their
-    :func:`database_activity`.
+    """Describe the databases that a rehearsal never used, and so didn't test.
+
+    The mappings are results of :func:`database_activity`.
 
     :param migrated: None if no release command ran.
     :raises InconclusiveRehearsalError: it used none of them.
@@ -70,7 +71,7 @@ def unused_databases(
 
 
 def unstarted_tasks(document: Document, names: Mapping[str, str]) -> Iterator[str]:
-    """Describe the programs that a rehearsal doesn't run, including those of the new release."""
+    """Yield the background workers and cron jobs, old or new, that a rehearsal doesn't run."""
     parent = next(iter(names))
     for original, clone in names.items():
         app, owner = document.app(clone), "" if original == parent else f" of {original}"

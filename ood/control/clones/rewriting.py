@@ -24,8 +24,10 @@ _URL_PASSWORD = re.compile(r"://[^:/@]*:([^{].*)@")
 
 @dataclass(frozen=True)
 class AddressRewriter:
-    """:ivar hosts: the clone's by the original's, as are ``ports`` and ``paths``.
-    :ivar passwords: those that a clone without secrets must not get.
+    """Replaces an app's host names, ports and paths in text, and redacts passwords.
+
+    :ivar hosts: maps the original's host names to the clone's; likewise ``ports`` and ``paths``.
+    :ivar passwords: the passwords that a clone without secrets must not get.
     """
 
     hosts: Mapping[str, str] = field(default_factory=dict)
@@ -50,7 +52,7 @@ class AddressRewriter:
         return self.rewrite_text(plain) if isinstance(plain, str) else plain
 
     def traces(self) -> list[str]:
-        """Return what shows that a build has put the original's addresses into a file."""
+        """Return the strings that reveal the original's addresses in a built file."""
         local = (f"{host}:{port}" for host in ("localhost", "127.0.0.1") for port in self.ports)
         return [*(f"//{host}" for host in self.hosts), *local, *self.paths]
 
@@ -63,9 +65,9 @@ def _replace(text: str, before: str, words: Mapping[str, str]) -> str:
 
 
 def rewrite_database_variables(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
-    """Return new values for the variables that spell out a database's address or login.
+    """Return a clone's values for the variables that hard-code database credentials or hosts.
 
-    :param logins: the databases of which the clone gets its own. Others lead :data:`NOWHERE`.
+    :param logins: the databases that are cloned. Others get the host :data:`NOWHERE`.
     """
     changes: dict[str, str] = {}
     for login in logins:
@@ -90,7 +92,7 @@ def rewrite_database_variables(env: Mapping[str, str], logins: Sequence[Login]) 
 
 
 def passwords_in(env: Mapping[str, str], variables: Collection[str]) -> Iterator[str]:
-    """Yield the passwords among some of the variables of databases."""
+    """Yield the database passwords in the named environment variables, including in URLs."""
     for name in variables:
         yield from _URL_PASSWORD.findall(env[name])
         if (name, "password") in _login_variables(env, name) and "{" not in env[name]:

@@ -37,6 +37,8 @@ T = TypeVar("T")
 
 @implementer(IClones)
 class CloneService(TaskService):
+    """Runs the commands that create, refresh and remove clones, and rehearse updates."""
+
     def __init__(
         self,
         controller: IController,

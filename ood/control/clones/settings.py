@@ -36,20 +36,20 @@ from ood.model.values import placeholders
 
 NOINDEX = {"X-Robots-Tag": "noindex"}
 FOR_COMPONENTS = ("env", "allowOutgoing", "confine", "snapshots", "backups")
-"""The changes in an order that also apply to the clone's parts."""
+"""The changes in an order that also apply to the clone's components."""
 
 
 def source_digest(app: App) -> str:
-    """Identify an app's source and ref, without the login that its URL may contain."""
+    """Return a hash of an app's source and ref, which hides any credentials in the URL."""
     return sha256(repr((app.source or app.cwd, app.ref)).encode()).hexdigest()
 
 
 @dataclass(frozen=True, kw_only=True)
 class CloneBlueprint:
-    """The clone of one app.
+    """Derives a clone's settings, variables and release record from the original app's.
 
     :ivar app: the original's settings.
-    :ivar names: the clones by their originals, for the app and its parts.
+    :ivar names: the clones by their originals, for the app and its components.
     :ivar from_files: the variables in the original's env files.
     :ivar logins: the original's databases.
     :ivar password_hashes: password hashes by user.
@@ -83,7 +83,7 @@ class CloneBlueprint:
 
     @property
     def traces(self) -> list[str]:
-        """What shows that a build has compiled in the original's addresses or database."""
+        """The strings that reveal the original's addresses or database in a build."""
         return [*self.addresses.traces(), *filter(None, (login.password for login in self.logins))]
 
     @cached_property
@@ -103,7 +103,7 @@ class CloneBlueprint:
 
     @cached_property
     def overrides(self) -> dict[str, str]:
-        """The variables that differ from the original's, wherever that has them from."""
+        """The variables that differ from those in the original's settings or env files."""
         wanted = [name for name in self._env if self.order.secrets or name not in self._private]
         env = {
             name: self.rewriter.rewrite_text(self._env[name]) for name in wanted
@@ -243,5 +243,5 @@ class CloneBlueprint:
 
     @property
     def _is_locked(self) -> bool:
-        """Whether it has passwords of its own; an app's also cover its parts."""
+        """Whether the clone has its own passwords; an app's also cover its components."""
         return self.name == self.order.name or bool(self.app.basic_auth)

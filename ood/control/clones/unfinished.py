@@ -21,7 +21,10 @@ DIRECTORY = "clones"
 
 
 class UnfinishedClones:
-    """:ivar names: they raise no alerts."""
+    """An on-disk set of incomplete or temporary clones, to be removed even after a crash.
+
+    :ivar names: the names of these clones, which raise no alerts.
+    """
 
     def __init__(self, home: Path, in_thread: InThread) -> None:
         self._marks, self._saved = home / DIRECTORY / "apps", home / DIRECTORY / "saved"

@@ -1,4 +1,4 @@
-"""Says what an app is known to lack of its databases, which its home page often doesn't show."""
+"""Finds an app's missing databases and tables, which its home page often doesn't reveal."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _current(deps: Dependencies, name: str) -> Release | None:
 
 
 async def missing_databases(deps: Dependencies, name: str) -> list[DatabaseNeed]:
-    """Return the databases that an app's release has lacked or has lost, and still needs."""
+    """Return the databases that an app's current release needs but doesn't have."""
     record, databases = _current(deps, name), deps.databases
     if record is None:
         return []
@@ -44,7 +44,10 @@ async def missing_databases(deps: Dependencies, name: str) -> list[DatabaseNeed]
 
 
 async def unready_reasons(deps: Dependencies, name: str) -> list[str]:
-    """Name each absent database that an app declares or was deployed with, and a failed set-up."""
+    """Return why an app isn't ready: a required database is missing or its setup failed.
+
+    A database is required if the app declares it or was deployed with it.
+    """
     record = _current(deps, name)
     had = record.tables.engines if record and record.tables else ()
     needs = await missing_databases(deps, name)
@@ -56,6 +59,7 @@ async def unready_reasons(deps: Dependencies, name: str) -> list[str]:
 
 
 async def missing_database_warnings(deps: Dependencies, name: str) -> list[str]:
+    """Return a warning for each database that an app seems to need but doesn't have."""
     return [
         str(likely_need_advice(name, need.engine, need.evidence))
         for need in await missing_databases(deps, name)
@@ -63,7 +67,7 @@ async def missing_database_warnings(deps: Dependencies, name: str) -> list[str]:
 
 
 async def table_setup_failures(deps: Dependencies, name: str) -> list[str]:
-    """Return why the build of an app's release has created no tables, while there are none."""
+    """Return the error from creating an app's tables, if its database still has none."""
     record = _current(deps, name)
     failure = record.tables.failure if record and record.tables else ""
     if not failure or await _has_tables(deps, name):
@@ -79,7 +83,7 @@ async def _has_tables(deps: Dependencies, name: str) -> bool:
 async def row_counts(
     deps: Dependencies, name: str, engines: Collection[str]
 ) -> list[Mapping[str, int]]:
-    """Return the rows by table, for each of an app's databases in ``engines`` that answers."""
+    """Return row counts by table for each of an app's reachable databases in ``engines``."""
     databases, found = deps.databases, []
     for login in (login for login in databases.of(name) if login.engine in engines):
         with suppress(OodError):

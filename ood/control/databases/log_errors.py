@@ -31,7 +31,7 @@ REFUSALS = frozenset(
 async def logged_error_warnings(
     deps: Dependencies, name: str, *, with_any: bool = False
 ) -> list[str]:
-    """Return the error of a database that an app's present workers have logged.
+    """Return a warning if an app's current workers have logged a database error.
 
     :param with_any: whether to return their last error otherwise, whatever it is.
     """
@@ -48,9 +48,9 @@ async def logged_error_warnings(
 
 
 async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> list[str]:
-    """Return the error of a database in an app's log, if its cause remains.
+    """Describe the database error in an app's log, if its cause still exists.
 
-    :param since: the first time to read of; if empty, the start of the app's youngest worker.
+    :param since: the time to read from; if empty, the start of the app's youngest worker.
     """
     placed, first_start = _running(deps, name), deps.first_start
     if placed is None:
@@ -104,7 +104,7 @@ def _running(deps: Dependencies, name: str) -> App | None:
 
 
 def _sql_login(deps: Dependencies, name: str) -> Login | None:
-    """Return that of an app's SQL database, if it has exactly one."""
+    """Return the credentials of an app's SQL database, if it has exactly one."""
     logins = deps.databases.of(name)
     found = [login for login in logins if login.engine in SQL]
     return found[0] if len(found) == 1 else None

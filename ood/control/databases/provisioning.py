@@ -57,7 +57,9 @@ Configure = Callable[[str, Mapping[str, Any]], "Deferred[dict[str, Any]]"]
 
 @implementer(IDatabaseAdmin)
 class DatabaseAdmin:
-    """:param machines: the machines that run apps.
+    """Implements ``ood database``: lists, adds, removes, dumps and loads apps' databases.
+
+    :param machines: the machines that run apps.
     :param facts: returns the result of an app's source analysis.
     :param configure: changes keys of an app.
     :param locked: excludes deployments of an app during a block.
@@ -176,7 +178,7 @@ class DatabaseAdmin:
             raise InvalidError([Fault("url", str(error), allowed)]) from None
 
     def _warnings(self, name: str, facts: Facts, login: Login) -> Iterator[str]:
-        """Say why an app may miss a new database, and which other one it is led away from."""
+        """Yield warnings if an app may ignore a new database, or stops using another one."""
         app, databases, engine = self._store.document.app(name), facts.databases, login.engine
         if not login.external and (command := component_to_task_command(name, to_plain(app))):
             yield (
@@ -210,7 +212,7 @@ class DatabaseAdmin:
             )
 
     async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> ReplacementResult:
-        """Remove an app's database, after keeping a copy; an external one is only forgotten."""
+        """Remove an app's database, after taking a snapshot; an external one is only forgotten."""
         login = self._find(app, engine)
         async with self._locked(app) if app in self._store.document.apps else nullcontext():
             result = await self._snapshot_before_removal(app, login, overwrite=overwrite)
@@ -227,7 +229,7 @@ class DatabaseAdmin:
     async def _snapshot_before_removal(
         self, app: str, login: Login, *, overwrite: bool
     ) -> ReplacementResult:
-        """Provide the way back from a database's removal.
+        """Take a snapshot, so that a database's removal can be undone.
 
         :raises DataLossRiskError: there is none for an existing app, or other apps use the
             database.
@@ -264,14 +266,14 @@ class DatabaseAdmin:
         return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
 
     def _check_user_is_here(self, app: str, machine: str) -> None:
-        """Only an app's user reaches its database from another machine."""
+        """Check that the app's user exists here: only that user can reach a remote database."""
         settings = self._store.document.apps.get(app)
         if settings is not None and settings.user is not None and home_of(settings.user) is None:
             reason = f"the database of {app} is on {machine}, and {app} doesn't run here"
             raise ConflictError(reason, f"repeat the command on {machine}")
 
     async def dump(self, app: str, engine: str, path: Path) -> DumpFile:
-        """Write what ``ood database dump`` would into a new file."""
+        """Dump a database into a new file, as ``ood database dump`` does."""
         program = await self.program(app, engine, dumps=True)
         user = getpwnam(program.user) if program.user else unprivileged_user()
 
@@ -321,7 +323,7 @@ class DatabaseAdmin:
         return msgspec.structs.replace(done, notes=(*tally, *done.notes))
 
     async def _counts(self, login: Login) -> Mapping[str, int] | None:
-        """Return None if the database can't be read, which mustn't keep a load from mending it."""
+        """Return row counts; None if the database is unreadable, which a load may repair."""
         try:
             return await self._databases.engine_of(login).counts(login)
         except OodError:

@@ -22,7 +22,10 @@ from ood.model.status import AppStatus, Remark
 
 
 class _Version(NamedTuple):
-    """:ivar since: the time from which only this version has written to the app's log."""
+    """The release and environment variables with which an app runs.
+
+    :ivar since: the time from which only this version has written to the app's log.
+    """
 
     release: str | None
     env: Mapping[str, str]
@@ -30,7 +33,10 @@ class _Version(NamedTuple):
 
 
 class ReadinessChecker:
-    """:ivar unready: the cause for each running app that wasn't ready at the last check."""
+    """Checks whether started apps serve their home pages and can use their databases.
+
+    :ivar unready: the cause for each running app that wasn't ready at the last check.
+    """
 
     def __init__(self, deps: Dependencies, machines: Machines) -> None:
         self._deps, self._store, self._machines = deps, deps.store, machines
@@ -68,7 +74,7 @@ class ReadinessChecker:
     async def after_replacement(
         self, status: AppStatus, switch: SwitchMode, *warnings: str | Remark
     ) -> AppStatus:
-        """The same after a restart or a switch, during which old workers may have logged errors."""
+        """Add the verdict after a restart or switch, ignoring errors that old workers logged."""
         self.note_version(status.name)
         found: list[str | Remark] = []
         for name in self._local_apps(status.name):

@@ -1,6 +1,6 @@
-"""Gives an app the guards of every release that may answer for it.
+"""Gives an app the access rules of every release that may answer for it.
 
-During a switch these are the old and the new one, and those of the app's parts.
+During a switch these are the old and the new one, and those of the app's components.
 """
 
 from __future__ import annotations
@@ -27,7 +27,10 @@ from ood.model.document import App, Document
 
 
 class ReleaseAccessRules:
-    """:param record: returns the record of an app's release."""
+    """Applies to an app the access rules of every release that may serve its requests.
+
+    :param record: returns the record of an app's release.
+    """
 
     def __init__(
         self, deps: Dependencies, machines: Machines, record: Callable[[str, str], Release]
@@ -45,7 +48,7 @@ class ReleaseAccessRules:
         return self._with_other_rules(document, name, app)
 
     def with_switched(self, document: Document, name: str, app: App) -> Document:
-        """Record that ``app`` runs another release, which may change the guards of its app."""
+        """Record that ``app`` runs another release, and update its parent's access rules."""
         document = document.with_app(name, self._with_other_rules(document, name, app))
         return self._refreshed(document, *_parent_of(document, name))
 
@@ -84,9 +87,9 @@ class ReleaseAccessRules:
         del self._coming[name]
 
     def _with_other_rules(self, document: Document, name: str, app: App) -> App:
-        """Add the guards of the other releases that may answer for an app.
+        """Add the access rules of the other releases that may answer for an app.
 
-        These are its coming one, and those of its parts, which switch before or after it.
+        These are its coming one, and those of its components, which switch before or after it.
         """
         others = [self._coming.get(name)]
         for component in same_source_components(document, name):
@@ -101,7 +104,7 @@ class ReleaseAccessRules:
         return app
 
     def _refreshed(self, document: Document, *names: str) -> Document:
-        """Give apps the guards of the releases that may answer for them now, and no others."""
+        """Give apps exactly the access rules of the releases that may serve them now."""
         for name in names:
             with suppress(InvalidError, NotFoundError):
                 app = self.with_release_settings(document, name, document.app(name))
@@ -111,7 +114,7 @@ class ReleaseAccessRules:
 
 
 def same_source_components(document: Document, name: str) -> list[str]:
-    """Return the parts of an app that are deployed with it."""
+    """Return the components of an app that are deployed with it."""
     source = document.app(name).source
     components = document.components(name) if source is not None else ()
     return [component for component in components if document.apps[component].source == source]

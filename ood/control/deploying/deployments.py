@@ -1,4 +1,4 @@
-"""Deployments and rollbacks of apps and their parts, one at a time for each app."""
+"""Deployments and rollbacks of apps and their components, one at a time for each app."""
 
 from __future__ import annotations
 
@@ -100,12 +100,12 @@ class Deployments:
     def is_locked(self, name: str) -> bool:
         return name in self._busy
 
-    # -- an app with the parts that come from its source
+    # -- an app with the components that come from its source
 
     async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Sequence[float]:
-        """Deploy an app's parts and then the app; roll the parts back on failure.
+        """Deploy an app's components and then the app; roll the components back on failure.
 
-        :return: the seconds that each stage has taken which may have migrated.
+        :return: the duration in seconds of each stage that may have run a migration.
         """
         before: dict[str, str | None] = {}
         if self._interruptions.has_migrated(name):
@@ -149,7 +149,8 @@ class Deployments:
             ):
                 unset = join(("ood", "config", "-a", component, "--unset", "ref"))
                 note(
-                    f"warning: the component {component} still follows {self._app(component).ref}; to "
+                    f"warning: the component {component} still follows "
+                    f"{self._app(component).ref}; to "
                     f"follow the default branch like {name}: {unset}"
                 )
             for text in self._opened(old_document, name, *components):
@@ -192,7 +193,7 @@ class Deployments:
             yield record
 
     def _opened(self, before: Document, *names: str) -> list[str]:
-        """Describe what a switch of releases has opened."""
+        """Return warnings about the access rules that a switch of releases has loosened."""
         after = before  # without what other commands have changed meanwhile
         for name in names:
             after = after.with_app(name, self._app(name))
@@ -219,9 +220,9 @@ class Deployments:
                         await self._releases.remove(component, new)
 
     async def rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
-        """Roll an app back to an earlier release, and its parts to match; return remarks.
+        """Roll an app back to an earlier release, and its components to match; return remarks.
 
-        :param overwrite: whether to go on if that may cost data of which no copy can be kept.
+        :param overwrite: whether to go on if that may cost data and no snapshot can be taken.
         """
         components = same_source_components(self._store.document, name)
         async with self.locked(name, *components):
@@ -249,7 +250,7 @@ class Deployments:
     async def restore_snapshot(
         self, name: str, snapshot: str, *, overwrite: bool
     ) -> ReplacementResult:
-        """Return an app and its parts to a copy, with its releases and data."""
+        """Return an app and its components to a snapshot, with its releases and data."""
         apps = [app for app, _ in apps_in_snapshot(self._deps, name, snapshot)]
         async with self.locked(name, *apps):
             with self._publishing(name, "rollback", "rollback"):
@@ -375,7 +376,7 @@ class Deployments:
 
     @asynccontextmanager
     async def housekeeping_lock(self, name: str) -> AsyncIterator[None]:
-        """Like :meth:`locked`, but commands wait for the block instead of failing."""
+        """Lock an app like :meth:`locked`, but make other commands wait instead of failing."""
         async with self._locked(name, is_tidying=True):
             yield
 

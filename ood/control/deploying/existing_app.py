@@ -45,7 +45,9 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 @dataclass(kw_only=True)
 class ExistingAppTarget:
-    """See :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
+    """The app-side steps of an update: snapshot, watch for data loss, switch workers.
+
+    Implements :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
 
     :ivar in_use: returns the releases that must stay, although they aren't current.
     """

@@ -1,4 +1,4 @@
-"""What happens to an app's files between the end of a worker and the start of its successor.
+"""Passes an app's files from a worker that has exited to its successor.
 
 A worker that keeps its data in memory writes until it has ended, and the next one reads only once.
 """
@@ -10,6 +10,8 @@ from ood.model.document import App
 
 
 class WorkerFileHandover:
+    """Passes the files that an exited worker wrote to the worker that replaces it."""
+
     def __init__(self, store: IStore, data: IAppData) -> None:
         self._store, self._data = store, data
 

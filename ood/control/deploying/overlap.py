@@ -6,7 +6,10 @@ from ood.model.plan import OBSERVED, SETTING, Plan, PlanEntry, merge_plans
 
 
 def with_overlap_entry(plan: Plan, objection: str) -> Plan:
-    """:param objection: why the old worker has to stop first; empty if it doesn't."""
+    """Add ``overlap: false`` to a plan if old and new workers can't run at the same time.
+
+    :param objection: why the old worker has to stop first; empty if it doesn't.
+    """
     if not objection:
         return plan
     entry = PlanEntry(

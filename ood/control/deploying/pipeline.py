@@ -23,7 +23,7 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 
 class DeploymentTarget(Protocol):
-    """The app that gets a release.
+    """The app being deployed, with the hooks that the pipeline calls at each stage.
 
     :ivar app: with only the administrator's settings.
     """
@@ -33,7 +33,7 @@ class DeploymentTarget(Protocol):
     order: DeployOrder
 
     def building(self) -> AbstractAsyncContextManager[None]:
-        """Surround all commands of the project."""
+        """Return a context manager that wraps all of the project's build commands."""
 
     def fetched(self, digest: str, /) -> None:
         """Note which sources the release has, so that a rehearsal vouches only for these."""
@@ -54,17 +54,17 @@ class DeploymentTarget(Protocol):
         """Remove what the block's success or failure leaves unused."""
 
     def starting(self, release: Release, /) -> AbstractAsyncContextManager[None]:
-        """Like :meth:`migrating`, for the first workers of a release."""
+        """Take a snapshot if due, and watch for data loss, as a release's workers start."""
 
     async def baseline(self) -> Verification:
         """Try the current release's home page; return what to demand of the new one."""
 
     async def verify_and_switch(self, release: Release, verification: Verification, /) -> None:
-        """Make a release the app's; its workers get visitors only once they are verified."""
+        """Activate a release; its workers get visitors only once they are verified."""
 
 
 class Pipeline:
-    """One deployment of one app."""
+    """Runs the stages of one app's deployment, from fetching its source to the switch."""
 
     def __init__(
         self, releases: IReleases, target: DeploymentTarget, progress: DeploymentProgress
@@ -74,7 +74,10 @@ class Pipeline:
         self._verification = Verification.SKIP
 
     async def run(self) -> None:
-        """:raises NothingNewError: the app already has this version."""
+        """Build a release and switch the app to it.
+
+        :raises NothingNewError: the app already has this version.
+        """
         target = self._target
         async with target.building():
             release = await self._releases.with_draft(
@@ -83,7 +86,7 @@ class Pipeline:
         await run_shielded(self._go_live(release), final=True)
 
     async def _prepare(self, draft: IReleaseDraft) -> Release:
-        """The stages that can be cancelled. Visitors still get the old release."""
+        """Run the stages that can be cancelled. Visitors still get the old release."""
         target = self._target
 
         await draft.fetch()
@@ -118,7 +121,7 @@ class Pipeline:
             draft.record_losses()
 
     async def _go_live(self, release: Release) -> None:
-        """The stages that go on even if the client disconnects."""
+        """Run the stages that go on even if the client disconnects."""
         target = self._target
         async with target.cleaning_up(release), target.starting(release):
             self._report.report_final(release.plan)
@@ -130,6 +133,6 @@ def _risk(is_pending: bool) -> DataRisk:
 
 
 async def dry_run(draft: IReleaseDraft) -> Plan:
-    """The first two stages, which change nothing."""
+    """Fetch a draft release's source and return its deployment plan, changing nothing."""
     await draft.fetch()
     return await draft.plan()

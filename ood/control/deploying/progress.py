@@ -15,7 +15,7 @@ from ood.model.plan import Plan, PlanChanges, diff_plans, merge_plans
 
 
 def component_reporter(name: str, report: OnStep) -> OnStep:
-    """Return a function that reports steps as those of an app's part."""
+    """Wrap a progress callback so that it prefixes each step with a component's name."""
 
     def prefixed(step: Step) -> None:
         note = f"{name}: {step.note}" if step.note else ""
@@ -71,7 +71,7 @@ class DeploymentProgress:
 
 
 class PlanReporter:
-    """Reports each change of an app's plan once.
+    """Reports how a deployment's plan differs from the previous one, without repeats.
 
     :param known: the plan of its current release.
     """

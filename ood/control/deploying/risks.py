@@ -7,10 +7,10 @@ BUILD, MIGRATION, START = "the build", "the release command", "its start"
 
 
 class DataRisk(Enum):
-    """What a stage is expected to do to the app's data."""
+    """The risk that a deployment stage poses to the app's data."""
 
     NONE = auto()
     START = auto()
-    """Its start can alter or empty tables: the snapshot must be complete first."""
+    """The app's start can alter or empty tables: the snapshot must be complete first."""
     MIGRATION = auto()
     """A migration is pending: the same, and the update may have to stop if the snapshot fails."""

@@ -60,6 +60,7 @@ def _before(name: str, current: str | None, names: list[str], *, has_directory: 
 
 
 def release_hint(name: str, names: list[str]) -> str:
+    """Return an error hint that lists an app's releases, or says how to create one."""
     if not names:
         return f"create one with: ood deploy {quote(name)}"
     return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"
@@ -68,10 +69,10 @@ def release_hint(name: str, names: list[str]) -> str:
 def matching_component_release(
     parent: Sequence[Release], component: Sequence[Release]
 ) -> str | None:
-    """Return the last release that a part had beside its app's current one.
+    """Return the component's last release that ran with its parent's current release.
 
-    Each update deploys the parts first. Between updates, a part may have been built again by
-    itself, as for a security fix. Both lists begin with the newest release.
+    Each update deploys the components first. Between updates, a component may have been built again
+    by itself, as for a security fix. Both lists begin with the newest release.
     """
     current = next((release for release in parent if release.current), None)
     first = next(

@@ -92,16 +92,19 @@ def _by_name(deps: Dependencies, app: str) -> dict[str, dict[str, Snapshot]]:
 
 
 def _group_name(snapshot: Snapshot, of_parent: Sequence[Snapshot]) -> str:
-    """Return the name of the app's copy that a part's belongs to.
+    """Return the name of the parent's snapshot to which a component's snapshot belongs.
 
-    Copies without a reason are from when each had a name of its own; a part's was made first.
+    Snapshots without a reason date from when each had its own name; a component's came first.
     """
     later = [other.name for other in of_parent if not other.reason and other.name >= snapshot.name]
     return snapshot.name if snapshot.reason or not later else later[-1]
 
 
 def _merged(parent: str, release: str, name: str, by_app: dict[str, Snapshot]) -> Snapshot:
-    """:param release: the app's current release, which stays if only parts were copied."""
+    """Merge the snapshots of an app and its components into one.
+
+    :param release: the app's current release, which stays if only components were saved.
+    """
     snapshots = list(by_app.values())
     return replace(
         snapshots[0],

@@ -38,17 +38,19 @@ from ood.snapshots.loss_detection.startup import (
 
 
 class StartupSnapshotPolicy:
+    """Takes snapshots and watches for data loss when an app's start may alter its tables."""
+
     def __init__(self, deps: Dependencies) -> None:
         self._deps, self._store = deps, deps.store
         self._watch, self._facts = deps.watch_tables, deps.facts
 
     async def may_lose_data(self, name: str, app: App) -> bool:
-        """Whether an app's start may do so with these settings, which name its release."""
+        """Whether starting the release that ``app`` names may alter or empty tables."""
         startup = await self._startup(name, app)
         return startup.may_reshape or may_erase_at_start(app, startup)
 
     async def risk(self, name: str, old: App, new: App) -> DataRisk:
-        """Return that of a new release's first start, which may apply its new migrations."""
+        """Return the risk of a new release's first start, which may apply its new migrations."""
         if await self._later_migrations(name, new, old):
             return DataRisk.MIGRATION
         return DataRisk.START if await self.may_lose_data(name, new) else DataRisk.NONE
@@ -101,7 +103,10 @@ class StartupSnapshotPolicy:
         way_back = "there is no snapshot"
         if snapshot is not None:
             await conclude_snapshot(self._deps, name, snapshot, remarks.append)
-            way_back = f"to restore the data from before the rollback: {rollback_command(name, snapshot.name)}"
+            way_back = (
+                "to restore the data from before the rollback: "
+                f"{rollback_command(name, snapshot.name)}"
+            )
         watch = await self._watch(name, self._store.document.app(name), snapshot is not None)
         try:
             async with watch.during(START, remarks.append, A_TENTH):
@@ -121,9 +126,9 @@ class StartupSnapshotPolicy:
                 raise
             raise _with_remarks(
                 error,
-                f"warning: if the new migrations have run ({abbreviate_names(later)}), the previous release "
-                "will fail at its next start, for example after a reboot. Complete the update "
-                "soon, or restore the previous data",
+                f"warning: if the new migrations have run ({abbreviate_names(later)}), "
+                "the previous release will fail at its next start, for example after a reboot. "
+                "Complete the update soon, or restore the previous data",
             ) from None
 
     @asynccontextmanager
@@ -174,7 +179,7 @@ class StartupSnapshotPolicy:
             await self.record_losses(name, watch, warn)
 
     async def record_losses(self, name: str, watch: LossWatch, warn: Callable[[str], None]) -> None:
-        """Give an app that has lost rows as it started a snapshot before its later starts."""
+        """Turn on ``snapshotAtStart`` for an app that lost rows as it started."""
         app = self._store.document.apps.get(name)
         if not watch.found.rows or app is None or app.snapshot_at_start is not None:
             return

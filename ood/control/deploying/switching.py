@@ -37,6 +37,8 @@ from ood.model.values.node_versions import NodeChoice
 
 
 class ReleaseSwitcher:
+    """Switches an app's workers and persistent files from one release to another."""
+
     def __init__(
         self, deps: Dependencies, machines: Machines, access_rules: ReleaseAccessRules
     ) -> None:
@@ -140,7 +142,10 @@ class ReleaseSwitcher:
             await self._data.share(name, app, before)
 
     async def share_changing(self, name: str, release: str, note: Callable[[str], None]) -> None:
-        """Share what an app rewrites in its own directory, so that it stops for the last copy."""
+        """Mark the files that an app rewrites in its own directory as persistent.
+
+        The app is then stopped while they are copied for the last time.
+        """
         app = self._app(name)
         if app.release is None and app.cwd and app.is_program and self._machines.runs_here(app):
             await self._add_persistent(name, await self._data.changing(name, app, release), note)

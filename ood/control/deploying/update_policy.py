@@ -1,4 +1,4 @@
-"""Protects the data of an app and its parts during one update.
+"""Protects the data of an app and its components during one update.
 
 It takes one snapshot of them all, watches each stage that runs their code, and ends by saying what
 was lost and how to get it back.
@@ -43,7 +43,9 @@ Rehearse = Callable[[str, DeployOrder, DeploymentProgress, Mapping[str, str]], A
 
 
 class UpdateSnapshotPolicy:
-    """:param apps: the app, then its parts.
+    """Takes an update's snapshot when it is due, and reports how to restore lost data.
+
+    :param apps: the app, then its components.
     :param note: called with messages for the user.
     :param record: records the update's progress, in case it is interrupted.
     :ivar digests: those of the fetched sources, by app.
@@ -182,8 +184,8 @@ class UpdateSnapshotPolicy:
             self.has_losses = True
             self._record(gone=abbreviate_names(gone))
             self._note(
-                f"warning: {abbreviate_names(gone)} {'are' if gone[1:] else 'is'} gone from the database, "
-                "so the current release may be broken"
+                f"warning: {abbreviate_names(gone)} {'are' if gone[1:] else 'is'} gone "
+                "from the database, so the current release may be broken"
             )
         has_migrated = self._has_migrated
         has_run = self._has_data and (has_migrated or self._has_started)

@@ -1,6 +1,6 @@
-"""Frees disk space by removing what is ood's own, and can be made again or done without.
+"""Frees disk space by removing ood's own files that are reproducible or dispensable.
 
-It removes only what is listed here; so never an app's data, files that were set aside, copies or
+It removes only what is listed here; so never an app's data, files that were set aside, snapshots or
 backups.
 """
 
@@ -31,7 +31,10 @@ CACHES = (reuse.DIRECTORY, "cache-*/npm", "cache-*/yarn")
 
 
 class DiskCleanup:
-    """:ivar directories: where it can free space."""
+    """Frees disk space: removes build caches, unused Node.js, old releases and rotated logs.
+
+    :ivar directories: where it can free space.
+    """
 
     log = Logger()
 
@@ -106,7 +109,7 @@ class DiskCleanup:
         older, document = self._older(name), self._deps.store.document
         parent = document.app(name).part_of or ""
         if parent in document.apps and (returns_to := self._older(parent)[:1]):
-            # A part returns with its app, however often it was deployed by itself since.
+            # A component is rolled back with its parent, even past its own deployments.
             older = [record for record in older if record.time <= returns_to[0].time]
         in_use = self._deployments.releases_in_use(name)
         return [record.name for record in older[1:] if record.name not in in_use]

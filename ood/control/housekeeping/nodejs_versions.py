@@ -13,7 +13,7 @@ from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 
 
 class NodejsCommands:
-    """Implements ``ood node``."""
+    """Implements ``ood node``: lists, updates and prunes the Node.js versions of apps."""
 
     def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
         self._store, self._releases, self._versions = deps.store, deps.releases, deps.nodes

@@ -1,4 +1,4 @@
-"""Closes known vulnerabilities with a new release, on request or automatically."""
+"""Patches known vulnerabilities with a new release, on request or automatically."""
 
 from __future__ import annotations
 
@@ -39,7 +39,9 @@ UPDATES_KEPT = 50
 
 
 class SecurityUpdates:
-    """Implements ``ood audit``, ``ood update --security`` and the setting ``securityUpdates``.
+    """Scans apps for vulnerable packages, and deploys patched releases.
+
+    Implements ``ood audit``, ``ood update --security`` and the setting ``securityUpdates``.
 
     :param deploy: deploys an app as a recorded build.
     """
@@ -66,7 +68,7 @@ class SecurityUpdates:
     async def update(self, name: str, order: DeployOrder, report: OnStep) -> None:
         """Patch an app and its components. If one fails, the others are still patched.
 
-        :raises OodError: a hole that had to be closed is still open, or may be.
+        :raises OodError: a vulnerability that had to be patched is still open, or may be.
         """
         progress = DeploymentProgress(report, self._deps.clock)
         document = self._deps.store.document
@@ -110,7 +112,8 @@ class SecurityUpdates:
         for vulnerability in wanted:
             if all(other.key != vulnerability.key for other in after.holes if other.is_open):
                 progress.note(
-                    f"patched: {vulnerability.advisory} in {vulnerability.package} ({vulnerability.title})"
+                    f"patched: {vulnerability.advisory} in {vulnerability.package} "
+                    f"({vulnerability.title})"
                 )
         if has_malware:
             progress.note(f"warning: malware was installed, so {malware_advice(name)}")
@@ -223,8 +226,8 @@ def _still_open(name: str, vulnerability: Vulnerability) -> ReleaseError:
     quoted = quote(name)
     why = vulnerability.remedy or f"A developer has to upgrade it to {vulnerability.fixed_in}"
     return ReleaseError(
-        f"{vulnerability.package} {vulnerability.version} still has a {vulnerability.severity}-severity vulnerability: "
-        f"{vulnerability.title}. {why}",
+        f"{vulnerability.package} {vulnerability.version} still has a "
+        f"{vulnerability.severity}-severity vulnerability: {vulnerability.title}. {why}",
         (
             Remedy("until then you can take the app offline", f"ood maintenance {quoted} on"),
             Remedy("or protect it", f"ood password {quoted} NAME"),

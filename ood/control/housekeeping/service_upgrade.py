@@ -10,6 +10,7 @@ from ood.errors import ConflictError
 
 
 def upgrade_if_idle(deps: Dependencies, deployments: Deployments) -> Deferred[None]:
+    """Switch to the installed version of ood; fail if a deployment or command is running."""
     if deployments.busy:
         return fail(ConflictError("an app is being deployed", "try again when that is done"))
     for name in deps.commands.apps():

@@ -47,7 +47,10 @@ DATABASE_SECONDS_MAX = 30.0
 
 @dataclass
 class _Cached:
-    """:ivar basis: the app's release and snapshots; the figures expire when they change."""
+    """An app's last disk usage measurement, and when it expires.
+
+    :ivar basis: the app's release and snapshots; the figures expire when they change.
+    """
 
     storage: AppStorage = field(default_factory=AppStorage)
     basis: object = None
@@ -57,7 +60,10 @@ class _Cached:
 
 @implementer(IStorageReports)
 class StorageReports(BackgroundService):
-    """:param is_locked: whether a command is working on an app's files and databases."""
+    """Measures each app's disk usage on demand, and caches the results.
+
+    :param is_locked: whether a command is working on an app's files and databases.
+    """
 
     def __init__(
         self,
@@ -92,7 +98,7 @@ class StorageReports(BackgroundService):
         return replace(cached.storage, backup=self._backups().apps.get(name))
 
     async def measured(self, name: str) -> AppStorage:
-        """Like :meth:`of`, but wait for a measurement that is under way."""
+        """Return an app's disk usage, waiting for any measurement in progress."""
         while (storage := await self.of(name)).measuring:
             await deferLater(self._clock, WAIT_SECONDS)
         return storage

@@ -1,4 +1,4 @@
-"""The commands that clean up after a break-in."""
+"""The commands that clean up after an intrusion."""
 
 from __future__ import annotations
 
@@ -18,6 +18,8 @@ from ood.model.security.incidents import DismissedAlerts, RotationResult
 
 @implementer(IIncidentCommands)
 class IncidentCommands:
+    """The commands for incident response: dismiss intrusion alerts and rotate secrets."""
+
     def __init__(
         self, machines: Machines, intrusions: IntrusionMonitor, rotation: SecretRotation
     ) -> None:

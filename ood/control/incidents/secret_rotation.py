@@ -38,7 +38,9 @@ def _with_variables(document: Document, name: str, values: Mapping[str, str]) ->
 
 @dataclass
 class _Progress:
-    """:ivar stale: the apps whose workers have a secret that was replaced.
+    """The results of a secret rotation so far.
+
+    :ivar stale: the apps whose workers have a secret that was replaced.
     :ivar replaced: the logins whose passwords no longer work, each with its app.
     """
 
@@ -60,7 +62,9 @@ class _Progress:
 
 
 class SecretRotation:
-    """:param variables: returns each program's variables, with those in its ``.env`` files.
+    """Replaces an app's webhook secret, database passwords and generated variables.
+
+    :param variables: returns each program's variables, with those in its ``.env`` files.
     :param push_rotated: tells other machines of a webhook's new secret.
     """
 
@@ -82,7 +86,7 @@ class SecretRotation:
         self._variables = variables
 
     async def rotate(self, name: str, keep: Collection[str]) -> RotationResult:
-        """Renew the secrets of an app and its parts, and restart those that run.
+        """Rotate the secrets of an app and its components, and restart those that run.
 
         :param keep: variables to leave as they are.
         :raises OodError: nothing was changed.
@@ -224,6 +228,7 @@ def _with_password(document: Document, previous: str, password: str) -> Document
 
 
 def interrupted_rotation_findings(files: AppSecrets, name: str) -> Iterable[SecurityFinding]:
+    """Yield a security finding if the rotation of an app's secrets was interrupted."""
     if name in files.interrupted:
         yield SecurityFinding(
             kind=INTRUSION,

@@ -12,6 +12,8 @@ from ood.model.status import ACCESS_STREAM, LogLine
 
 
 class LogReader:
+    """Reads and follows an app's output or access log."""
+
     def __init__(self, deps: Dependencies) -> None:
         self._deps, self._store = deps, deps.store
 

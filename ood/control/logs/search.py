@@ -26,12 +26,12 @@ from ood.system.runner import Runner
 START_SECONDS = 60
 """Time allowed for the process to start on a busy machine; it then enforces its own timeout."""
 PROCESSES_MAX = 2
-"""Maximum number of concurrent searches: each uses a whole processor."""
+"""Maximum number of concurrent searches: each uses a whole CPU."""
 _TIME_PREFIX = re.compile(r"(?:[0-9]{4}[0-9T:.Z-]*)?")
 
 
 class SearchError(OodError):
-    """The search failed, for example by timing out."""
+    """A log search failed, for example by timing out."""
 
     code = "search"
 
@@ -73,7 +73,9 @@ class LogSearch:
 
 
 def parse_search(request: WebRequest) -> LogQuery:
-    """Parse a request's parameters, except the pattern: compiling one can take seconds.
+    """Parse a request's query string into a log search.
+
+    The pattern isn't compiled here, because that can take seconds.
 
     :raises InvalidError: they are invalid.
     """

@@ -29,7 +29,7 @@ NICENESS = 10
 
 
 class LogQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Parameters of a search.
+    """The parameters of a search in an app's log.
 
     :ivar lines: number of matching lines to return, counted from the end.
     :ivar first: whether to count them from the beginning instead.
@@ -50,7 +50,10 @@ class LogQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     seconds: int = SEARCH_SECONDS_MAX
 
     def pattern(self) -> re.Pattern[str] | None:
-        """:raises re.error: it is invalid."""
+        """Compile ``grep``, if it is set.
+
+        :raises re.error: it is invalid.
+        """
         flags = re.IGNORECASE if self.ignore_case else 0
         return None if self.grep is None else re.compile(self.grep, flags)
 
@@ -69,7 +72,7 @@ PROGRAM = HelperProgram(
 
 
 def main(request: SearchRequest) -> Sequence[Mapping[str, Any]]:
-    """Return the matching lines in the API's format."""
+    """Search an app's log within time and memory limits; return lines in the API's format."""
     from ood.cli.status.log_filter import LogFilter, all_matching_lines, last_matching_lines  # noqa: PLC0415
 
     home, app, wanted = Path(request.home), request.app, request.search

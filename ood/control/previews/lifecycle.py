@@ -44,7 +44,9 @@ class PreviewTooLargeError(ConflictError):
 
 @dataclass(kw_only=True)
 class PreviewLifecycle:
-    """In all methods, ``name`` is the app that the previews belong to.
+    """Creates, updates and removes previews: clones that follow an app's git branches.
+
+    In all methods, ``name`` is the app that the previews belong to.
 
     :ivar pass_on: in a cluster, ``pass_on(machine, name, event)`` queues an event there.
     """
@@ -93,7 +95,7 @@ class PreviewLifecycle:
         return previews_of(self._document, name).get(branch)
 
     async def _deploy(self, name: str, branch: str) -> str:
-        """Return the preview's URL."""
+        """Create or update a branch's preview; return its URL."""
         try:
             # In full, so that git can't take it for a tag, a commit or a fork's pull request.
             ref = REF.parse(BRANCH + branch)

@@ -19,6 +19,8 @@ SWEEP_SECONDS = 600.0
 
 
 class PreviewHandler(Protocol):
+    """Carries out queued work on branch previews: pushes, deletions and periodic checks."""
+
     async def handle(self, name: str, event: BranchEvent, *, here: bool) -> None:
         """Deploy or remove a branch's preview; with ``here``, on no other machine."""
 
@@ -27,6 +29,8 @@ class PreviewHandler(Protocol):
 
 
 class PreviewQueue(BackgroundService):
+    """Queues branch events and periodic checks of previews, one at a time for each app."""
+
     def __init__(self, store: IStore, clock: IReactorTime, work: PreviewHandler) -> None:
         super().__init__()
         self._store, self._clock, self._work = store, clock, work

@@ -24,6 +24,8 @@ RETRY_SECONDS = (2.0, 10.0)
 
 @dataclass(frozen=True)
 class PreviewReporter:
+    """Reports on branch previews in the action history, the app's log and commit statuses."""
+
     store: IStore
     clock: IReactorTime
     actions: ActionLog

@@ -108,7 +108,9 @@ class _Recording:
 
 @implementer(IBuilds)
 class BuildRecorder:
-    """:param directory: where the builds of all apps are recorded.
+    """Records each build's state and output on disk, and streams them to clients.
+
+    :param directory: where the builds of all apps are recorded.
     :param is_app: whether there is an app of this name.
     """
 

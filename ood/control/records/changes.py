@@ -32,7 +32,7 @@ def _what_happened(app: App, keys: tuple[str, ...]) -> str:
 
 
 class ConfigChangePublisher:
-    """Publishes the changes of each new document; subscribed to the store.
+    """A store subscriber that publishes an event for each change of the configuration.
 
     :param document: the current document.
     """

@@ -29,12 +29,12 @@ BEFORE_START = "the start"
 
 
 class UnfinishedDeployment(msgspec.Struct, frozen=True):
-    """A deployment of an app with its parts.
+    """The stored progress of a running or interrupted deployment of an app and its components.
 
     :ivar command: repeats it.
     :ivar release: the release with the code from before it; empty for the app's own directory.
     :ivar security: whether it keeps the sources of the current release.
-    :ivar copied: whether there is a copy of the data from before it.
+    :ivar copied: whether there is a snapshot of the data from before it.
     :ivar migrated: whether a release command has begun.
     :ivar started: whether a new release has been started.
     :ivar gone: the tables and columns that it had removed when it failed.
@@ -59,9 +59,11 @@ RecordProgress = Callable[..., None]
 
 
 class InterruptedDeployments(Service):
-    """A source of problems: deployments that were interrupted, or left old code on a new schema.
+    """Tracks deployments on disk, and reports interrupted ones as problems.
 
-    :param snapshots: returns an app's copies, newest first.
+    It also reports failed updates that left old code on a new schema.
+
+    :param snapshots: returns an app's snapshots, newest first.
     :param changed: called when a deployment has caused or solved a problem.
     """
 
@@ -79,7 +81,7 @@ class InterruptedDeployments(Service):
         self._is_stopping = False
 
     def stopService(self) -> None:
-        """From now on, a deployment fails because ood ends, and nobody hears of it."""
+        """Count deployments that fail from now on as interrupted: nobody sees their errors."""
         self._is_stopping = True
         super().stopService()  # type: ignore[no-untyped-call]
 
@@ -131,7 +133,7 @@ class InterruptedDeployments(Service):
                 self._changed()
 
     def forget(self, name: str) -> None:
-        """Call this when an app's code and data match again."""
+        """Clear an app's interrupted deployment, once its code and data match again."""
         if self._interrupted.pop(name, None):
             self._save()
             self._changed()
@@ -155,7 +157,7 @@ class InterruptedDeployments(Service):
     def _rollback_command(self, name: str, unfinished: UnfinishedDeployment) -> str:
         """Return the command that restores the data from before a deployment; may be empty.
 
-        It names the copy: after a security update or a part's, the default is a later one.
+        It names the snapshot: after a security update or a component's, the default is a later one.
         """
         snapshots = self._snapshots(name) if unfinished.copied else ()
         own = [

@@ -32,10 +32,12 @@ RECORDS = (
     f"{KEYS_DIRECTORY}/{{}}.{PUSH}",
     f"{KEYS_DIRECTORY}/{ROTATED}/{{}}",
 )
-"""Paths in ood's home. Unlike data, they don't keep another app from taking the name."""
+"""Paths in the state directory. Unlike data, they don't keep another app from taking the name."""
 
 
 class FileRenamer:
+    """Moves a renamed app's files, and keeps its former paths working through symlinks."""
+
     log = Logger()
 
     def __init__(self, home: StateDirectory) -> None:

@@ -14,7 +14,7 @@ from ood.model.http.rules import Maintenance
 
 
 class UnfinishedRename(msgspec.Struct, frozen=True):
-    """A rename, with the state to which its app returns."""
+    """An app rename in progress, with the state to restore afterwards."""
 
     rename: Rename
     running: bool
@@ -27,7 +27,10 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class RenameJournal:
-    """:raises StartupError: the file can't be read."""
+    """The on-disk record of completed app renames and the one in progress.
+
+    :raises StartupError: the file can't be read.
+    """
 
     def __init__(self, path: Path, store: IStore) -> None:
         self._path, self._store = path, store

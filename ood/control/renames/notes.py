@@ -1,4 +1,4 @@
-"""Says what a rename leaves to the administrator."""
+"""Lists the manual steps that remain after an app is renamed."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from ood.model.document import Document
 
 
 def notes_after_rename(before: Document, after: Document, rename: Rename) -> Iterator[str]:
+    """Yield notes on the domains, variables and webhooks to update after an app's rename."""
     old, new = rename.old, rename.new
     app, earlier = after.app(new), before.app(old)
     lost = {*earlier.hosts(old)} - ({*app.hosts(new)} - {*app.redirected_hosts})

@@ -48,7 +48,10 @@ from ood.traffic.history import TrafficHistory
 @implementer(IRenames)
 @dataclass(kw_only=True, eq=False)
 class RenameService(TaskService):
-    """:ivar is_cloning: returns whether a clone is being created."""
+    """Renames an app with its files, databases and user, completely or not at all.
+
+    :ivar is_cloning: returns whether a clone is being created.
+    """
 
     journal: RenameJournal
     files: FileRenamer
@@ -72,7 +75,7 @@ class RenameService(TaskService):
     log = Logger()
 
     def __post_init__(self) -> None:
-        """Put back the files of an interrupted rename, before other parts look for them."""
+        """Put back the files of an interrupted rename, before other subsystems look for them."""
         super().__init__()
         if (work := self.journal.unfinished) and not self.journal.is_committed(work.rename):
             with suppress(OSError):  # the recovery tries again

@@ -56,6 +56,7 @@ def check_unreferenced(document: Document, name: str) -> None:
 
 
 def check_job_can_run(name: str, app: App, job: str) -> None:
+    """Check that a cron job exists, and that its app is running with its tasks enabled."""
     quoted = quote(name)
     if job not in app.cron_jobs:
         raise NotFoundError(f"{name} has no cron job {job}", f"to list them: ood cron {quoted}")
@@ -182,7 +183,11 @@ def check_files(app: App) -> None:
 
 
 def check_can_scale(name: str, after: App, store_evidence: str) -> None:
-    """:raises ConflictError: the app is single-instance."""
+    """Check that an app can safely run more than one worker.
+
+    :param store_evidence: why several workers would lose data; empty if they wouldn't.
+    :raises ConflictError: the app is single-instance.
+    """
     if not store_evidence:
         return
     reason = f"{store_evidence}, so several workers would lose each other's changes"

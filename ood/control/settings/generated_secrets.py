@@ -13,11 +13,11 @@ from ood.model.deployment.build_variables import ACTIONS_KEY
 from ood.model.document import FOUND, App
 
 CHECKSUM_BYTES = 4
-"""End of a renewed value, by which ood knows its own from those that a user has set."""
+"""End of a rotated value, by which ood knows its own from those that a user has set."""
 
 
 def generated_variables(app: App) -> list[str]:
-    """Return the variables whose values ood has generated or renewed."""
+    """Return the variables whose values ood has generated or rotated."""
 
     def is_generated(name: str, value: str) -> bool:
         if not (GENERATED_BASE64 if name == ACTIONS_KEY else GENERATED).fullmatch(value):
@@ -31,7 +31,10 @@ def generated_variables(app: App) -> list[str]:
 
 
 def with_rotated_secrets(app: App, former: App | None) -> App:
-    """Give ``app`` a deleted app's renewed secrets; its releases may record stolen ones."""
+    """Return ``app`` with the rotated secrets of ``former``, a deleted app of the same name.
+
+    The deleted app's releases may still record the stolen values.
+    """
     if former is None or not app.is_program:
         return app
     names = (
@@ -45,5 +48,6 @@ def _with_checksum(random: bytes) -> bytes:
 
 
 def new_secret_value(name: str) -> str:
+    """Return a random secret for a variable, with a checksum that marks it as generated."""
     raw = _with_checksum(secrets.token_bytes(SECRET_BYTES - CHECKSUM_BYTES))
     return b64encode(raw).decode() if name == ACTIONS_KEY else raw.hex()

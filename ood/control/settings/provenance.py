@@ -33,26 +33,26 @@ PERSISTENT_KEY = "shared"
 SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
 ACCESS_KEYS = frozenset({"basicAuth", "basicAuthPaths", "allow", "deny", "rules"})
-"""The keys whose guards apply as soon as, and as long as, a release may answer."""
+"""The keys whose access rules apply as soon as, and as long as, a release may answer."""
 _UPLOAD = re.compile(rf"/{UPLOADS_DIRECTORY}/[0-9a-f]+/[^/]+\Z")
 _OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.values()))
 """Values that describe ood's proxy and databases."""
 
 
 class LooseningKey(str):
-    """An overruled key whose value would have loosened another of the user's settings."""
+    """The name of a release's setting that was overruled because it would loosen the user's."""
 
     __slots__ = ()
 
 
 def with_persistent_paths(app: App, paths: Iterable[str]) -> App:
-    """Add shared paths, independently of the release."""
+    """Return ``app`` with more persistent paths, which stay when its release changes."""
     origins = {key: origin for key, origin in app.origins.items() if key != PERSISTENT_KEY}
     return msgspec.structs.replace(app, shared=(*app.shared, *paths), origins=origins)
 
 
 def without_release(app: App) -> App:
-    """Return ``app`` without its release's settings."""
+    """Return ``app`` with only the user's settings, not those that its release supplied."""
     if not app.origins:
         return app
     plain = _without(to_plain(app), app.origins)
@@ -99,9 +99,9 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
 
 
 def tighten_access_rules(document: Document) -> Document:
-    """Return a document in which no release loosens a user's guards.
+    """Return a document in which no release loosens a user's access rules.
 
-    An earlier ood allowed that, and a user may add guards by editing the document's file.
+    An earlier ood allowed that, and a user may add access rules by editing the document's file.
     """
     for name, app in document.apps.items():
         supplied = (key for key, origin in app.origins.items() if origin != BY_HAND)
@@ -172,7 +172,7 @@ def _added_access_rule(app: App, key: str, old: Any, new: Any) -> Any:
 
 
 def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
-    """Return ``app`` after a user's ``changes``, with their origin."""
+    """Mark the settings in ``changes`` as set by the user, so that no release overrides them."""
     if app.release is None:
         return app
     plain = to_plain(app)
@@ -190,7 +190,7 @@ def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
 
 
 def without_unset_variables(before: App, app: App, changes: Mapping[str, Any]) -> App:
-    """Remove for good the detected variables that ``changes`` unset.
+    """Permanently remove the auto-detected environment variables that ``changes`` unset.
 
     Unsetting all of ``env``, or a user's own value, restores a detected one unless it may be a
     switch.
@@ -293,7 +293,7 @@ def _attributed(fault: Fault, origins: Mapping[str, str]) -> Fault:
 
 
 def complete_order(app: App, order: DeployOrder) -> DeployOrder:
-    """Fill in ``order`` from the app's settings and earlier answers."""
+    """Fill in a deployment order's source, ref and answers from the app's settings."""
     if app.source is None:
         return order
     answers = {**app.answers, **order.answers}
@@ -330,7 +330,7 @@ def configure_for_release(
 def describe_release_settings(
     name: str, release: Release, overruled: tuple[str, ...]
 ) -> Iterator[str]:
-    """Describe a release, and the settings that a user has changed."""
+    """Yield notes on a release's settings, including those that the user's own overrule."""
     yield from release.notes
     if release.config:
         yield f"settings from {release.config_file}: {', '.join(release.config)}"

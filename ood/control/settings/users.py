@@ -58,7 +58,7 @@ def _check_accessible(name: str, directory: Path) -> None:
 def with_default_users(
     before: Document, document: Document, new_user: Callable[[str], str]
 ) -> Document:
-    """If ood is root, return a document in which programs have a user.
+    """Assign a system user to each program in ``document`` that lacks one, if ood is root.
 
     Programs that an earlier version of ood ran as root continue to do so: they have no user in
     ``before``.

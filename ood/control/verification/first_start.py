@@ -52,7 +52,7 @@ NO_VISIT = PageVisit((PageResponse(None),))
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
 EARLIER_LINES_READ = 1000
-"""The same for an app that has served for a while: a few dozen errors with their stacks."""
+"""Lines to read for an app that has served for a while: a few dozen errors with their stacks."""
 LINES_SHOWN = 10
 """Lines of the app's log in an error, which usually contain a stack trace."""
 DISTRUSTS = re.compile(r'"trustProxyHeaders" was not set up')
@@ -63,6 +63,7 @@ NOT_RENDERED = (
 
 
 def error_grace_seconds(visit: PageVisit) -> float:
+    """Return how long to retry a home page that returned an error; 0 if it didn't."""
     return scaled_wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
 
 
@@ -92,7 +93,9 @@ def _missing_frontend(name: str, directory: str) -> list[str]:
 
 
 class FirstStartCheck:
-    """:param events: reports deaths.
+    """Checks that a newly started app stays up and that its home page works.
+
+    :param events: reports deaths.
     :param logs: the apps' logs.
     :param logins: returns the values for placeholders of an app's databases.
     :param latest_facts: returns the result of an app's last source analysis, if there is one.

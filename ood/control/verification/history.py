@@ -15,7 +15,10 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 class HomePageHistory:
-    """Other apps may never answer it, as one that only takes POST requests or WebSockets."""
+    """A persistent record of the apps whose home page has ever answered ood's check.
+
+    Some apps never answer it, such as those that take only POST requests or WebSockets.
+    """
 
     def __init__(self, path: Path) -> None:
         self._file = RecordFile(path, _Record, LIST_BYTES_MAX)

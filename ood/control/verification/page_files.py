@@ -10,7 +10,7 @@ FILES_MAX = 4
 
 _COMMENT = re.compile(r"<!--(?:.*?-->|.*)", re.DOTALL)
 _PATH = r"""["']?((?!//)[\w./@~+-]{1,200})(?=[?"'\s>])"""
-"""An attribute value that is a path on the same app."""
+"""An attribute value that is a path on the same origin."""
 _BASE = re.compile(rf"<base\s[^>]{{0,200}}?\bhref={_PATH}", re.IGNORECASE)
 _SCRIPT = re.compile(rf"<script(?:\s[^>]{{0,200}}?)?\ssrc={_PATH}", re.IGNORECASE)
 _STYLE = re.compile(
@@ -20,7 +20,7 @@ _STYLE = re.compile(
 
 
 def find_page_assets(html: str, path: str) -> list[str]:
-    """Return the first scripts and style sheets that the page at ``path`` loads from its app."""
+    """Return the first scripts and style sheets that the page at ``path`` loads from its origin."""
     html = _COMMENT.sub("", html)
     base = urljoin(path, next(iter(_BASE.findall(html)), ""))
     found: list[str] = []

@@ -1,4 +1,4 @@
-"""Adds what an app's plan knows to the failure of its start."""
+"""Adds remedies to the error of an app that failed to start."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ from ood.model.plan import START, Plan
 
 @contextmanager
 def start_command_hint(name: str, plan: Plan, *, is_new: bool = False) -> Iterator[None]:
-    """Add the start command's origin, and the way to change it, to a crash or a missing script.
+    """Add a remedy for changing the start command to a failed start's error in the block.
+
+    This applies to a crash or a missing script, and says where the command came from.
 
     :param is_new: whether the failure leaves no app to configure.
     """
@@ -40,6 +42,6 @@ def _is_failed_start(error: OodError) -> bool:
 
 
 def suggest_databases(error: WorkerError, name: str, engines: Sequence[str]) -> None:
-    """Name the databases that a failed app seems to lack, unless its error already does."""
+    """Add a remedy to ``error`` for each missing database that it doesn't mention yet."""
     new = (engine for engine in engines if add_command(name, engine) not in str(error))
     error.set_remedies(*(likely_need_advice(name, engine) for engine in new), *error.remedies)
