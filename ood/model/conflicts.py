@@ -20,7 +20,10 @@ PUBLIC = ("settings.httpPort", "settings.httpsPort")
 
 
 def check_conflicts(document: Document) -> None:
-    """:raises InvalidError: with all errors of :func:`find_conflicts`."""
+    """Check a configuration for conflicting ports, names and settings.
+
+    :raises InvalidError: with all errors of :func:`find_conflicts`.
+    """
     faults = find_conflicts(document)
     if faults:
         raise InvalidError(faults)
@@ -177,6 +180,7 @@ def _listeners(settings: Settings, *, root: bool | None) -> tuple[list[Fault], d
 
 
 def former_name_fault(former: str, name: str) -> Fault:
+    """Return the error for using ``former``, which the renamed app ``name`` still reserves."""
     release = f"ood config -a {quote(name)} --unset formerNames (see: ood help domains)"
     problem = f"{former} is reserved as a former name of {name}"
     return Fault(f"apps.{name}.formerNames", problem, f"another name, or this one after {release}")

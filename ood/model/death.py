@@ -21,14 +21,16 @@ class RequestInFlight(msgspec.Struct, frozen=True, kw_only=True, rename="camel")
 
 
 class OutOfMemory(msgspec.Struct, frozen=True):
-    """Why a process was killed for its memory use, and what to do about it."""
+    """An explanation of why a process was killed for its memory use, with advice."""
 
     text: str
     advice: str
 
 
 class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar time: RFC 3339 in UTC with milliseconds.
+    """A report on a worker's unexpected exit, with its cause and last log lines.
+
+    :ivar time: RFC 3339 in UTC with milliseconds.
     :ivar instance: the worker's number within the app.
     :ivar pid: process id; ``None`` if there was no process.
     :ivar reason: exit status or signal, or why ood ended the worker, in words.
@@ -91,7 +93,7 @@ class ScalingEvent(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SandboxDenial(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that a sandboxed app tried, and was not allowed to do.
+    """An operation that an app attempted and its sandbox denied.
 
     :ivar time: RFC 3339 in UTC with milliseconds.
     :ivar action: ``run``, ``write``, ``read``, ``change`` (its code), ``connect`` or ``fork``.
@@ -113,7 +115,7 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar deaths: newest first.
     :ivar pattern: what they have in common, for people; may be empty.
     :ivar resizings: newest first.
-    :ivar refusals: what confinement has refused, newest first.
+    :ivar refusals: the operations that the sandbox has denied, newest first.
     :ivar needs: the databases, tables and logins that the app lacks, each with its remedy.
     :ivar symptoms: otherwise, the signs that it fails while it runs.
     """

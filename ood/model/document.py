@@ -1,7 +1,7 @@
 """The document: the whole configuration, in typed values.
 
-The store keeps the document, and every part applies it. Only values that differ from their default
-are stored, so that better defaults reach everybody who didn't choose otherwise.
+The store keeps the document, and every subsystem applies it. Only values that differ from their
+default are stored, so that better defaults reach everybody who didn't choose otherwise.
 """
 
 from __future__ import annotations
@@ -63,17 +63,17 @@ class App(AppSettings, frozen=True, dict=True):
 
     @property
     def is_program(self) -> bool:
-        """Whether ood runs a program for it."""
+        """Whether ood runs a program for this app."""
         return self.type in PROGRAMS
 
     @property
     def has_workers(self) -> bool:
-        """Whether it has workers that ood keeps running."""
+        """Whether the app has workers that ood keeps running."""
         return self.type in LONG_RUNNING
 
     @property
     def serves_http(self) -> bool:
-        """Whether visitors can reach it."""
+        """Whether visitors can reach the app."""
         return self.type in HTTP_TYPES
 
     @property
@@ -102,7 +102,7 @@ class App(AppSettings, frozen=True, dict=True):
 
     def worker_range(self) -> tuple[int, int]:
         """Return the smallest and the largest number of workers; ``max`` is one for each usable
-        processor.
+        CPU.
         """
         if isinstance(self.instances, int):
             return self.instances, self.instances
@@ -163,14 +163,14 @@ class App(AppSettings, frozen=True, dict=True):
 
     @property
     def restricts_paths(self) -> bool:
-        """Whether it admits other clients at some paths than at others."""
+        """Whether the app has access rules for specific paths."""
         return bool(self.basic_auth_paths) or any(
             rule.is_access_rule for rule in self.rules.values()
         )
 
     @property
     def restricts_access(self) -> bool:
-        """Whether it may refuse a client."""
+        """Whether the app may refuse a client."""
         limits = (self.basic_auth, self.allow, self.deny, self.client_ca, self.rate_limit)
         return any(limits) or self.maintenance is not None or self.restricts_paths
 
@@ -215,24 +215,29 @@ EVERY_REQUEST = keys_where(App, lambda key: key.proxied)
 """Keys that make ood proxy every request, so that no connection is handed off."""
 
 CLOSED = App(maintenance=Maintenance())
-"""Stands in for an app whose guards are unknown."""
+"""Stands in for an app whose access rules are unknown."""
 
 
 class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The whole configuration, as in ``config.json``: settings, apps and balancer services."""
+
     schema: int = SCHEMA_VERSION
     settings: Settings = Settings()
     apps: Mapping[str, App] = {}
     services: tuple[Service, ...] = ()
 
     def app(self, name: str) -> App:
-        """:raises NotFoundError: there is no such app."""
+        """Return the settings of the app ``name``.
+
+        :raises NotFoundError: there is no such app.
+        """
         app = self.apps.get(name)
         if app is None:
             raise unknown_app(name, self.apps)
         return app
 
     def components(self, name: str) -> tuple[str, ...]:
-        """Return the apps that are parts of the app ``name``."""
+        """Return the apps that are components of the app ``name``."""
         return tuple(one for one, app in self.apps.items() if app.part_of == name != one)
 
     def former_names(self) -> dict[str, str]:
@@ -240,9 +245,9 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return {former: name for name, app in self.apps.items() for former in app.former_names}
 
     def ancestors(self, name: str) -> tuple[App, ...]:
-        """Return the app that the app ``name`` is a part of, that app's app, and so on.
+        """Return the parent of the component ``name``, that app's parent, and so on.
 
-        One that doesn't exist counts as :data:`CLOSED`, since its guards are unknown.
+        A missing parent counts as :data:`CLOSED`, since its access rules are unknown.
         """
         return tuple(self.apps.get(parent, CLOSED) for parent in self._above(name))
 
@@ -257,7 +262,7 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return names[1:]
 
     def inherits_access_rules(self, name: str) -> bool:
-        """Whether the app ``name`` is a part of an app that may refuse a client."""
+        """Whether the app ``name`` is a component of an app that may refuse a client."""
         return self.apps[name].serves_http and any(
             parent.restricts_access for parent in self.ancestors(name)
         )
@@ -307,6 +312,10 @@ def free_port(document: Document, is_free: Callable[[int], bool] = lambda _: Tru
 
 
 def app_urls(name: str, document: Document, root: bool) -> tuple[str, ...]:
+    """Return the URLs at which an app can be reached, ending with its loopback port.
+
+    :param root: whether the service runs as root, which decides the default ports.
+    """
     app = document.apps[name]
     if not app.serves_http:
         return ()

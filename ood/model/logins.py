@@ -41,7 +41,9 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ServerProfile(msgspec.Struct, frozen=True, kw_only=True):
-    """What a server for clones copies from production's, so that apps behave the same on both.
+    """The settings that a database server for clones copies from production's.
+
+    They make apps behave the same on both.
 
     :ivar version: the major version, if several can be installed.
     :ivar script: statements for the administrator, which can be repeated.
@@ -62,7 +64,10 @@ SECRET_FILE = "/proc/self/fd/3"  # noqa: S105 - a path
 
 
 class LayoutQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """A client and its input, which print a line for each table that changes when it is altered."""
+    """A database client command and its query, for detecting tables altered during a dump.
+
+    It prints a line for each table, which changes when the table is altered.
+    """
 
     arguments: tuple[str, ...]
     text: str
@@ -86,7 +91,7 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConnectionUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """An app's connections to a server that it shares with others.
+    """The number of an app's connections to a shared database server, and its limit.
 
     :ivar title: the kind of server, such as ``PostgreSQL``.
     """
@@ -129,7 +134,9 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class DumpFile(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar name: a name under which to save it.
+    """The description of a finished database dump.
+
+    :ivar name: a name under which to save it.
     :ivar gaps: sentences on what it lacks.
     """
 

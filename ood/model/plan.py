@@ -39,7 +39,7 @@ SUGGESTIONS_PRINTED = 3
 
 
 class PlanEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """One thing that ood does to an app.
+    """An entry in a deployment plan, such as a command or variable, with its evidence.
 
     :ivar kind: node, directory, install, build, release, start, database, variable, secret, edit
         or setting.
@@ -65,7 +65,7 @@ class PlanEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Suggestion(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that ood has noticed, and leaves to the administrator.
+    """A recommendation in a deployment plan, which ood leaves to the administrator.
 
     :ivar text: one sentence, which stays the same while its cause does.
     :ivar command: applies it; may be empty.
@@ -80,7 +80,9 @@ class Suggestion(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar entries: what ood does.
+    """A deployment plan: everything that a deployment does, with the reasons.
+
+    :ivar entries: what ood does.
     :ivar suggestions: what it doesn't apply, warnings first.
     """
 
@@ -96,7 +98,7 @@ class PlanChanges(Plan, frozen=True, kw_only=True):
 
     :ivar removed: entries that no longer apply.
     :ivar omitted: the number of further suggestions.
-    :ivar part: the linked app whose plan it is; empty for the app that is being deployed.
+    :ivar part: the component whose plan it is; empty for the app that is being deployed.
     """
 
     removed: tuple[PlanEntry, ...] = ()
@@ -115,7 +117,7 @@ def merge_plans(*plans: Plan) -> Plan:
 
 
 def fill_pending_entries(plan: Plan, earlier: Plan) -> Plan:
-    """Give pending entries without a value the one that an earlier build has found."""
+    """Fill in plan values that are known only after a build, using an earlier plan's."""
     known = {entry.key: entry.value for entry in earlier.entries}
     entries = (
         msgspec.structs.replace(entry, value=known.get(entry.key, ""))

@@ -1,7 +1,7 @@
 """The app's own settings file: ``ood.json``, or the key ``ood`` in ``package.json``.
 
-It has the keys of ``ood config -a``, but is written by the app's developer. Keys that aren't
-marked ``in_project`` are ignored, and so are values that would give the developer more rights than
+It has the keys of ``ood config -a``, but is written by the app's developer. Keys that aren't marked
+``in_project`` are ignored, and so are values that would give the developer more permissions than
 the app has.
 """
 
@@ -38,7 +38,9 @@ _PASSWORD = re.compile(r"://[^/@\s]*:[^/@\s]+@")
 
 @dataclass(frozen=True)
 class ProjectConfig:
-    """:ivar name: the file's name; empty if there is none.
+    """The settings read from a project's ``ood.json`` or ``package.json``.
+
+    :ivar name: the file's name; empty if there is none.
     :ivar config: the accepted configuration, as it would be stored.
     :ivar notes: what was ignored, and why.
     """
@@ -49,7 +51,7 @@ class ProjectConfig:
 
 
 def read_project_config(app: str, text: Callable[[str], str | None]) -> ProjectConfig:
-    """Read the app file of ``app``.
+    """Read an app's settings from its ``ood.json``, or the key ``ood`` in ``package.json``.
 
     :param text: returns the content of a file of the release; None if there is none.
     :raises InvalidError: the file is unreadable or has an invalid value; includes file and line.
@@ -141,6 +143,7 @@ def _paths(key: str, value: Any) -> Iterable[str]:
 
 
 def escapes_release(path: str) -> bool:
+    """Whether a path is absolute or leads out of the release's directory."""
     return path.startswith("/") or posixpath.normpath(path).split("/")[0] == ".."
 
 
@@ -151,7 +154,7 @@ def _hosts(key: str, value: Any) -> list[str]:
 
 
 def export_project_config(name: str, values: Mapping[str, Any]) -> tuple[dict[str, Any], list[str]]:
-    """Return the configuration of the app ``name`` for its own file.
+    """Return the settings of the app ``name`` that can be written to its ``ood.json``.
 
     :param values: values that differ from their default.
     :return: the configuration, and keys that were left out because they may be secret: the file is

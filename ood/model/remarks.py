@@ -73,7 +73,7 @@ def not_ready_text(cause: str, subject: str = "it") -> str:
 
 
 def about_app(app: Mapping[str, Any], trouble: str) -> str:
-    """Prefix trouble with its app's name, which becomes the subject if the app is not ready."""
+    """Prefix a status message with its app's name, which replaces "it" in "it is not ready"."""
     if trouble in trouble_with(app, NOT_READY):
         return f"{app['name']}{trouble.removeprefix('it')}"
     return f"{app['name']}: {trouble}"

@@ -49,7 +49,7 @@ _IPV4_ID = re.compile(r"\d{1,3}(_\d{1,3}){3}\Z")
 
 
 class Check(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A health check of a service's servers.
+    """A health check for the servers of a load balancer service.
 
     :ivar type: ``tcp`` connects, ``http`` and ``https`` fetch ``path``, ``udp`` sends a datagram,
         ``script`` runs a command.
@@ -84,7 +84,7 @@ class Check(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Server(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A machine and port, or an app of ood, that takes a service's connections.
+    """A backend of a load balancer service: a host and port, or one of ood's apps.
 
     :ivar app: the app's name; its address is looked up when it is needed, and ``host`` and ``port``
         are empty in the configuration.
@@ -120,7 +120,7 @@ class Server(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An address and port (or firewall mark) and the servers behind it.
+    """A load balancer service: an address and port (or firewall mark), and its servers.
 
     :ivar persistence: seconds for which a client stays with its server; 0 is off.
     :ivar netmask: clients in the same network count as one: a mask for IPv4 (empty is
@@ -266,11 +266,12 @@ def pack_ip(host: str) -> bytes:
 
 
 def host_id(host: str) -> str:
+    """Return an IP address as it appears in balancer IDs, with underscores as separators."""
     return host.replace(".", "_").replace(":", "_")
 
 
 def host_of_id(text: str) -> str | None:
-    """Reverse :func:`host_id`; return None if that is impossible."""
+    """Return the IP address that :func:`host_id` encoded; None if ``text`` is invalid."""
     host = text.replace("_", "." if _IPV4_ID.match(text) else ":")
     parsed = parse_ip(host)
     return host if parsed is not None and str(parsed) == host else None

@@ -22,7 +22,7 @@ being obtained; ``failed``: they couldn't be; ``terms``: the CA's terms haven't 
 
 
 class CertificateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A certificate, or a missing one. Never contains a key.
+    """The state of a TLS certificate, which may still be missing. Never contains a key.
 
     :ivar name: the name for which it was requested, or the first one in a file.
     :ivar names: the host names for which it is valid.
@@ -92,22 +92,24 @@ ACCESS_STREAM = "access"
 
 
 class WorkerStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar instance: the worker's number within the app, from 0 (``NODE_APP_INSTANCE``).
+    """The state, resource usage and request statistics of one worker.
+
+    :ivar instance: the worker's number within the app, from 0 (``NODE_APP_INSTANCE``).
     :ivar pid: process id; ``None`` while there is no process.
     :ivar state: one of :data:`WORKER_STATES`.
     :ivar via: how connections reach it: ``guard``, ``cluster``, ``port`` or ``""``.
     :ivar uptime_ms: milliseconds since its start.
     :ivar restarts: number of restarts of this instance after a death.
-    :ivar cpu_percent: recent processor use of the whole process tree.
+    :ivar cpu_percent: recent CPU usage of the whole process tree.
     :ivar memory_bytes: resident memory of the whole process tree.
-    :ivar requests: number of answered requests, if the guard counts them.
+    :ivar requests: number of answered requests, if the preload module counts them.
     :ivar requests_per_second: the same over the last second.
     :ivar errors_per_second: responses with a status of 500 or more, over the last 10 s.
     :ivar latency_p50_ms: median duration of requests in the last 10 s; None without any.
     :ivar latency_p95_ms: 95th percentile.
     :ivar latency_p99_ms: 99th percentile.
     :ivar loop_lag_ms: longest delay of its event loop in the last reported second; None without a
-        guard.
+        preload module.
     :ivar unacknowledged: connections handed over that it has not acknowledged.
     :ivar dropped: connections that it refused for lack of file descriptors; others got them.
     :ivar reason: why it is not online, for people; may be empty.
@@ -136,7 +138,7 @@ class WorkerStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A server of an app of type proxy.
+    """The state and request counts of an upstream server.
 
     :ivar address: as configured.
     :ivar state: ``online``, ``launching`` (unknown yet) or ``errored``.
@@ -161,7 +163,9 @@ class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class JobRun(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar started: RFC 3339 in UTC with milliseconds.
+    """A completed run of a job.
+
+    :ivar started: RFC 3339 in UTC with milliseconds.
     :ivar duration_ms: how long it ran.
     :ivar outcome: ``succeeded``, ``failed``, ``stopped`` by a user, or ``ended``: unknown, because
         ood was killed and restarted meanwhile.
@@ -175,7 +179,9 @@ class JobRun(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class JobStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar schedule: its cron expression; empty if it only runs on demand.
+    """A job's schedule, with its next and last run.
+
+    :ivar schedule: its cron expression; empty if it only runs on demand.
     :ivar next_run: RFC 3339 in the time zone of its schedule; None if nothing is planned.
     :ivar last_run: the last completed run.
     """
@@ -222,7 +228,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Remark(msgspec.Struct, frozen=True):
-    """An entry of an app's ``trouble``, with a code by which programs recognize it.
+    """A warning in an app's status (``trouble``), with a machine-readable code.
 
     :ivar code: ``not_ready``, ``home_page_fails``, ``home_page_loops`` or ``members_missed``.
     :ivar text: the entry, for people.
@@ -241,7 +247,7 @@ class Remark(msgspec.Struct, frozen=True):
 
 
 class CacheStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The cache for an app's responses.
+    """The statistics of an app's response cache.
 
     :ivar hits: requests served from the cache since the service started.
     :ivar misses: cacheable requests that were passed to the app.
@@ -256,7 +262,9 @@ class CacheStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar state: ``stopped``, ``online`` (all wanted workers answer), or the state of the least
+    """The current state of an app, with its workers, traffic and problems.
+
+    :ivar state: ``stopped``, ``online`` (all wanted workers answer), or the state of the least
         healthy worker. A job is ``online`` while it runs; otherwise ``scheduled``, ``idle`` if it
         has no schedule, or ``errored`` if its last run failed. ``asleep``: without workers until
         its next visitor.
@@ -280,7 +288,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar certificate: its HTTPS state; ``None`` if HTTPS is off.
     :ivar maintenance: set during maintenance.
     :ivar advice: recommendations.
-    :ivar parts: other apps that belong to it.
+    :ivar parts: its components.
     :ivar node: the version of Node that it gets, or ``system`` if unknown; only for programs.
     :ivar clone_of: the app that it is a clone of; empty if it is none.
     :ivar preview_of: the app that it is a preview of; empty if it is none.
@@ -290,7 +298,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar job: its runs, if it is of type job.
     :ivar tasks: its cron jobs and background workers.
     :ivar cache: the use of its cache, if it has one.
-    :ivar findings: known critical holes, and signs of a break-in.
+    :ivar findings: known critical vulnerabilities, and intrusion alerts.
     :ivar problems: the problems that affect it.
     """
 
@@ -377,7 +385,7 @@ class HistoryPoint(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar errors_per_second: responses with a status of 500 or more.
     :ivar latency_p50_ms: median duration of requests; None without any.
     :ivar latency_p95_ms: 95th percentile in the worst minute.
-    :ivar cpu_percent: processor use of all workers.
+    :ivar cpu_percent: CPU usage of all workers.
     :ivar memory_bytes: maximum memory of all workers.
     """
 
@@ -391,7 +399,9 @@ class HistoryPoint(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class StatsHistory(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar step_seconds: length of each point's period.
+    """A time series of an app's request and resource statistics.
+
+    :ivar step_seconds: length of each point's period.
     :ivar points: oldest first; periods in which nothing ran are left out.
     :ivar current: the seconds since the last full minute; None if nothing ran.
     """

@@ -15,7 +15,7 @@ from ood.model.values.kinds import show_value
 
 
 def unknown_zones(app: App) -> dict[str, str]:
-    """Return the unknown zones by the key of their setting."""
+    """Return the time zones in an app's settings that this machine lacks, by setting."""
     jobs = {f"cronJobs.{name}": job.timezone for name, job in app.cron_jobs.items()}
     zones = {"timezone": app.timezone, **jobs}
     return {key: zone for key, zone in zones.items() if zone and not _is_known(zone)}
@@ -30,7 +30,10 @@ def _is_known(zone: str) -> bool:
 
 
 def check_new_zones(stored: Document, app: App) -> None:
-    """:raises InvalidError: ``app`` has an unknown zone that isn't stored yet."""
+    """Check that an app introduces no time zone that this machine doesn't know.
+
+    :raises InvalidError: ``app`` has an unknown zone that isn't stored yet.
+    """
     faults = [
         Fault(key, f"{show_value(zone)} is not a known time zone", TIMEZONE.allowed)
         for key, zone in unknown_zones(app).items()

@@ -1,1 +1,1 @@
-"""Who may reach an app, and how a change of settings affects that."""
+"""Access to apps, and how a change of settings affects it."""

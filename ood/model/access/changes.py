@@ -25,7 +25,7 @@ NAMED_MAX = 5
 
 
 def opened_access_warnings(before: Document, after: Document) -> list[str]:
-    """Describe, in sentences, how the apps of ``before`` are less guarded in ``after``."""
+    """Return warnings about the access rules that a configuration change loosens."""
     found: list[str] = []
     for name, app in after.apps.items():
         old = before.apps.get(name)
@@ -55,7 +55,7 @@ def _allowing_proxies(document: Document) -> set[str]:
 
 
 def opened_path_warnings(name: str, before: App, after: App) -> Iterator[str]:
-    """Yield a sentence for each path that is opened, or that a new guard above it doesn't cover."""
+    """Yield a warning for each URL path that a change opens up or a new rule leaves open."""
     paths = sorted(access_rule_paths(before) | access_rule_paths(after))
     old = {path: access_at(before, path) for path in paths}
     new = {path: access_at(after, path) for path in paths}

@@ -1,4 +1,4 @@
-"""Who has access to an app at a path, by its settings."""
+"""Computes the access rules in effect at each URL path of an app."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from ood.model.values.networks import EVERYBODY, Network
 
 
 class AddressFilter:
-    """``allow`` and ``deny``, asked about whole networks."""
+    """Decides whether ``allow`` and ``deny`` lists admit a network; the longest prefix wins."""
 
     def __init__(self, allow: Iterable[str] | None, deny: Iterable[str] | None) -> None:
         self.decisions = {ip_network(text): True for text in allow or ()}
@@ -31,13 +31,16 @@ class AddressFilter:
 
 
 def networks_of(*lists: AddressFilter) -> list[Network]:
-    """Return networks such that every address is treated like the narrowest one around it."""
+    """Return the networks listed in the filters, plus those for all of IPv4 and IPv6.
+
+    Each filter treats an address like the narrowest of these networks that contains it.
+    """
     listed = (network for addresses in lists for network in addresses.decisions)
     return list(dict.fromkeys((*map(ip_network, EVERYBODY), *listed)))
 
 
 class PathAccess(msgspec.Struct, frozen=True):
-    """The guards at one path.
+    """The access rules in effect at one URL path of an app.
 
     :ivar users: who may log in; empty if no password is needed.
     """
@@ -50,16 +53,18 @@ class PathAccess(msgspec.Struct, frozen=True):
 
 
 def access_rule_paths(app: App) -> set[str]:
-    """Return the paths at which access may differ from that above, without a final slash."""
+    """Return the URL paths at which an app's access rules may change, without final slashes."""
     ruled = (path for path, rule in app.rules.items() if rule.is_access_rule)
     return {"", *(path.rstrip("/") for path in (*ruled, *app.basic_auth_paths))}
 
 
 def is_within(path: str, prefix: str) -> bool:
+    """Whether a URL path is ``prefix`` or below it."""
     return is_below(path.encode(), prefix.rstrip("/").encode())
 
 
 def access_at(app: App, path: str) -> PathAccess:
+    """Return the access rules in effect at a URL path, including inherited ones."""
     here = app
     for prefix in sorted((prefix for prefix in app.rules if is_within(path, prefix)), key=len):
         here = here.with_rule(prefix, app)

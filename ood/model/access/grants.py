@@ -1,4 +1,4 @@
-"""Which apps a user or token that is limited to some apps has access to.
+"""Grants, which give a limited user or token access to specific apps.
 
 A grant is a random ID, which the app keeps in its setting ``accessId`` as ``NAME/ID``. So it ends
 with the app on every machine of a cluster, and returns with its backup. It passes neither to a new
@@ -20,13 +20,16 @@ NO_GRANT = "/"
 
 
 def grant_of(name: str, app: App) -> str | None:
-    """Return the grant for an app; None if nobody was ever given access to it."""
+    """Return the ID by which users and tokens are granted access to an app; None if unset."""
     owner, _, grant = app.access_id.partition("/")
     return grant if owner == name else None
 
 
 def with_grant(name: str, app: App, grant: str) -> App:
-    """Return ``app`` with a grant. Reserved settings from its release become its own."""
+    """Return ``app`` with an ID by which users and tokens are granted access to it.
+
+    Admin-only settings that came from its release become the app's own.
+    """
     origins = {
         key: origin
         for key, origin in app.origins.items()
@@ -60,7 +63,7 @@ def granted_apps(document: Document, grants: Collection[str]) -> tuple[str, ...]
 
 
 def covered_apps(document: Document, names: Collection[str]) -> frozenset[str]:
-    """Return some apps, with all their parts."""
+    """Return the named apps together with all their components, recursively."""
     covered = set(names)
     while more := {name for name, app in document.apps.items() if app.part_of in covered} - covered:
         covered |= more

@@ -17,7 +17,7 @@ from ood.model.http.rules import Route
 
 
 def route_access_warnings(before: Document, after: Document) -> list[str]:
-    """Describe, in sentences, what ``after`` shows past the guards of ``before``."""
+    """Return warnings about route or default-app changes that bypass access rules."""
     found = list(_only_web_app(before.only_http_apps(), after.only_http_apps()))
     for name, app in after.apps.items():
         old = before.apps.get(name)
@@ -45,7 +45,7 @@ def _has_public_name(name: str, app: App) -> bool:
 
 
 def _new_routes(name: str, before: App, after: App) -> Iterator[str]:
-    """Yield a sentence for each new route to an app that lacks the guards of an earlier one."""
+    """Yield a warning for each new route that lacks an earlier route's access rules."""
     for prefix, route in after.routes.items():
         if before.routes.get(prefix) == route:
             continue
@@ -62,18 +62,24 @@ def _new_routes(name: str, before: App, after: App) -> Iterator[str]:
 
 
 def _uncovered_component(name: str, before: App, after: App, component: str) -> Iterator[str]:
-    """Under its own names, a part has the app's guards for each path that leads to it."""
+    """Yield a warning if a parent's access rules no longer cover a component's domains.
+
+    On its own domains, a component has the parent's rules for each path that is routed to it.
+    """
     routes = ((prefix, route) for prefix, route in after.routes.items() if route.app == component)
     bases = {_base(prefix, route) for prefix, route in routes} or {""}
     for protected, inner in _routed_paths(before, component):
         strict = access_at(before, protected)
         if all(_admits_more(access_at(after, base + inner), strict) for base in bases):
-            yield f"The access rules of {name}{protected} no longer cover {component} on its own domains."
+            yield (
+                f"The access rules of {name}{protected} no longer cover {component} "
+                "on its own domains."
+            )
             return
 
 
 def _routed_paths(parent: App, app: str) -> Iterator[tuple[str, str]]:
-    """Yield the paths to ``app`` at which access may differ: as the app and the app see them."""
+    """Yield each routed path where access may change, as ``parent`` and ``app`` see it."""
     for prefix, route in parent.routes.items():
         if route.app == app:
             below = {path for path in access_rule_paths(parent) if is_within(path, prefix)}
@@ -82,7 +88,7 @@ def _routed_paths(parent: App, app: str) -> Iterator[tuple[str, str]]:
 
 
 def _base(prefix: str, route: Route) -> str:
-    """Return what a route removes from paths."""
+    """Return the prefix that a route removes from paths."""
     return prefix.rstrip("/") if route.strip else ""
 
 

@@ -1,7 +1,7 @@
-"""Limits the guards that a release brings to what the administrator allows.
+"""Limits the access rules that a release brings to what the administrator allows.
 
-A release may add guards. Ignoring them whenever the administrator has some too would open what they
-protect, so a client has to pass both.
+A release may add access rules. Ignoring them whenever the administrator has some too would open
+what they protect, so a client has to pass both.
 """
 
 from __future__ import annotations
@@ -24,7 +24,9 @@ LOOSENING_KEYS = frozenset(keys_where(App, lambda key: key.may_loosen))
 
 
 def tighten_value(admin: App, key: str, value: Any) -> Any:
-    """Return a release's value without what would loosen a guard; None if nothing is left.
+    """Restrict a release's setting so that it can't loosen the administrator's access rules.
+
+    Return None if nothing is left of the value.
 
     :param admin: the app with the administrator's settings only; ``key`` is not among them.
     :param key: a key, or ``KEY.ENTRY``.
@@ -59,7 +61,7 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
 
 
 def _hides_content(admin: App) -> bool:
-    """Whether some clients may never see some of the app's content; a part's app may say so."""
+    """Whether the app, or possibly its parent, hides some content from some clients."""
     by_path = any(rule.allow or rule.deny or rule.basic_auth for rule in admin.rules.values())
     passwords = admin.basic_auth or admin.basic_auth_paths
     return any((passwords, admin.allow, admin.deny, admin.client_ca, admin.part_of, by_path))

@@ -16,7 +16,7 @@ RESTRICTING_KEYS = ("allow", "deny", "basicAuth", "rateLimit")
 """The keys of a path's rule that refuse clients."""
 
 _PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
-"""What other servers take for a wildcard, a placeholder, an anchor or a list."""
+"""Syntax that other servers take for a wildcard, a placeholder, an anchor or a list."""
 _CUT_STAR = re.compile(r'(/[^\s,"]*[^\s,"/*])\*(?=[\s,"]|$)')
 """A path with a ``*`` at the end of a name, which the parser drops."""
 _NO_PATTERN = "{} is not a pattern: only a path with exactly that name is protected"
@@ -24,9 +24,11 @@ _PATHS = "a file or directory such as /admin, which covers everything below it"
 
 
 def check_new_access_rules(before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
-    """Check a change of an app's settings, as they are stored.
+    """Reject new access rules whose paths look like patterns, since paths match literally.
 
-    :raises InvalidError: it adds a guard for a pattern.
+    The arguments are an app's settings, as they are stored.
+
+    :raises InvalidError: it adds an access rule for a pattern.
     """
     known = _patterns(before)
     faults = [
@@ -39,7 +41,7 @@ def check_new_access_rules(before: Mapping[str, Any], after: Mapping[str, Any]) 
 
 
 def _patterns(config: Mapping[str, Any]) -> dict[str, str]:
-    """Return the guarded paths that look like patterns, each with its key."""
+    """Return the protected paths that look like patterns, each with its key."""
     keys = dict.fromkeys(config.get("basicAuthPaths") or (), "basicAuthPaths")
     for path, rule in (config.get("rules") or {}).items():
         if any(map(rule.get, RESTRICTING_KEYS)):
@@ -48,14 +50,18 @@ def _patterns(config: Mapping[str, Any]) -> dict[str, str]:
 
 
 def rule_change_warnings(config: Mapping[str, Any], changes: Mapping[str, Any]) -> list[str]:
-    """Return the warnings for ``changes`` as they were typed, which resulted in ``config``."""
+    """Return warnings about access rules that protect less than they seem to after a change.
+
+    :param config: the app's settings after the change.
+    :param changes: as the user typed them.
+    """
     if not any(key.partition(".")[0] in {"rules", "basicAuthPaths", "deny"} for key in changes):
         return []
     return [*weak_rule_warnings(config), *_star_warnings(changes)]
 
 
 def weak_rule_warnings(config: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a warning for each misleading guard in an app's settings, as they are stored."""
+    """Yield a warning for each misleading access rule in an app's stored settings."""
     for path in _patterns(config):
         yield f"Warning: {_NO_PATTERN.format(path)}. Specify {_PATHS}."
     rules: Mapping[str, Any] = config.get("rules") or {}
@@ -69,7 +75,7 @@ def weak_rule_warnings(config: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _star_warnings(changes: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a warning for each guard such as ``/report*`` in changes, as they were typed."""
+    """Yield a warning for each access rule such as ``/report*`` in changes, as they were typed."""
     for key, value in changes.items():
         entries = value.items() if key == "rules" and isinstance(value, dict) else [(key, value)]
         ruled = (

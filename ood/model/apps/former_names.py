@@ -8,6 +8,8 @@ import msgspec
 
 
 class Rename(msgspec.Struct, frozen=True):
+    """A change of an app's name."""
+
     old: str
     new: str
 
@@ -18,12 +20,12 @@ class Rename(msgspec.Struct, frozen=True):
         return tuple(dict.fromkeys(map(self.apply, names)))
 
     def apply_to_backup(self, name: str) -> str:
-        """Like :meth:`apply`, for backups: a deleted app may have left some under the new name."""
+        """Return an app's name in backups, setting aside a deleted app that had the new name."""
         return f"former.{name}" if name == self.new else self.apply(name)
 
 
 def stable_app_id(name: str, renames: Sequence[Rename]) -> str:
-    """Return a name that an app keeps through renames, and no heir of its old name gets."""
+    """Return an ID that an app keeps through renames; a reused name gets a different one."""
     for number, rename in reversed([*enumerate(renames, 1)]):
         if name == rename.old:
             return f"{name}@{number}"

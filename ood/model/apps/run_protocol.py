@@ -16,7 +16,9 @@ SIGNALLED = 128
 
 
 class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar env: variables that describe the terminal; the app's own take precedence.
+    """A request from ``ood run`` to execute a command in an app's environment.
+
+    :ivar env: variables that describe the terminal; the app's own take precedence.
     :ivar terminal: whether the first descriptor is a terminal for the command to control.
     """
 
@@ -27,7 +29,9 @@ class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunResult(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar status: the command's exit status, which is 0 with any error but a lack of memory.
+    """The outcome of a command started with ``ood run``.
+
+    :ivar status: the command's exit status, which is 0 with any error but a lack of memory.
     :ivar error: why ood didn't start the command, or has ended it.
     """
 

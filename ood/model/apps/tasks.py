@@ -32,7 +32,9 @@ NAME = checked_text(
 
 
 class CronJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """:ivar command: for the shell.
+    """A shell command that an app runs on a schedule.
+
+    :ivar command: for the shell.
     :ivar timezone: None for the app's.
     """
 
@@ -66,7 +68,9 @@ def add_task_command(
 
 
 def component_to_task_command(name: str, component: Mapping[str, Any]) -> str:
-    """Return the command line that turns a part into a task of its app; empty for other apps.
+    """Return the command line that turns a component into its parent's cron job or worker.
+
+    The result is empty unless the app is a component with a schedule or of type worker.
 
     :param component: its settings, as plain values.
     """

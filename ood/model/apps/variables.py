@@ -1,4 +1,4 @@
-"""What the name and value of an environment variable say about it; and generated secrets."""
+"""Classifies environment variables by name and value, and describes generated secrets."""
 
 from __future__ import annotations
 
@@ -44,11 +44,12 @@ def is_app_variable(name: str) -> bool:
 
 
 def is_credential(name: str) -> bool:
+    """Whether an environment variable's name suggests a password, key or token."""
     return _CREDENTIAL.search(name) is not None
 
 
 def is_plain_value(name: str, value: str) -> bool:
-    """Whether an example's value could suit any server, unlike a secret, an address or a path."""
+    """Whether a variable's example value suits any server, unlike a secret, host or path."""
     if not is_app_variable(name) or is_credential(name) or _OF_INSTALLATION.search(name):
         return False
     return bool(_PLAIN.fullmatch(value)) and not PLACEHOLDER.fullmatch(value)

@@ -17,14 +17,17 @@ FLOATING = f"{ADDRESSES}at/"
 
 
 class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar length: the network's prefix length; None to use that of the machine's own address."""
+    """A floating IP: an address that a cluster moves to a healthy member.
+
+    :ivar length: the network's prefix length; None to use that of the machine's own address.
+    """
 
     address: str
     length: int | None = None
 
 
 class AddressFault(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Why a machine can't take an address.
+    """The reason why a machine can't take a floating IP.
 
     :ivar code: the error's code, for programs.
     :ivar hint: what to do about it.
@@ -36,7 +39,9 @@ class AddressFault(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AddressStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar machines: the machines that hold the address; normally one.
+    """The state of a floating IP in a cluster.
+
+    :ivar machines: the machines that hold the address; normally one.
     :ivar troubles: why machines can't acquire the address, by machine name.
     """
 
@@ -46,7 +51,7 @@ class AddressStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def parse_address(text: str) -> FloatingAddress:
-    """Parse an address such as ``203.0.113.10/24``.
+    """Parse a floating IP such as ``203.0.113.10/24``.
 
     :raises InvalidError: the address can't be used to serve visitors.
     """

@@ -43,8 +43,10 @@ class Machine(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class MachineStatus(Machine, frozen=True, kw_only=True, rename="camel"):
-    """:ivar here: whether this machine answered the request.
-    :ivar answering: whether it answers, and is connected to the majority.
+    """A cluster member and its current state.
+
+    :ivar here: whether this machine answered the request.
+    :ivar answering: whether it answers, and is connected to the quorum.
     :ivar troubles: the machine's problems, other than those of its apps.
     """
 
@@ -54,11 +56,13 @@ class MachineStatus(Machine, frozen=True, kw_only=True, rename="camel"):
 
 
 class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar majority: whether the machine that was asked is connected to a majority: without one,
+    """The state of a cluster, as seen by one of its machines.
+
+    :ivar majority: whether the machine that was asked is connected to a quorum: without one,
         nothing can be changed.
     :ivar machines: all members, by name.
     :ivar removed: whether the others have removed the machine that was asked.
-    :ivar waiting: whether it has reached no majority since it booted, so that some apps wait.
+    :ivar waiting: whether it has reached no quorum since it booted, so that some apps wait.
     """
 
     majority: bool
@@ -68,7 +72,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a machine needs to join.
+    """The address and one-time token with which a machine joins a cluster.
 
     :ivar host: a machine of the cluster: its address, and its port unless it is the default.
     :ivar token: valid once.
@@ -92,7 +96,9 @@ class MachineOptions(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class NewCluster(MachineOptions, frozen=True, kw_only=True, rename="camel"):
-    """:ivar etcd: URLs of an existing etcd; without them ood runs its own.
+    """A request to create a cluster.
+
+    :ivar etcd: URLs of an existing etcd; without them ood runs its own.
     :ivar etcd_ca: CA certificates for verifying etcd, as PEM; the system's if absent.
     :ivar etcd_cert: the client certificate for it, with its key, as PEM.
     :ivar etcd_login: user and password for it, as ``NAME:PASSWORD``.
@@ -105,7 +111,7 @@ class NewCluster(MachineOptions, frozen=True, kw_only=True, rename="camel"):
 
 
 class JoiningMachine(MachineOptions, frozen=True, kw_only=True, rename="camel"):
-    """A joining machine, whose document is replaced by the cluster's.
+    """The options of a machine that joins a cluster and adopts its configuration.
 
     :ivar apps: what to do with its own apps: ``keep`` or ``remove``; empty if it has none.
     """
@@ -114,7 +120,9 @@ class JoiningMachine(MachineOptions, frozen=True, kw_only=True, rename="camel"):
 
 
 class NewMember(JoiningMachine, frozen=True, kw_only=True, rename="camel"):
-    """:ivar host: a machine of the cluster: its name or address, and its port unless it is the
+    """A request to join an existing cluster.
+
+    :ivar host: a machine of the cluster: its name or address, and its port unless it is the
         default.
     :ivar token: from that machine's invitation.
     :ivar witness: whether it only votes.
@@ -126,7 +134,7 @@ class NewMember(JoiningMachine, frozen=True, kw_only=True, rename="camel"):
 
 
 class ClusterBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Everything that the machines of a cluster share, including the keys of certificates.
+    """A backup of a cluster's shared state, including the keys of certificates.
 
     :ivar version: the version of ood that wrote it.
     :ivar made: RFC 3339 in UTC.

@@ -27,7 +27,7 @@ def with_machine_settings(document: Document, local: Settings) -> Document:
 
 
 def merge_documents(before: Document, edited: Document, now: Document) -> Document:
-    """Apply the changes from ``before`` to ``edited`` to ``now``.
+    """Merge three ways: apply the difference between ``before`` and ``edited`` to ``now``.
 
     If both changed the same key, the edit wins.
     """

@@ -13,13 +13,16 @@ ATTEMPTS = 3
 
 
 def altered_tables(before: Iterable[str], after: Iterable[str]) -> list[str]:
-    """Compare two layouts, whose lines have a table's name in hex, a space, and its state."""
+    """Return the names of the tables whose structure changed between two listings.
+
+    Each line of a listing has a table's name in hex, a space, and its state.
+    """
     names = {bytes.fromhex(line.partition(" ")[0]) for line in {*before} - {*after}}
     return sorted(name.decode(errors="replace") for name in names)
 
 
 def altered_table_warnings(altered: Iterable[str]) -> list[str]:
-    """Describe what the last of all attempts may lack."""
+    """Return a warning for each table that was altered during every attempt to dump it."""
     return [
         f"the table {name} was altered or emptied during each of {ATTEMPTS} dumps, so its rows may "
         "be incomplete"

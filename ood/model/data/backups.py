@@ -1,4 +1,4 @@
-"""Backup locations, contents and status."""
+"""Backup repositories, contents and status."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.values.kinds import STRING, ValueType, as_text, show_value
 
 OFF = "off"
-"""Location value that disables backups."""
+"""Repository value that disables backups."""
 REPOSITORY_ALLOWED = (
     "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; off disables "
     "backups"
@@ -24,7 +24,7 @@ _HOST = r"(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
 _REPOSITORY = re.compile(
     rf"/.+|sftp://{_HOST}(?::[0-9]+)?/\S+|sftp:{_HOST}:\S+|s3:[^\s@]+|rclone:\w[\w .-]*:\S*"
 )
-"""Passwords aren't allowed, because read-only users can see the location."""
+"""Passwords aren't allowed, because read-only users can see the repository."""
 
 NONE = "none"
 WAITING = "waiting"
@@ -37,7 +37,7 @@ TROUBLES = frozenset({FAILED, LATE})
 
 
 class BackupInterruptedError(UnavailableError):
-    """The backup of an app has given way to a command, and can be repeated."""
+    """An app's backup was interrupted by another command, and can be repeated."""
 
     def __init__(self) -> None:
         text = "its backup was interrupted by an update or another command"
@@ -61,8 +61,8 @@ class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """State of the backups. All times are RFC 3339 in UTC, and absent if not applicable.
 
-    :ivar place: the backup location.
-    :ivar same_machine: whether the location is on a local disk.
+    :ivar place: the backup repository.
+    :ivar same_machine: whether the repository is on a local disk.
     :ivar wanted: whether a user has enabled backups; otherwise ood creates them by default.
     :ivar running: the current operation; empty if there is none.
     :ivar good: start of the last backup that saved all apps.
@@ -93,7 +93,10 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackedUpApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar bytes: size of its files and dumps."""
+    """An app contained in a backup.
+
+    :ivar bytes: size of its files and dumps.
+    """
 
     name: str
     bytes: int = 0
@@ -114,9 +117,9 @@ class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackupRepository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A backup location.
+    """The location and recovery key of a backup repository.
 
-    :ivar place: empty for the current location.
+    :ivar place: empty for the current repository.
     :ivar key: recovery key of existing backups; empty if this machine has it.
     """
 
@@ -128,16 +131,16 @@ class BackupRepository(msgspec.Struct, frozen=True, kw_only=True, rename="camel"
 
 
 class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What to restore.
+    """A request to restore apps or files from a backup.
 
-    :ivar place: location of the backups; empty for this machine's own.
+    :ivar place: repository of the backups; empty for this machine's own.
     :ivar key: their recovery key; empty if this machine has it.
     :ivar sites: names of apps; empty for all of them, with the settings.
     :ivar at: name of a backup, or a date in the machine's time zone; empty for the newest.
     :ivar until: name of the newest backup to consider, from the plan; empty for no limit.
     :ivar machine: the machine that created the backup; by default this one, or the only one.
     :ivar directory: directory for one app's files and dumps; the app itself isn't changed.
-    :ivar overwrite: apps that may replace files that aren't theirs, or data without a copy.
+    :ivar overwrite: apps that may replace files that aren't theirs, or data without a snapshot.
     :ivar path: the only file or directory of one app to restore, as the app sees it.
     """
 
@@ -156,7 +159,9 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AppToRestore(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar time: time of its backup, RFC 3339 in UTC.
+    """An app in a restore plan.
+
+    :ivar time: time of its backup, RFC 3339 in UTC.
     :ivar bytes: size of its files and dumps.
     :ivar exists: whether this machine has the app.
     :ivar part_of: the app to which it belongs; may be empty.
@@ -170,14 +175,14 @@ class AppToRestore(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a restore would do.
+    """The plan of a restore from backups: the apps to restore, and anything missing.
 
     :ivar label: the machine that created the backups, as lists name it.
     :ivar machine: with ``until``, makes the restore use these backups, whatever is saved meanwhile.
     :ivar settings: time of the settings' backup; absent if they aren't restored.
     :ivar missing: apps that have no backup.
     :ivar done: apps that came back in an earlier attempt, and stay as they are.
-    :ivar other_parts: parts that stay as they are, by app.
+    :ivar other_parts: components that stay as they are, by app.
     :ivar packages: for each missing server, Debian packages; the first available one is enough.
     """
 
@@ -198,14 +203,14 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar time: time of the newest backup that was used, RFC 3339 in UTC.
     :ivar sites: the restored apps.
     :ivar failed: reasons why others weren't restored, by name.
-    :ivar replaced: apps that existed before; a copy of their previous data is kept.
+    :ivar replaced: apps that existed before; a snapshot of their previous data is kept.
     :ivar times: time of each restored app's backup.
-    :ivar results: notes and undo, by app; an app's undo includes its parts.
+    :ivar results: notes and undo, by app; an app's undo includes its components.
     :ivar notes: what the user has to know or do about the settings.
     :ivar gaps: what the backups didn't contain.
     :ivar unrestored: all else that wasn't put back.
     :ivar done: apps that came back in an earlier attempt, and stayed as they were.
-    :ivar other_parts: parts that stayed as they were, by app.
+    :ivar other_parts: components that stayed as they were, by app.
     :ivar down: restored apps that should run but don't answer, with their state.
     :ivar causes: the errors in ``failed`` without their details and remedies.
     :ivar unsafe: failed apps that need ``overwrite``.
@@ -230,7 +235,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def is_remote_repository(repository: str) -> bool:
-    """Whether a backup location is on another machine."""
+    """Whether a backup repository is on another machine."""
     return not repository.startswith("/")
 
 
@@ -238,7 +243,8 @@ def _parse_repository(value: Any) -> str:
     text = as_text(value)
     if text != OFF and not _REPOSITORY.fullmatch(text):
         raise ValueError(
-            f"{show_value(mask_credentials(text))} isn't a valid backup repository, or contains a password"
+            f"{show_value(mask_credentials(text))} isn't a valid backup repository, "
+            "or contains a password"
         )
     return text
 

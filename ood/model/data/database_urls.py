@@ -30,7 +30,7 @@ _REMOTE = re.compile(r"(?!your|host\.docker)[\w-]{1,63}(?:\.[\w-]{1,63})+", re.I
 
 
 def default_login(engine: str, port: int = 0) -> Login:
-    """Return the address of a server on this machine, without a user."""
+    """Return a login for a database server on localhost, without user or database name."""
     port = port or PORTS[engine]
     return Login(
         engine=engine, host=LOOPBACK, port=port, database="", user="", password="", external=True
@@ -46,7 +46,10 @@ def _split(part: str, value: str) -> dict[str, str]:
 
 
 def remote_host(part: str, value: str) -> str:
-    """Return the other machine that the value of a variable names; empty if there is none."""
+    """Return the remote database host in a variable's value; empty if there is none.
+
+    :param part: the login field that the variable holds, such as ``url`` or ``host``.
+    """
     host = _split(part, value).get("host", "")
     return host if _REMOTE.fullmatch(host) and host not in LOCAL else ""
 
@@ -61,7 +64,7 @@ def matches_login(login: Login, part: str, value: str) -> bool:
 
 
 def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]) -> Login | None:
-    """Return the login in variables, if they lead to this machine and to no other.
+    """Extract a database login from environment variables; None unless it is on localhost.
 
     It has a user only if it is complete and plain enough to be tried.
 
@@ -88,7 +91,7 @@ def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]
 def variables_for_other_database(
     env: Mapping[str, str], wanted: Mapping[str, str], engine: str, logins: Sequence[Login] = ()
 ) -> list[str]:
-    """Return those of a database's variables that ``env`` points at another one.
+    """Return the variables in ``env`` that point to a database other than the app's own.
 
     :param logins: the app's; one that was given by its URL may be spelled out in variables, too.
     """

@@ -1,4 +1,4 @@
-"""How a database is to be dumped."""
+"""Options for dumping a database."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ call counts. The pipe also ends if ood is killed, so only the dump's result prov
 
 @dataclass(frozen=True, kw_only=True)
 class DumpOptions:
-    """An engine may ignore any of these, and write a plain file while its caller waits.
+    """Options for dumping a database: compression, streaming and progress callbacks.
+
+    An engine may ignore any of these, and write a plain file while its caller waits.
 
     :ivar sink: takes a dump that is too large for the disk. If its file exists afterwards, it
         wasn't streamed.

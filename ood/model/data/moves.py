@@ -34,13 +34,18 @@ didn't.
 
 
 class MoveOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar arriving: whether this is the new machine."""
+    """A request to begin moving an app to or from this machine.
+
+    :ivar arriving: whether this is the new machine.
+    """
 
     arriving: bool = False
 
 
 class MoveStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar step: the next step.
+    """A request for the next step in moving an app to another machine.
+
+    :ivar step: the next step.
     :ivar size: number of bytes to receive.
     :ivar upstream: for ``leave``: the new machine, in the notation of ``upstreams``.
     """
@@ -51,7 +56,7 @@ class MoveStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The result of a step.
+    """The result of a step in moving an app to another machine.
 
     :ivar directory: path of the new copy, or directory for copies.
     :ivar lists: directory with the lists of changes.
@@ -59,7 +64,7 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar release: the app's release; empty if it ran its own directory.
     :ivar outside: targets of links to other files of the app, which aren't in the copy.
     :ivar gaps: all that the app needs, but the copy doesn't contain, or the load left out.
-    :ivar undo: the command that returns the app to the copy.
+    :ivar undo: the command that restores the app from that snapshot.
     :ivar notes: what the user has to know or do about the app on the new machine.
     :ivar http_port: this machine's port for HTTP; 0 if disabled.
     :ivar https_port: the same for HTTPS.

@@ -34,9 +34,9 @@ SQLITE_HEADER = b"SQLite format 3\0"
 
 @dataclass(frozen=True)
 class WrittenPaths:
-    """Files in a release that have to outlive it.
+    """The paths that an app has written in its release, which must survive deployments.
 
-    :ivar persistent: paths to add to the setting ``persistent``.
+    :ivar persistent: paths to add to the setting ``shared``.
     """
 
     persistent: tuple[str, ...] = ()

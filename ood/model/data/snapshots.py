@@ -1,4 +1,4 @@
-"""Copies of an app, and what ood reports about saving and replacing its data."""
+"""Snapshots of an app, and what ood reports about saving and replacing its data."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import msgspec
 
 
 class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that an app needs, and that a copy lacks, or that a command has left out.
+    """An item of an app's data that is missing from a snapshot, backup or restore.
 
     :ivar app: the app; empty for the service's own settings.
     :ivar text: what is missing, as a sentence without the app's name.
@@ -24,8 +24,8 @@ class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Result of replacing an app's data.
 
-    :ivar copy: name of the copy with its previous data; empty if it had none.
-    :ivar undo: the command that brings that data back; empty if there is no copy.
+    :ivar copy: name of the snapshot with its previous data; empty if it had none.
+    :ivar undo: the command that brings that data back; empty if there is no snapshot.
     :ivar notes: what the user has to know or do, as sentences.
     :ivar gaps: what the app didn't get; the replacement is complete only without any.
     """
@@ -37,13 +37,13 @@ class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel
 
 
 class AdaptationRemark(str):
-    """A remark on a load that costs no data, such as on a substitute for a collation."""
+    """A message about a harmless change in loading a dump, such as a substituted collation."""
 
     __slots__ = ()
 
 
 def split_remarks(app: str, remarks: Iterable[str]) -> tuple[list[str], list[DataGap]]:
-    """Split an engine's remarks into notes and gaps. Only adaptations are harmless."""
+    """Split the messages from loading a dump into harmless notes and missing data."""
     notes, gaps = [], []
     for remark in remarks:
         if isinstance(remark, AdaptationRemark):
@@ -54,7 +54,7 @@ def split_remarks(app: str, remarks: Iterable[str]) -> tuple[list[str], list[Dat
 
 
 UPDATE, FAILED, UNSTARTED, REPLACED = "update", "failed", "unstarted", "replaced"
-"""Kinds of copies, by what followed them: an update that succeeded; one that failed after its
+"""Kinds of snapshots, by what followed them: an update that succeeded; one that failed after its
 migration had begun; one whose workers didn't start; any command that replaced the data.
 """
 MANUAL = "manual"
@@ -62,10 +62,12 @@ MANUAL = "manual"
 
 
 class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
-    """A command that keeps copies. All of them get its name, so that one command undoes it.
+    """The name, reason and kind shared by all snapshots that one command takes.
+
+    The shared name lets a single rollback undo the command.
 
     :ivar reason: the command, as in "before the restore".
-    :ivar kind: the kind of its copies.
+    :ivar kind: the kind of its snapshots.
     :ivar apps: all apps whose data it replaces.
     :ivar attempts: the names of the command's earlier attempts.
     :ivar done: those of ``apps`` that these have restored, and that it has to leave alone.
@@ -86,22 +88,23 @@ class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A copy of an app from before an update, or before its data was replaced.
+    """An app's data at one moment, kept on its server to undo an update or other change.
 
-    :ivar name: its name; the copies that one command makes of an app and its parts share it.
+    :ivar name: its name; the snapshots that one command makes of an app and its components share
+        it.
     :ivar time: RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
-    :ivar size: size in bytes; copies share unchanged files.
+    :ivar size: size in bytes; snapshots share unchanged files.
     :ivar outside: targets of links to other files of the app, which aren't included.
     :ivar previous: whether a rollback with data returns to it by default.
     :ivar reason: the command that followed, such as ``the failed update``; empty if unknown.
     :ivar kind: ``update``, ``failed``, ``unstarted``, ``replaced`` or ``manual``.
-    :ivar order: sorts copies by age, even if the clock was set back.
-    :ivar apps: the app and those of its parts that it contains.
+    :ivar order: sorts snapshots by age, even if the clock was set back.
+    :ivar apps: the app and those of its components that it contains.
     :ivar partial: whether it contains only a database.
     :ivar gaps: what the app needs, but it doesn't contain.
-    :ivar fuller: the first copy with fewer gaps from a retry of its failed update, if any.
-    :ivar doubtful: whether it follows a failed migration before which no copy could be made.
+    :ivar fuller: the first snapshot with fewer gaps from a retry of its failed update, if any.
+    :ivar doubtful: whether it follows a failed migration before which no snapshot could be made.
     :ivar in_progress: whether its databases are still being dumped.
     :ivar failures: those of ``gaps`` that are files or databases which couldn't be saved.
     :ivar excluded: the entries of ``backupExclude`` that it leaves out.
@@ -129,5 +132,5 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def rollback_command(app: str, snapshot: str) -> str:
-    """Return the command that returns an app to a copy."""
+    """Return the command that returns an app to a snapshot."""
     return f"ood rollback {quote(app)} --snapshot {quote(snapshot)}"

@@ -1,4 +1,4 @@
-"""What takes an app's disk space."""
+"""The disk usage of an app."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from ood.model.data.backups import AppBackup
 
 
 class SpaceUse(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar kind: ``data``, ``directory`` (its ``cwd``), ``databases``, ``releases``,
+    """The disk space that an app uses for one kind of content.
+
+    :ivar kind: ``data``, ``directory`` (its ``cwd``), ``databases``, ``releases``,
         ``snapshots``, ``caches`` or ``logs``.
     :ivar bytes: a file with several hard links counts once.
     :ivar largest: bytes of its largest directories by path, or of its databases by engine. For

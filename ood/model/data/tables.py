@@ -25,9 +25,10 @@ def is_migrations_table(table: str) -> bool:
 
 
 def has_own_tables(tables: Iterable[str]) -> bool:
-    """Whether a database has more than a tool's journal and the table of a session store."""
+    """Whether a database has tables other than a migrations table and a session store."""
     return any(not (is_migrations_table(table) or _SESSIONS.fullmatch(table)) for table in tables)
 
 
 def abbreviate_names(names: Sequence[str]) -> str:
+    """Join names with commas, ending in "and others" if there are too many."""
     return ", ".join(names[:NAMES_SHOWN]) + " and others" * (len(names) > NAMES_SHOWN)

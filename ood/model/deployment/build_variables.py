@@ -24,7 +24,7 @@ def is_build_time_variable(name: str) -> bool:
 
 
 def build_variables_digest(env: Mapping[str, str]) -> str:
-    """Return a value that changes with the built-in variables; empty if there are none."""
+    """Return a hash of the build-time variables in ``env``; empty if there are none."""
     entries = sorted(
         f"{name}={value}" for name, value in env.items() if is_build_time_variable(name)
     )

@@ -24,21 +24,25 @@ PRODUCTION_IS_CLOSED = (
 
 
 def new_password() -> str:
+    """Return a random password for the visitors of a clone or preview."""
     return secrets.token_urlsafe(PASSWORD_BYTES)
 
 
 class UnisolatedError(ConflictError):
-    """A clone can't be isolated; nothing was done."""
+    """This server can't isolate a clone from production and the network; nothing was done."""
 
     code = "unisolated"
 
     def suggest(self, consent: str | Remedy) -> None:
-        """Name another way to consent than the option."""
+        """Replace the remedy that suggests ``--unisolated`` with ``consent``."""
         self.set_remedies(*(consent if each == ANYWAY else each for each in self.remedies))
 
 
 def check_isolated(fault: str) -> None:
-    """:param fault: why this machine can't isolate clones; empty if it can."""
+    """Raise :class:`UnisolatedError` if this machine can't isolate clones.
+
+    :param fault: why this machine can't isolate clones; empty if it can.
+    """
     if fault:
         raise UnisolatedError(
             f"ood can't isolate a clone on this server ({fault}), so it could send email, make "
@@ -54,13 +58,15 @@ class RehearsalError(WorkerError):
 
 
 class InconclusiveRehearsalError(ConflictError):
-    """A rehearsal's app has never used the clone's databases."""
+    """A trial update on a clone proved nothing, because the app never used its databases."""
 
     code = "rehearsal_inconclusive"
 
 
 class CloneOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar name: the clone's name.
+    """A request to create or refresh a clone of an app.
+
+    :ivar name: the clone's name.
     :ivar ref: a branch, tag or commit to deploy in the clone.
     :ivar data: whether it gets a copy of the files and databases; otherwise it starts empty.
     :ivar secrets: whether it gets the original's environment variables and generated secrets.
@@ -82,7 +88,7 @@ class CloneOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class PreviewOrder(CloneOrder, frozen=True, kw_only=True):
-    """An order for a clone that sleeps when idle; clients of the API can't give one.
+    """A request for a branch preview: a clone that sleeps when idle. Not part of the API.
 
     :ivar record: the attributes that make it a preview.
     """
@@ -91,7 +97,9 @@ class PreviewOrder(CloneOrder, frozen=True, kw_only=True):
 
 
 class CloneResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar user: the login for visitors; empty if none was generated.
+    """The status of a new or refreshed clone, with any generated login.
+
+    :ivar user: the login for visitors; empty if none was generated.
     :ivar password: that user's password, which is shown only this once.
     """
 
@@ -101,7 +109,7 @@ class CloneResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class RehearsalResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a successful update has done to a temporary clone.
+    """The effects of a successful trial update on a temporary clone.
 
     :ivar migration_ms: the duration of the release command, and of a build that migrates; null if
         there was neither.

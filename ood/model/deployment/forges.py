@@ -15,7 +15,8 @@ _DESCRIPTIONS = {
     SUCCESS: "The preview is ready",
     FAILURE: "The preview failed; see the app's log in ood",
 }
-"""They never quote an error, because a repository may be public."""
+"""Descriptions of commit statuses. They never quote an error, because a repository may be public.
+"""
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _WEB = re.compile(r"(https?://)(?:[^/]*@)?([^/]+)/(.+)")
 _OTHER = re.compile(r"(?:ssh|git)://(?:[^/]*@)?([^/:]+)(?::\d+)?/(.+)")
@@ -32,13 +33,13 @@ def _location(source: str) -> tuple[str, str]:
 
 
 def is_repository(source: str, repository: str) -> bool:
-    """Whether a source may be ``OWNER/NAME``, and not its fork, for example."""
+    """Whether a git URL may refer to the repository ``OWNER/NAME``, rather than a fork."""
     _, path = _location(source)
     return not (path and repository) or f"/{path}".lower().endswith(f"/{repository}".lower())
 
 
 def status_url(app: App, forge: str, commit: str) -> str:
-    """Return where a commit's status is posted; empty if that is unknown.
+    """Return the git server's API URL for posting a commit's status; empty if unknown.
 
     Server and repository come from the settings, so that no message can redirect the token.
     """
@@ -57,6 +58,7 @@ def status_url(app: App, forge: str, commit: str) -> str:
 
 
 def status_body(forge: str, name: str, branch: str, state: str, link: str) -> dict[str, str]:
+    """Return the JSON body of a commit status that reports a preview's state."""
     body = {"state": state, "context": f"ood/{name}", "description": _DESCRIPTIONS[state]}
     if link:
         body["target_url"] = link

@@ -18,7 +18,10 @@ _ASSIGNMENT = re.compile(r"""\b(\w+)=('[^']*'|"[^"$`]*"|[^\s"'$`;&|{][^\s;&|$`]*
 
 
 def mask_plan(plan: P) -> P:
-    """Return a plan for display; the stored one has to stay comparable with the next."""
+    """Return a deployment plan with its credentials masked, for display.
+
+    The stored plan stays unmasked, so that it can be compared with the next one.
+    """
     fields = {"entries": tuple(map(_masked, plan.entries))}
     if isinstance(plan, PlanChanges):
         fields["removed"] = tuple(map(_masked, plan.removed))

@@ -1,4 +1,4 @@
-"""Which branches get a preview, under what name, and for how long."""
+"""Decides which branches get a preview, under what name, and for how long."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class BranchEvent(msgspec.Struct, frozen=True):
 
 
 def branch_events(app: App, push: Push) -> Iterator[BranchEvent]:
-    """Yield what a webhook's message means for an app's previews."""
+    """Yield the branch pushes and deletions in a webhook message that affect previews."""
     if not app.preview_branches or not is_repository(app.source or "", push.repository):
         return
     own = {BRANCH + push.default, *(ref.name for ref in push.followed_refs(app.ref))}
@@ -52,7 +52,10 @@ def _is_branch(ref: str) -> bool:
 
 
 def preview_name(name: str, app: App, branch: str) -> str:
-    """Name a new preview. The hash keeps ``a/b`` from ``a-b``, and ``www`` from the real app."""
+    """Return the host name for a branch's preview.
+
+    Its hash distinguishes ``a/b`` from ``a-b``, and a branch ``www`` from the real site.
+    """
     slug = "-".join(re.findall(r"[a-z0-9]+", branch.lower()))[:SLUG_LENGTH_MAX].rstrip("-")
     digest = hashlib.sha256(f"{name} {branch}".encode()).hexdigest()[:6]
     return f"{slug or 'branch'}-{digest}.{app.preview_domain or app.main_host(name)}"
@@ -65,6 +68,7 @@ def previews_of(document: Document, name: str) -> dict[str, str]:
 
 
 def preview_expiry(document: Document, preview: App) -> datetime:
+    """Return the time at which a preview is removed unless its branch gets another push."""
     owner = document.apps.get(preview.preview_of or "", App())
     days = owner.preview_days if owner.preview_branches else 0
     return datetime.fromtimestamp(preview.preview_pushed, timezone.utc) + timedelta(days=days)

@@ -45,7 +45,7 @@ class PushedRef(msgspec.Struct, frozen=True):
 
 
 class Push(msgspec.Struct, frozen=True):
-    """A webhook message.
+    """A parsed push webhook message from a git server.
 
     :ivar refs: empty for deletions and other events.
     :ivar default: the repository's default branch; empty if unknown.
@@ -72,7 +72,7 @@ class Push(msgspec.Struct, frozen=True):
 
 
 class PushHook(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Configuration for the forge.
+    """The values to enter at a git server to set up an app's push webhook.
 
     :ivar url: the webhook's URL.
     :ivar secret: the key for its signature.
@@ -85,7 +85,9 @@ class PushHook(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class PushSecret(msgspec.Struct, frozen=True):
-    """:ivar address: the webhook's path, which can't be guessed.
+    """The secret path and signing key of an app's push webhook.
+
+    :ivar address: the webhook's path, which can't be guessed.
     :ivar secret: the key for its signature.
     """
 
@@ -103,7 +105,7 @@ def _derived(key: bytes, purpose: str, app: str) -> str:
 
 
 def is_signed(secret: str, fields: bytes, body: bytes) -> bool:
-    """Whether the sender of a message knows ``secret``.
+    """Whether a webhook message is authenticated with ``secret``.
 
     Most forges sign the body; GitLab sends the secret itself.
 
@@ -125,7 +127,7 @@ def is_signed(secret: str, fields: bytes, body: bytes) -> bool:
 
 
 def read_push(body: bytes, fields: bytes = b"") -> Push:
-    """Parse a message, in JSON or as a form; other events have no refs."""
+    """Parse a git webhook message, as JSON or a form; events other than pushes have no refs."""
     if body.startswith(b"payload="):
         body = parse_qs(body.decode("utf-8", "replace")).get("payload", [""])[0].encode()
     try:

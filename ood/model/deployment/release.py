@@ -68,7 +68,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         :class:`~ood.errors.QuestionError`.
     :ivar if_new: do nothing if the active release has the same sources.
     :ivar security: build the sources of the active release again, with the smallest updates that
-        close known holes in its packages.
+        patch known vulnerabilities in its packages.
     :ivar fresh: install and build without packages and caches of earlier builds.
     :ivar repeat: build the sources of the active release again, as for a new database.
     :ivar snapshot: ``none`` takes no snapshot. If one fails, ``required`` stops before a migration
@@ -91,13 +91,16 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SecurityFixOrder(DeployOrder, frozen=True, kw_only=True):
-    """An order with fixes that ood has chosen; clients of the API can't name any."""
+    """A request to deploy package updates that ood has chosen to patch vulnerabilities.
+
+    Clients of the API can't specify fixes.
+    """
 
     fixes: tuple[PackageFix, ...]
 
 
 class PushOrder(DeployOrder, frozen=True, kw_only=True):
-    """A webhook's order, which doesn't undo a rollback.
+    """A deployment request from a git push webhook, which doesn't undo a rollback.
 
     :ivar commits: those that its messages name; an empty string for a message that names none.
     """
@@ -106,7 +109,7 @@ class PushOrder(DeployOrder, frozen=True, kw_only=True):
 
 
 class TaskProgress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """How far a long task has got.
+    """The progress of a long task, in bytes and files.
 
     :ivar task: what is being done, such as ``copying files``.
     :ivar total_bytes: may be an estimate; 0 if unknown.
@@ -147,7 +150,9 @@ OnStep = Callable[[Step], None]
 
 
 class Commit(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar name: its hash.
+    """The git commit from which a release was built.
+
+    :ivar name: its hash.
     :ivar message: the first line of its message.
     """
 
@@ -157,7 +162,7 @@ class Commit(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What the build of a release has done for the tables of the app's database.
+    """A record of how a release's deployment created or migrated the app's tables.
 
     :ivar engines: the databases that it has dealt with.
     :ivar step: the kind of step that keeps the tables up to date; empty if there is none.
@@ -179,7 +184,9 @@ class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar name: also the name of its directory.
+    """The record of a release: one built version of an app.
+
+    :ivar name: also the name of its directory.
     :ivar time: RFC 3339 in UTC.
     :ivar source: where it came from.
     :ivar script: its ``script``; absent in releases of older versions.
@@ -231,7 +238,9 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar name: identifies it among the app's builds; later ones sort after earlier ones.
+    """The record of one attempt to build and deploy a release.
+
+    :ivar name: identifies it among the app's builds; later ones sort after earlier ones.
     :ivar app: the app's name; the app itself exists only once its first build has succeeded.
     :ivar time: when it began, RFC 3339 in UTC.
     :ivar source: requested source; empty for the app's usual one.
@@ -274,7 +283,7 @@ def data_directory(apps: str, name: str) -> str:
 
 
 def cache_directory(apps: str, name: str, uid: int) -> str:
-    """Return the directory for what the builds of the app ``name`` download as a user."""
+    """Return the download cache for the builds of the app ``name`` by the user ``uid``."""
     return f"{apps}/{name}/cache-{uid}"
 
 

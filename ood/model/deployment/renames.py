@@ -1,4 +1,4 @@
-"""What a rename changes in the document."""
+"""Applies the rename of an app to the document."""
 
 from __future__ import annotations
 
@@ -18,14 +18,20 @@ REDIRECT_STATUS = HTTPStatus.TEMPORARY_REDIRECT.value
 
 
 class RenameResult(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar notes: what is left for the administrator to do."""
+    """The result of renaming an app.
+
+    :ivar notes: what is left for the administrator to do.
+    """
 
     app: AppStatus
     notes: tuple[str, ...] = ()
 
 
 def with_renamed_references(name: str, app: App, rename: Rename) -> App:
-    """Return any app's settings after a rename, given its name before."""
+    """Return ``app`` with its references to a renamed app updated.
+
+    :param name: the name of ``app`` before the rename.
+    """
     if name == rename.old:
         former = (*(other for other in app.former_names if other != rename.new), name)
         app = replace(with_grant_renamed(app, name, rename.new), former_names=former)
@@ -42,7 +48,10 @@ def with_renamed_references(name: str, app: App, rename: Rename) -> App:
 
 
 def with_app_renamed(document: Document, rename: Rename, *, redirect: bool) -> Document:
-    """:param redirect: whether the old name redirects to the new one."""
+    """Return the configuration with an app renamed and all references to it updated.
+
+    :param redirect: whether the old name redirects to the new one.
+    """
     apps = {
         rename.apply(name): with_renamed_references(name, app, rename)
         for name, app in document.apps.items()

@@ -1,4 +1,4 @@
-"""When new workers have to serve their app's home page before they replace the old ones."""
+"""The home page check that new workers pass before they replace the old ones."""
 
 from __future__ import annotations
 
@@ -8,11 +8,13 @@ from ood.errors import WorkerError
 
 
 class Verification(Enum):
+    """The policy for checking new workers' home page before they replace the old ones."""
+
     SKIP = "skip"
     COMPARE = "compare"
-    """Only if an old worker serves it."""
+    """The home page must work only if an old worker serves it."""
     REQUIRE = "require"
-    """In any case: the old release served it before the deployment began."""
+    """The home page must work: the old release served it before the deployment began."""
 
 
 class VerificationError(WorkerError):

@@ -14,7 +14,9 @@ FILES = ("cert", "key", "clientCa")
 
 
 class ApiTls(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar address: an IP address of this machine with a port.
+    """The address and certificates for remote access to the API over mutual TLS.
+
+    :ivar address: an IP address of this machine with a port.
     :ivar cert: file with the server's certificate and the intermediates.
     :ivar key: file with its private key.
     :ivar client_ca: file with the CAs of accepted clients.

@@ -16,11 +16,13 @@ HASH = re.compile(r"\$scrypt\$ln=(1[0-7]),r=(8),p=(1)\$([A-Za-z0-9+/]{16,43})\$(
 
 
 def make_hash(password: bytes, salt: bytes) -> str:
+    """Hash a password with scrypt; the result includes the parameters and the salt."""
     key = _scrypt(password, salt, COST_LOG2, 8, 1)
     return f"$scrypt$ln={COST_LOG2},r=8,p=1${_encode(salt)}${_encode(key)}"
 
 
 def verify(stored: str, password: bytes) -> bool:
+    """Whether a password matches a hash from :func:`make_hash`."""
     match = HASH.fullmatch(stored)
     assert match is not None, "the model has checked it"
     cost, size, parallel = (int(match[number]) for number in (1, 2, 3))

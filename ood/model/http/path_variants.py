@@ -1,4 +1,4 @@
-"""Bounds the paths for which a server may take a request's path.
+"""Covers all the ways in which servers may interpret a request's path.
 
 Servers differ: they decode escapes once, twice or not at all, ignore case or don't, end a name at
 ``;``, merge slashes, or take what follows two slashes for a host. No list of these readings is ever
@@ -19,18 +19,18 @@ import msgspec
 DECODINGS_MAX = 4
 """Deepest nesting of escapes: a URL in a URL's path has two levels, and each costs a pass."""
 PAGE_SUFFIX = ".html"
-"""Suffix that links may omit, as those of many app generators do."""
+"""Suffix that links may omit, as those of many static site generators do."""
 INDEX_PAGE = "index.html"
 """The page that most servers send for a directory."""
 
 Names = tuple[str, ...]
 
 _SEPARATOR = re.compile("[/\\\\;?#\0\ufffd]")
-"""What ends a name for some server once it is decoded; U+FFFD stands for bytes that aren't text."""
+"""Characters that end a decoded name for some server; U+FFFD stands for bytes that aren't text."""
 
 
 class PathVariants(msgspec.Struct, frozen=True):
-    """All paths that a server may take one path for.
+    """All the ways in which different servers may interpret one URL path.
 
     :ivar names: its names, decoded and in lower case.
     :ivar fixed: how many of them have a known position; None: all, and the path ends with the last.
@@ -55,7 +55,9 @@ class PathVariants(msgspec.Struct, frozen=True):
 
 
 def variants_of(path: bytes) -> PathVariants:
-    """Return the readings of a path that begins with a slash and has no dot segments.
+    """Return all the ways in which servers may interpret a URL path.
+
+    The path must begin with a slash and have no dot segments.
 
     :raises ValueError: some reading has a ``..``, or escapes are nested too deeply.
     """
@@ -96,7 +98,7 @@ def _visible(text: str) -> str:
 
 
 class RuleScope:
-    """The requests that a rule for a path may concern.
+    """Matches request paths against a rule's path, however a server may interpret them.
 
     :param path: the rule's path.
     """

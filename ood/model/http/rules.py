@@ -69,12 +69,16 @@ class PathRule(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
 
 
 class Redirect(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The target and status code of an HTTP redirect."""
+
     to: str
     status: int = REDIRECT_STATUS_DEFAULT
 
 
 class Maintenance(msgspec.Struct, frozen=True, omit_defaults=True):
-    """:ivar message: text for visitors; empty for the default.
+    """The options of an app's maintenance mode.
+
+    :ivar message: text for visitors; empty for the default.
     :ivar hold: milliseconds to hold a request in case maintenance ends.
     """
 
@@ -89,7 +93,7 @@ def headers_with(headers: Mapping[str, str], more: Mapping[str, str]) -> dict[st
 
 
 def rate_of(text: str) -> tuple[int, int]:
-    """Return the requests and the seconds of a stored ``rateLimit``."""
+    """Parse a stored rate limit such as ``100/m`` into ``(requests, seconds)``."""
     number, _, unit = text.partition("/")
     return int(number), RATE_SECONDS[unit]
 

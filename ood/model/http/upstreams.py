@@ -60,7 +60,9 @@ class UpstreamAddress:
 
 
 class UpstreamTlsOptions(msgspec.Struct, frozen=True):
-    """:ivar server_name: the name to verify, and to send as SNI.
+    """The TLS options for connections to an upstream server.
+
+    :ivar server_name: the name to verify, and to send as SNI.
     :ivar ca_file: trusted CAs instead of the system's.
     :ivar cert_file: client certificate.
     :ivar key_file: its key.
@@ -80,7 +82,9 @@ class UpstreamTlsOptions(msgspec.Struct, frozen=True):
 
 
 class Upstream(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
-    """:ivar address: ``HOST:PORT``, ``https://HOST:PORT``, ``h2c://HOST:PORT`` or ``unix:PATH``.
+    """An upstream server: another HTTP server to which ood forwards an app's requests.
+
+    :ivar address: ``HOST:PORT``, ``https://HOST:PORT``, ``h2c://HOST:PORT`` or ``unix:PATH``.
     :ivar weight: its share of the requests, relative to the others'.
     :ivar backup: whether it gets requests only while no other upstream is available.
     :ivar host: the ``Host`` header to send; empty to pass on the client's.

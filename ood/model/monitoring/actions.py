@@ -10,7 +10,9 @@ PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "o
 
 
 class Actor(msgspec.Struct, frozen=True, rename="camel"):
-    """:ivar via: page, command, api (another client with the token), push, or ood itself.
+    """The user, token or program that performed an action in the history.
+
+    :ivar via: page, command, api (another client with the token), push, or ood itself.
     :ivar name: the page's user, the named token, or the system user who ran the command or made
         the login link; empty if there is none.
     """
@@ -20,7 +22,7 @@ class Actor(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A line of the history.
+    """An entry in the history of actions: what was done, by whom, and with what outcome.
 
     :ivar id: increases with each action on a machine.
     :ivar time: its start, or its last repetition; RFC 3339 in UTC.

@@ -12,7 +12,9 @@ would get requests half of the time.
 
 @dataclass(frozen=True)
 class HealthState:
-    """:ivar checked: result of the checks; None before the first one.
+    """The health of an upstream or balancer server, from checks and failed requests.
+
+    :ivar checked: result of the checks; None before the first one.
     :ivar streak: consecutive checks that contradict it.
     :ivar lost: consecutive failed requests.
     :ivar out_until: time until which the server is ejected because of failed requests.

@@ -31,7 +31,9 @@ _MAILBOX = re.compile(r"(?!-)[\w+'=#$&*?^{}~-]+(\.[\w+'=#$&*?^{}~-]+)*@[\w-]+(\.
 
 
 class SmtpServer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """:ivar tls: one of :data:`TLS_MODES`; the certificate is always verified.
+    """The address and credentials of an SMTP server for sending notifications.
+
+    :ivar tls: one of :data:`TLS_MODES`; the certificate is always verified.
     :ivar user: the login; empty if the server needs none.
     :ivar ca: the certificates to trust instead of the system's, as PEM text.
     """
@@ -49,7 +51,7 @@ class SmtpServer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def login(self) -> tuple[str, int, str, str]:
-        """What the password belongs to."""
+        """The host, port, user and CA to which the password belongs."""
         return self.host, self.port, self.user, self.ca
 
     def __repr__(self) -> str:

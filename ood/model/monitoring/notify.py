@@ -1,4 +1,4 @@
-"""Events, and the setting ``notify``: targets of notifications about them.
+"""Events, and the notification channels (targets) in the setting ``notify``.
 
 A target's URL is a secret, because anybody who knows it can write into the chat. URLs and passwords
 are stored as they are and shown as by :func:`mask_targets`; written back, a mask stands for what is
@@ -42,7 +42,9 @@ KINDS: Mapping[str, str] = {
 
 
 class Event(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar id: increases with each event of this run of the service.
+    """An event in the service, such as a deployment or a worker's crash.
+
+    :ivar id: increases with each event of this run of the service.
     :ivar time: RFC 3339 in UTC with milliseconds.
     :ivar kind: one of :data:`KINDS`.
     :ivar app: the app's name; empty if it concerns none.
@@ -78,7 +80,9 @@ _APPRISE_URL = re.compile(r"[a-z][a-z0-9]{1,31}://[!-~]*")
 
 
 class NotifyTarget(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One of :data:`TARGET_KINDS` is set.
+    """A notification channel: an email address, chat, webhook, heartbeat URL or program.
+
+    Exactly one of :data:`TARGET_KINDS` is set.
 
     :ivar command: the program and its arguments; it gets the event as JSON on stdin.
     :ivar webhook: the URL to which the event is posted as JSON.
@@ -132,7 +136,9 @@ class NotifyTarget(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 
 class TargetStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar id: identifies the target.
+    """A notification channel and its delivery state, without secrets.
+
+    :ivar id: identifies the target.
     :ivar kind: email, webhook, apprise, heartbeat or command.
     :ivar target: its address, without secrets.
     :ivar via: for e-mail, the SMTP server or ``sendmail``.
@@ -153,6 +159,7 @@ class TargetStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def target_status(target: NotifyTarget, waiting: int = 0, error: str = "") -> TargetStatus:
+    """Return the status of a notification channel, with its URL masked."""
     return TargetStatus(
         id=target.id,
         kind=target.kind,
@@ -193,7 +200,7 @@ def _with_secret(target: NotifyTarget, secret: str) -> NotifyTarget:
 
 
 def mask_targets(targets: tuple[NotifyTarget, ...]) -> tuple[NotifyTarget, ...]:
-    """Return ``targets`` without secrets."""
+    """Return notification channels with their URLs and passwords masked."""
 
     def hide(target: NotifyTarget) -> NotifyTarget:
         if target.smtp is not None and target.smtp.password:
@@ -206,7 +213,7 @@ def mask_targets(targets: tuple[NotifyTarget, ...]) -> tuple[NotifyTarget, ...]:
 def unmask_targets(
     targets: tuple[NotifyTarget, ...], stored: tuple[NotifyTarget, ...]
 ) -> tuple[NotifyTarget, ...]:
-    """Return ``targets`` with the stored secret in place of each mask.
+    """Return notification channels with the stored secret in place of each mask.
 
     A password is only restored for the same server and user, so that it can't be sent elsewhere.
 

@@ -26,7 +26,7 @@ _LEGACY_SENTENCES = {
 
 
 class TroubleRelation(Enum):
-    """How a trouble relates to the other troubles of its apps."""
+    """The role of a detected fault among its apps' other faults: cause, symptom or neither."""
 
     NONE = "none"
     """It explains nothing else, as a disk that is only expected to fill up."""
@@ -37,10 +37,10 @@ class TroubleRelation(Enum):
 
 
 class Trouble(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that a source finds wrong now. Its kind and subject identify it.
+    """A fault that a monitoring check currently detects; if it lasts, it becomes a problem.
 
-    Both are hashed into the problem's id: rewording either would announce the problem again and
-    drop its silence after an upgrade.
+    Its kind and subject identify it, and are hashed into the problem's id: rewording either would
+    announce the problem again and drop its silence after an upgrade.
 
     :ivar kind: a stable word for programs.
     :ivar subject: the app, server, disk or other thing that it is about.
@@ -76,7 +76,7 @@ ProblemSource = Callable[[], Iterable[Trouble] | None]
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that needs an admin's attention.
+    """A condition that needs an administrator's attention, reported until it is resolved.
 
     :ivar id: identifies it, and stays the same if it returns.
     :ivar kind: a stable word for programs.
@@ -117,7 +117,9 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar problems: those that last, oldest first.
+    """The unresolved problems and the most recently resolved ones.
+
+    :ivar problems: those that last, oldest first.
     :ivar ended: the latest that are over, newest first.
     """
 

@@ -1,4 +1,4 @@
-"""The use of a machine's processors, memory and disks."""
+"""The use of a machine's CPUs, memory and disks."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import msgspec
 
 
 class DiskUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A file system that is written to.
+    """The size and free space of a file system that ood or its apps write to.
 
     :ivar path: where it is mounted.
     :ivar users: who writes to it: ``ood``, ``sites``, ``backups``, or a database server.
@@ -23,13 +23,15 @@ class DiskUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class MachineUsage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar name: its host name.
-    :ivar cores: the processors that ood and the apps can use.
-    :ivar cpu_percent: recent use of all processors together, up to 100.
+    """A machine's CPU, memory and disk usage.
+
+    :ivar name: its host name.
+    :ivar cores: the CPUs that ood and the apps can use.
+    :ivar cpu_percent: recent use of all CPUs together, up to 100.
     :ivar load: the load averages of 1, 5 and 15 minutes.
     :ivar memory_bytes: its memory, or the limit of ood's control group.
     :ivar free_memory_bytes: what is available of that, including caches.
-    :ivar disks: as of some seconds ago; that of ood's home comes first.
+    :ivar disks: as of some seconds ago; that of the state directory comes first.
     """
 
     name: str

@@ -19,7 +19,9 @@ FailureKey = tuple[str, int]
 
 
 class RequestTotals(msgspec.Struct, frozen=True, rename="camel"):
-    """:ivar requests: responses.
+    """The number of requests and server errors in a period.
+
+    :ivar requests: responses.
     :ivar errors: responses with a status of 500 or more.
     """
 
@@ -31,7 +33,7 @@ class RequestTotals(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class FailingPath(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Responses with a status of 500 or more. If very many paths fail, the counts may be too low.
+    """A URL path with its number of 5xx responses, which may be too low if many paths fail.
 
     :ivar path: without its query; long ones are cut.
     :ivar today: their number today.
@@ -45,7 +47,7 @@ class FailingPath(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class AppTraffic(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Requests of an app. Days begin at midnight in the machine's time zone.
+    """An app's request counts. Days begin at midnight in the machine's time zone.
 
     :ivar week: today and the six days before it.
     :ivar hours: requests in each of the last 24 hours, oldest first; the last is the current one.
@@ -77,7 +79,7 @@ def top_failing_paths(
 
 
 def sum_traffic(reports: Iterable[AppTraffic]) -> list[AppTraffic]:
-    """Return the sums by app."""
+    """Add up traffic reports, returning one for each app."""
     by_app: dict[str, list[AppTraffic]] = {}
     for report in reports:
         by_app.setdefault(report.app, []).append(report)

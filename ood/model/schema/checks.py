@@ -41,7 +41,7 @@ def _struct(
 
 
 def check_app(name: str, plain: Any) -> App:
-    """Convert an app from JSON values with the user's notation.
+    """Validate an app's name and settings, and convert them from user-written JSON values.
 
     :raises InvalidError: with all errors.
     """
@@ -58,7 +58,10 @@ def check_app(name: str, plain: Any) -> App:
 
 
 def check_settings(plain: Any) -> Settings:
-    """:raises InvalidError: with all errors."""
+    """Validate the service's settings and convert them from JSON values.
+
+    :raises InvalidError: with all errors.
+    """
     faults: list[Fault] = []
     settings = _struct(Settings, SETTINGS_KEYS, plain, "", faults)
     if settings is None:
@@ -67,7 +70,7 @@ def check_settings(plain: Any) -> Settings:
 
 
 def check_document(plain: Any) -> Document:
-    """Convert a document from decoded JSON.
+    """Validate the whole configuration and convert it from decoded JSON.
 
     :raises InvalidError: with all errors, each with its full key path.
     """
@@ -123,7 +126,10 @@ _INDEX = re.compile(r"\[(\d+)\]")
 
 
 def read_document(content: bytes) -> Document:
-    """:raises InvalidError: with all errors, each with its line and column."""
+    """Parse and validate the content of ``config.json``.
+
+    :raises InvalidError: with all errors, each with its line and column.
+    """
     try:
         plain = parse_json(content)
     except TextError as error:

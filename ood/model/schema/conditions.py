@@ -18,7 +18,7 @@ OVERWRITE = "overwrite"
 
 
 def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[str, Any]]:
-    """Return the changes, and their conditions.
+    """Split a request body into changes of settings and their ``ifUnchanged`` preconditions.
 
     :raises InvalidError: the conditions aren't an object.
     """
@@ -34,7 +34,9 @@ def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[s
 def check_unchanged(
     table: Mapping[str, Key], shown: Mapping[str, Any], conditions: Mapping[str, Any]
 ) -> None:
-    """:param shown: all present values, as clients get them.
+    """Check that settings still have the values that the client last read.
+
+    :param shown: all present values, as clients get them.
     :raises ConcurrentChangeError: a value isn't the expected one; None stands for an absent entry.
     """
     # An entry has two spellings if its name changes only in case.

@@ -201,7 +201,7 @@ FIELD_ALIASES = {"UpperThreshold": "upper_threshold", "LowerThreshold": "lower_t
 
 @dataclass(frozen=True)
 class ParseOptions:
-    """What requests may leave out or repeat, unlike a stored document.
+    """Options that make parsing balancer services more lenient for API requests.
 
     :ivar address_of: returns the address of a network interface, None if it has none; a service may
         then have an ``interface`` instead of a ``host``.
@@ -221,7 +221,7 @@ STRICT = ParseOptions()
 def read_services(
     raw: object, at: str = "", leniency: ParseOptions = STRICT
 ) -> tuple[Service, ...]:
-    """Return the services of a JSON array; ids must differ.
+    """Parse and validate a JSON array of load balancer services; ids must differ.
 
     :param at: path of the array, for errors.
     """
@@ -229,16 +229,19 @@ def read_services(
 
 
 def read_service(raw: object, leniency: ParseOptions = STRICT) -> Service:
+    """Parse and validate a load balancer service from a JSON object."""
     return _read(lambda faults: _service(raw, "", faults, leniency))
 
 
 def read_server(raw: object, service: Service, leniency: ParseOptions = STRICT) -> Server:
+    """Parse and validate one server of a load balancer service from a JSON object."""
     return _read(lambda faults: _server(raw, "", service, faults, leniency))
 
 
 def read_servers(
     raw: object, service: Service, leniency: ParseOptions = STRICT
 ) -> tuple[Server, ...]:
+    """Parse and validate the servers of a load balancer service from a JSON array."""
     return _read(lambda faults: _servers(raw, "", service, faults, leniency))
 
 

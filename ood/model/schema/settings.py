@@ -1,4 +1,4 @@
-"""When and where the service's settings apply, and their effective values."""
+"""The effective values of the service's settings, and when and where they apply."""
 
 from __future__ import annotations
 

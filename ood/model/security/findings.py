@@ -5,18 +5,18 @@ from __future__ import annotations
 import msgspec
 
 VULNERABILITY = "hole"
-"""A package of the app has a known critical hole."""
+"""A package of the app has a known critical vulnerability."""
 UNCHECKED = "unchecked"
-"""The last check for known holes has failed."""
+"""The last check for known vulnerabilities has failed."""
 INTRUSION = "intrusion"
-"""A sign of a break-in."""
+"""An intrusion alert."""
 FINDING_KINDS = (VULNERABILITY, UNCHECKED, INTRUSION)
 
 
 class SecurityFinding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Something that an admin should know about an app's security.
+    """A vulnerability, failed scan or intrusion alert shown in an app's status.
 
-    :ivar kind: ``hole``, ``unchecked`` (for holes) or ``intrusion``.
+    :ivar kind: ``hole``, ``unchecked`` (for vulnerabilities) or ``intrusion``.
     :ivar subject: the package, program or file that it is about.
     :ivar since: when it was first seen, RFC 3339 in UTC.
     :ivar cause: whole sentences for people, to follow the app's name; only printable characters.

@@ -1,4 +1,4 @@
-"""Results of the commands that clean up after a break-in."""
+"""Results of the commands that clean up after an intrusion."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ from ood.model.security.findings import SecurityFinding
 
 
 class DismissedAlerts(msgspec.Struct, frozen=True, kw_only=True):
-    """:ivar signs: the signs of a break-in that no longer show."""
+    """The result of dismissing an app's intrusion alerts.
+
+    :ivar signs: the alerts that are no longer shown.
+    """
 
     signs: tuple[SecurityFinding, ...] = ()
 
 
 class RotationResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of renewing an app's secrets. It contains none of them.
+    """The result of rotating an app's secrets. It contains none of them.
 
     :ivar renewed: the secrets that are new, for people.
     :ivar failed: what couldn't be done, and why; the command can be repeated.

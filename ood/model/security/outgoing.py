@@ -17,7 +17,9 @@ _WITH_PORT = re.compile(r"(?:(?:\[(.+)\]|([^:]+)):)?([0-9]{1,5})")
 
 
 class Destination(NamedTuple):
-    """:ivar network: None for any.
+    """A network and port to which a sandboxed app may connect.
+
+    :ivar network: None for any.
     :ivar port: None for any.
     """
 
@@ -46,6 +48,7 @@ def is_port(text: str) -> bool:
 
 
 def parse_destinations(values: Iterable[str]) -> frozenset[Destination]:
+    """Parse the entries of the setting ``allowOutgoing``, skipping ``none``."""
     return frozenset(parse_destination(value) for value in values if value != NONE)
 
 

@@ -16,7 +16,9 @@ NO_PROPAGATION = "/ is a private mount, so apps wouldn't see disks that are moun
 
 
 class AppSandboxStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar state: ``on``, ``off``, or ``pending`` while workers run without it.
+    """The state of one app's sandbox.
+
+    :ivar state: ``on``, ``off``, or ``pending`` while workers run without it.
     :ivar own_user: whether ood has made its user; only then its ports and processes are limited.
     :ivar released: whether it runs a release.
     :ivar sealed: whether its code is root's, so that it can't change that or run new programs.
@@ -34,11 +36,13 @@ class AppSandboxStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"
 
 
 class SandboxStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar landlock: the version of Landlock in use; 0 if the service can't use it.
+    """The sandbox features in effect on a server, and each app's state.
+
+    :ivar landlock: the version of Landlock in use; 0 if the service can't use it.
     :ivar ports_fault: why neighbours' ports aren't closed; empty if they are.
     :ivar temporary_fault: why apps get no private /tmp; empty if they do, None if unknown.
     :ivar clones_fault: why the clones here aren't isolated; empty if they are, or there are none.
-    :ivar shares_processors: whether the kernel divides busy processors among apps.
+    :ivar shares_processors: whether the kernel divides busy CPUs among apps.
     :ivar hides_processes: whether apps see only their own processes and arguments.
     :ivar apps: the apps that run programs on this machine.
     """

@@ -25,8 +25,8 @@ class Vulnerability(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar advisory: its name, such as ``GHSA-9qr9-h5gf-34mp``.
     :ivar severity: ``critical``, ``high``, ``moderate``, ``low`` or ``info``.
-    :ivar effect: what the hole allows, in plain words; otherwise the title.
-    :ivar fixed_in: the smallest update within the major version that closes it; for malware
+    :ivar effect: what the vulnerability allows, in plain words; otherwise the title.
+    :ivar fixed_in: the smallest update within the major version that patches it; for malware
         without one, the newest clean version before it. May be empty.
     :ivar remedy: why there is no such update; empty if there is one.
     :ivar development: whether only development tools use the package; never set for malware,
@@ -61,16 +61,16 @@ class Vulnerability(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def key(self) -> str:
-        """Identifies it across versions of the package."""
+        """An identifier that stays the same across versions of the package."""
         return f"{self.package} {self.advisory}"
 
 
 class PackageFix(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Replaces the versions of a package from ``first`` up to ``version`` with ``version``.
+    """A security update: replaces a package's versions from ``first`` up to ``version``.
 
     If ``version`` is older than ``first``, it replaces only that.
 
-    :ivar advisories: the holes that this closes.
+    :ivar advisories: the vulnerabilities that this patches.
     """
 
     package: str
@@ -83,11 +83,12 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An app's known vulnerabilities.
 
     :ivar checked: time of the last complete check, RFC 3339 in UTC; absent if there was none.
-    :ivar fault: why the last check failed, so that holes may be missing; empty if it didn't.
+    :ivar fault: why the last check failed, so that vulnerabilities may be missing; empty if it
+        didn't.
     :ivar pending: whether the fault is only that the current packages await their scan.
     :ivar packages: number of packages that were found.
     :ivar skipped: scopes whose own registry has no advisories.
-    :ivar holes: the gravest first.
+    :ivar holes: the vulnerabilities, the gravest first.
     :ivar fixes: the changes that a security update would make.
     """
 
@@ -102,13 +103,13 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def unchecked(self) -> str:
-        """Says since when the result is incomplete, and why."""
+        """A sentence that says since when the result is incomplete, and why."""
         since = f"since {self.checked[:16].replace('T', ' ')} UTC" if self.checked else "yet"
         return f"not scanned for vulnerabilities {since}: {self.fault}"
 
 
 def fixed_version(fixes: Iterable[PackageFix], package: str, version: str) -> str:
-    """Return the version that replaces one of a package; the same if no fix applies."""
+    """Return a package's version after applying ``fixes``; unchanged if none applies."""
     own = [fix for fix in fixes if fix.package == package]
     for fix in sorted(own, key=lambda fix: semver.sort_key(fix.version)):
         if semver.sort_key(fix.first) <= semver.sort_key(version) < semver.sort_key(fix.version):

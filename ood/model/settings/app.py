@@ -14,7 +14,9 @@ from ood.model.values.node_versions import NODE_CHOICE, NodeChoice
 
 
 class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
-    """:ivar release: None if the app runs in ``cwd``.
+    """All settings of an app: those that users set, and those that commands record.
+
+    :ivar release: None if the app runs in ``cwd``.
     :ivar node_choice: None for the machine's own Node.
     :ivar answers: see :class:`~ood.model.deployment.release.DeployOrder`.
     :ivar origins: by key or ``KEY.ENTRY``: :data:`~ood.model.document.FOUND`, or the name of the

@@ -1,4 +1,4 @@
-"""What a clone gets of each of its original's settings. One that isn't listed here is dropped."""
+"""Classifies settings by how a clone inherits them. Unlisted settings are dropped."""
 
 COPIED = frozenset(
     {
@@ -54,6 +54,6 @@ CHANGED = frozenset(
 
 
 def clone_takes_from_release(key: str) -> bool:
-    """Whether a clone takes a key or ``KEY.ENTRY`` from its release."""
+    """Whether a clone accepts a setting (``KEY`` or ``KEY.ENTRY``) that its release supplies."""
     head, _, entry = key.partition(".")
     return entry.startswith("/") if head == "redirects" else head not in DROPPED

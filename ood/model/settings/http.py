@@ -74,6 +74,8 @@ _CACHE = ValueType(
 
 
 class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
+    """An app's settings for request handling: upstreams, HTTPS, routing, access and caching."""
+
     upstreams: Annotated[
         tuple[Upstream, ...],
         Key(

@@ -1,4 +1,4 @@
-"""What the declaration of a setting says, and how settings are selected by it."""
+"""The metadata that declares a setting, and functions that select settings by it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ood.model.values.kinds import ValueType
 
 
 class Needs(Flag):
-    """What has to happen before a new value takes effect."""
+    """The action required for a changed setting to take effect: none, a restart or a build."""
 
     NOTHING = 0
     RESTART = auto()
@@ -77,7 +77,7 @@ class Key:
         untrusted input, so they never get a secret of the app's program or source.
     :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
         concerns no other app, user or port, and that :mod:`ood.model.access.tightening` keeps it
-        from loosening the administrator's guards.
+        from loosening the administrator's access rules.
     :ivar for_developers: whether the app's developers may change it. That requires that it only
         affects what runs in the app's sandbox.
     :ivar per_machine: whether each machine of a cluster has its own value.

@@ -10,9 +10,9 @@ from ood.model.values.kinds import BOOLEAN, TEXT, ValueType, checked_text
 from ood.model.values.names import APP, DOMAIN
 
 PREVIEWS_MAX = 100
-"""Each has a user, a port and databases of its own."""
+"""Maximum number of previews: each has a user, a port and databases of its own."""
 DAYS_MAX = 365
-"""What has to last longer is a clone."""
+"""Maximum lifetime of an idle preview; use a clone for anything longer."""
 
 _PATTERNS = kinds.list_of(kinds.as_text, "patterns such as feature/*,fix/*")
 _SECRET = checked_text(
@@ -36,6 +36,8 @@ def _record(kind: ValueType, doc: str) -> Key:
 
 
 class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
+    """An app's settings for previews of its git branches."""
+
     preview_branches: Annotated[
         tuple[str, ...],
         _option(_PATTERNS, "Branches that get a preview. Unsetting this removes all previews."),

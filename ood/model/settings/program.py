@@ -29,7 +29,9 @@ from ood.model.values.node_versions import NODE_VERSION
 class ProgramSettings(
     msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
 ):
-    """:ivar port: 0 if the app has none.
+    """An app's settings for its program, workers, sandbox and source.
+
+    :ivar port: 0 if the app has none.
     :ivar instances: a number, ``max``, or a range such as ``0-4`` or ``1-max``.
     :ivar schedule: None if the job only runs on demand.
     :ivar access_log: None: as in the service's settings.

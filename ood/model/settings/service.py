@@ -15,7 +15,7 @@ from ood.model.values import kinds
 from ood.model.values.names import CHALLENGES, DOMAIN, EMAIL, HTTPS_URL
 
 PROXY_PROCESSES_MAX = 32
-"""Maximum number of proxy processes; more than one per processor is useless."""
+"""Maximum number of proxy processes; more than one per CPU is useless."""
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 """The default CA."""
 
@@ -23,6 +23,8 @@ LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 class ServiceSettings(
     msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
 ):
+    """The global settings of ood, such as ports, certificates, notifications and backups."""
+
     http_port: Annotated[
         int | None,
         Key(

@@ -30,7 +30,9 @@ def _excluded_path(value: Any) -> str:
 
 
 class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
-    """:ivar backup_exclude: normalized paths, relative to the app's directory or, after
+    """An app's settings for snapshots, rehearsals and backups.
+
+    :ivar backup_exclude: normalized paths, relative to the app's directory or, after
     ``{data}/``, to its data directory.
     """
 

@@ -11,6 +11,8 @@ from ood.model.values import kinds
 
 
 class TaskSettings(HttpSettings, frozen=True, kw_only=True):
+    """An app's settings for cron jobs and background workers."""
+
     cron_jobs: Annotated[
         Mapping[str, CronJob],
         Key(

@@ -37,7 +37,9 @@ _LITERAL = re.compile(r"\[[0-9A-Fa-f.]*:[0-9A-Fa-f:.]*\]")
 
 @dataclass(frozen=True)
 class ValueType:
-    """:ivar parse: the parser; raises ValueError with a description of the error.
+    """The type of a setting's value: its parser, description and JSON schema.
+
+    :ivar parse: the parser; raises ValueError with a description of the error.
     :ivar allowed: describes valid values.
     :ivar json_schema: JSON schema of the stored value.
     :ivar entries: whether the value is an object whose entries can be set one by one, as

@@ -26,7 +26,7 @@ RANGE_LENGTH_MAX = 256
 MAJOR_MAX = 10**6
 """Larger than any real major version."""
 PRELOAD_MAJOR_MIN = 18
-"""The oldest major in which the guard works."""
+"""The oldest major in which the preload module works."""
 SUPPORTED_YEARS = 3
 """Years for which a release line of Node is supported."""
 SUPPORT_LEFT_MIN = timedelta(days=90)
@@ -161,14 +161,15 @@ def _first_year(major: int) -> int:
 
 
 def is_lts(major: int, today: date) -> bool:
-    """Whether a line is LTS: up to 26 the even ones, from 27 on all of them, starting in
-    October.
+    """Whether a major version of Node.js has become an LTS line by ``today``.
+
+    Up to 26 the even ones do, and from 27 on all of them, starting in October.
     """
     return (major % 2 == 0 or major >= 27) and today >= date(_first_year(major), 11, 1)
 
 
 def end_of_life(major: int) -> date:
-    """Return the day from which a line gets no security fixes."""
+    """Return the day from which a major version of Node.js gets no security fixes."""
     if major % 2 and major < 27:  # it began in October
         return date(_first_year(major) + 1, 6, 1)
     return date(_first_year(major) + SUPPORTED_YEARS, 5, 1)
@@ -302,7 +303,7 @@ def _after(parts: tuple[int, ...]) -> Version:
 
 
 def comparator_interval(sign: str, version: str) -> tuple[Version, Version]:
-    """Return the interval for a comparator, ignoring pre-releases."""
+    """Return the half-open version interval for a semver comparator; ignore pre-releases."""
     parts = _parts(version)
     match sign:
         case ">":

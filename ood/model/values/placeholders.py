@@ -19,6 +19,7 @@ INSTANCE = "{instance}"
 
 
 def fill_placeholders(text: str, known: Mapping[str, str]) -> str:
+    """Replace placeholders such as ``{port}`` in ``text`` with their values in ``known``."""
     for name, value in known.items():
         text = text.replace(name, value)
     return text

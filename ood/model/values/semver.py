@@ -32,6 +32,7 @@ _EXACT = {
 
 
 def is_version(text: str) -> bool:
+    """Whether ``text`` is a complete semantic version, such as ``1.2.3``."""
     return len(text) <= TEXT_CHARACTERS_MAX and _VERSION.fullmatch(text) is not None
 
 
@@ -50,6 +51,7 @@ def sort_key(version: str) -> SortKey:
 
 
 def is_stable(version: str) -> bool:
+    """Whether a semantic version has no pre-release suffix."""
     return sort_key(version)[1]
 
 
@@ -71,7 +73,7 @@ def satisfies(version: str, allowed: str) -> bool:
 
 
 def allows(allowed: str, version: str) -> bool:
-    """Whether a dependency's text is a range that includes a version, and no tag, path or URL."""
+    """Whether a dependency's version range includes a version; false for a tag, path or URL."""
     try:
         return satisfies(version, allowed)
     except ValueError:
