@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 class IApp(Interface):
-    """One app of any type."""
+    """The running state of an app of any type, with methods to control its workers."""
 
     def settled() -> Deferred[None]:
         """Fire when the app has reached the state that the document specifies: online or stopped.
@@ -74,13 +74,16 @@ class IApp(Interface):
 
 
 class IApps(Interface):
-    """All apps."""
+    """The registry of all apps on this machine."""
 
     def converge(document: Document) -> None:
         """Apply ``document`` to all apps; returns at once."""
 
     def find(name: str) -> IApp:
-        """:raises NotFoundError: there is no such app."""
+        """Return the app with this name.
+
+        :raises NotFoundError: there is no such app.
+        """
 
 
 class IRunningCommands(Interface):
@@ -125,7 +128,7 @@ class ILogs(Interface):
 
 
 class IReleaseDraft(Interface):
-    """A release in the making. Its methods are called in this order."""
+    """A release that is being built, with a method for each stage, called in this order."""
 
     digest = Attribute("Identifies its sources; set by ``fetch``.")
     build_migrates = Attribute("Whether the build may change the app's data; set by ``provision``.")
@@ -134,7 +137,10 @@ class IReleaseDraft(Interface):
     is_pending_in_build = Attribute("The same for the build.")
 
     def fetch() -> Awaitable[None]:
-        """:raises NothingNewError: the app already has these sources."""
+        """Fetch the source code.
+
+        :raises NothingNewError: the app already has these sources.
+        """
 
     def plan() -> Awaitable[Plan]:
         """Analyse the sources, and decide. This changes nothing, and runs none of their code."""
@@ -155,7 +161,7 @@ class IReleaseDraft(Interface):
         """Note in the release's record that one of its commands has lost data."""
 
     def finish() -> Awaitable[Release]:
-        """Remove build tools, and seal and record the release."""
+        """Remove build tools, make the release read-only, and record it."""
 
 
 class IReleases(Interface):
@@ -273,7 +279,7 @@ class IAppData(Interface):
         """Undo :meth:`lend`."""
 
     def seal(name: str, app: App) -> Awaitable[bool]:
-        """Take the code of the app's release from its user, or give it back, as ``confine`` says.
+        """Make the release's code read-only for the app, or writable, as ``confine`` says.
 
         Workers may be running. Fires with whether anything has changed.
 
@@ -287,7 +293,7 @@ class IAppData(Interface):
         """Return the files that the app wrote into its active release."""
 
     def changing(name: str, app: App, release: str) -> Deferred[Sequence[str]]:
-        """Return the unshared files that an app rewrites in ``cwd`` while ``release`` is made."""
+        """Return non-persistent files that an app rewrites in ``cwd`` during a build."""
 
     def share(name: str, app: App, before: App | None) -> Deferred[None]:
         """Make the app's files available to a new release.
@@ -298,15 +304,15 @@ class IAppData(Interface):
         """
 
     def share_again(name: str, app: App, before: App) -> Awaitable[None]:
-        """Add to :meth:`share` what the workers of ``before`` wrote until they ended."""
+        """Also share the files that the workers of ``before`` wrote after :meth:`share`."""
 
     def catch_up(name: str, app: App) -> Awaitable[None]:
-        """Like :meth:`gather`, but don't wait for workers, and keep the notes for that."""
+        """Collect late writes without waiting for workers; keep the notes for :meth:`gather`."""
 
     def attached(
         name: str, app: App, before: App, release: str, directory: str
     ) -> AbstractAsyncContextManager[None]:
-        """Let a release that is being built reach the app's shared files during a block.
+        """Let a release that is being built reach the app's persistent files during a block.
 
         If the block fails, the release must be removed. Call :meth:`gather` afterwards.
 
@@ -316,7 +322,7 @@ class IAppData(Interface):
         """
 
     def gather(name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
-        """Bring into the app's release what workers of another one wrote since :meth:`share`.
+        """Bring into the current release the files written in another since :meth:`share`.
 
         Call it after a switch, successful or not.  It waits for the workers of a failed release,
         and continues in the background while those of a replaced one drain.  Fires with notes for

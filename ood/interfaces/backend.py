@@ -12,7 +12,9 @@ from mypy_extensions import mypyc_attr
 @dataclass(eq=False)
 @mypyc_attr(allow_interpreted_subclasses=True)
 class Backend:
-    """:ivar app: the app's name.
+    """A worker or server to which the proxy sends requests, with its load and state.
+
+    :ivar app: the app's name.
     :ivar instance: the worker's number within the app.
     :ivar accepting: false once it drains or has died; then it gets no new connections.
     :ivar pipes: number of upstream connections to it, counted by the proxy.

@@ -21,7 +21,7 @@ class BackendConnection:
         connecting (then it becomes writable when it is done, and ``SO_ERROR`` tells how it went).
     :ivar worker: the worker at its other end.
     :ivar pipe: whether this is a unix pipe into the worker itself: then the ``X-Ood-Peer`` header
-        tells the guard the client's address.
+        tells the preload module the client's address.
     :ivar handshake: the TLS handshake to complete before the first request, if any.
     """
 
@@ -69,8 +69,8 @@ class IBackends(Interface):
         """
 
     def takes_sockets() -> bool:
-        """Whether the app can get client sockets now: its workers have the guard, which checks each
-        request's Host, and tells the app the client's address.
+        """Whether the app can get client sockets now: its workers have the preload module, which
+        checks each request's Host, and tells the app the client's address.
         """
 
     def when_available() -> Deferred[None]:

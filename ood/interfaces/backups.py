@@ -15,7 +15,7 @@ from ood.model.deployment.release import OnStep
 
 
 class IPieceUploader(Interface):
-    """Takes the bulk of an app straight to its backup, so that the saved app needn't contain it."""
+    """Sends an app's large files and dumps straight to its backup, without a local copy."""
 
     directory: Path = Attribute("A private directory for the paths to read, and for lists.")
     is_used: bool = Attribute("Whether the saved app is incomplete without pieces.")
@@ -54,7 +54,7 @@ class IBackups(Interface):
         """Fire with what the newest backups lack, and what the next one is known to lack."""
 
     def use(repository: str, key: str) -> Deferred[BackupStatus]:
-        """Set ``repository`` as the backup location; create the repository if there is none.
+        """Set the backup repository, and create it if it doesn't exist.
 
         :param repository: empty for the present one.
         :param key: recovery key of existing backups; may be empty.
@@ -77,11 +77,11 @@ class IBackups(Interface):
         """Fire with what a restore would do, without changing anything."""
 
     def restore(order: RestoreOrder, report: OnStep) -> Deferred[RestoreResult]:
-        """Restore apps, after copying their present data."""
+        """Restore apps, after taking a snapshot of their present data."""
 
 
 class IMoves(Interface):
-    """One side of an app's move; the command line connects both.
+    """One server's side of moving an app to another server; the CLI drives both sides.
 
     Each Deferred fails with :class:`~ood.errors.OodError`.
     """

@@ -105,7 +105,7 @@ class ICertificateAdmin(Interface):
 
 
 class ICertificateExports(Interface):
-    """Certificates that accompany copies of the apps they serve."""
+    """Exports and restores TLS certificates, so that they travel with a saved app."""
 
     def export(names: Iterable[str]) -> Mapping[str, bytes]:
         """Return the hosts' certificates and keys, under names that are valid file names."""

@@ -10,8 +10,10 @@ from ood.model.deployment.release import DeployOrder, OnStep
 
 
 class IClones(Interface):
+    """Clones apps, and rehearses updates on temporary clones."""
+
     def clone(original: str, order: CloneOrder, report: OnStep) -> Deferred[CloneResult]:
-        """Clone an app with its parts. If that fails, nothing is left of a new clone.
+        """Clone an app with its components. If that fails, nothing is left of a new clone.
 
         :raises UnisolatedError: this machine can't isolate it.
         """

@@ -21,9 +21,9 @@ from ood.model.cluster.members import (
 
 
 class Lease(Protocol):
-    """An exclusive right of one machine.
+    """A cluster-wide lock that one machine holds for a limited time.
 
-    :ivar held: false once the connection to the majority is lost.
+    :ivar held: false once the connection to the quorum is lost.
     :ivar ends: the earliest time on the monotonic clock at which another machine can have it.
     """
 
@@ -46,13 +46,13 @@ class IReplicatedStore(Interface):
     quorum: bool = Attribute("Whether this server is part of a quorum.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
-        """Call ``changed`` when ``majority`` changes; return a function that unsubscribes."""
+        """Call ``changed`` when ``quorum`` changes; return a function that unsubscribes."""
 
     def read(prefix: str) -> Deferred[Mapping[str, bytes]]:
-        """Fire with all values whose keys begin with ``prefix``, as a majority has them now.
+        """Fire with all values whose keys begin with ``prefix``, as a quorum has them now.
 
         This includes all earlier changes by any machine. Fails with
-        :class:`~ood.errors.UnavailableError` if there is no majority.
+        :class:`~ood.errors.UnavailableError` if there is no quorum.
         """
 
     def watch(
@@ -60,19 +60,19 @@ class IReplicatedStore(Interface):
     ) -> Callable[[], None]:
         """Call ``changed`` with all values whose keys begin with ``prefix``, then with changes.
 
-        The first call needs a majority of the machines; None means that a value was removed.
+        The first call needs a quorum; None means that a value was removed.
         Returns a function that ends the calls.
         """
 
     def put(values: Mapping[str, bytes | None]) -> Deferred[None]:
         """Set all these values atomically; None removes a value.
 
-        Fires when a majority has them; fails with :class:`~ood.errors.UnavailableError` if there is
+        Fires when a quorum has them; fails with :class:`~ood.errors.UnavailableError` if there is
         none.
         """
 
     def announce(key: str, value: bytes) -> Callable[[], None]:
-        """Set a value for as long as this machine is connected to the majority.
+        """Set a value for as long as this machine is connected to the quorum.
 
         It disappears some seconds after a disconnection, and returns with the machine; others see
         both with :meth:`watch`. Returns a function that removes it.
@@ -81,7 +81,7 @@ class IReplicatedStore(Interface):
     def acquire_lease(what: str, seconds: int | None = None) -> Deferred[Lease]:
         """Acquire the cluster-wide lease for a task. Cancel the Deferred to stop waiting.
 
-        :param seconds: how long it lasts without a majority; by default, as an announcement does.
+        :param seconds: how long it lasts without a quorum; by default, as an announcement does.
         """
 
 
@@ -102,7 +102,7 @@ class IMembers(Interface):
     def ask(
         machine: str, method: str, path: str, body: Any = None, *, seconds: float = 10.0
     ) -> Deferred[Any]:
-        """Send a request to another machine's API, with full rights; fire with the response's JSON.
+        """Send a request to another machine's API, as admin; fire with the response's JSON.
 
         ``path`` is a whole path, such as ``/api/v1/apps``, or one below ``/cluster/``, which only
         members can use. ``body`` is sent as JSON, unless it is bytes. Fails with the other
@@ -132,18 +132,18 @@ class IMembers(Interface):
 
 
 class IFloatingAddresses(Interface):
-    """Addresses that are assigned to one machine of the cluster at a time."""
+    """Manages floating IPs, each assigned to one machine of the cluster at a time."""
 
     known: Collection[str] = Attribute("All floating IPs.")
 
     def addresses() -> Deferred[list[AddressStatus]]:
-        """Fire with all floating addresses and their machines."""
+        """Fire with all floating IPs and their machines."""
 
     def add_address(address: str) -> Deferred[AddressStatus]:
-        """Add a floating address, such as ``203.0.113.10/24``; fires when a machine has it."""
+        """Add a floating IP, such as ``203.0.113.10/24``; fires when a machine has it."""
 
     def remove_address(address: str) -> Deferred[None]:
-        """Remove a floating address; fires when no machine has it."""
+        """Remove a floating IP; fires when no machine has it."""
 
 
 class IClusterFounder(Interface):
@@ -177,7 +177,7 @@ class IClusterAdmin(Interface):
 
         Fires as :class:`IClusterFounder` does.
 
-        :param force: leave without a majority, which then still counts this machine.
+        :param force: leave without a quorum, which then still counts this machine.
         """
 
     def remove(machine: str) -> Deferred[None]:

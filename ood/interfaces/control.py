@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 class IStore(Interface):
-    """Stores the document."""
+    """Stores the configuration document, and notifies subscribers of changes."""
 
     document: Document = Attribute("The current document.")
 
@@ -90,7 +90,7 @@ class RunCommand(Protocol):
 
 
 class INotifier(Interface):
-    """Notifies the targets of the setting ``notify``."""
+    """Sends messages to the notification channels in the setting ``notify``."""
 
     def statuses() -> list[TargetStatus]:
         """Return the targets, each with its undelivered messages and its last error."""
@@ -132,7 +132,7 @@ class IController(Interface):
     def preview(
         name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> Deferred[dict[str, Plan]]:
-        """Fire with the plans of the next deployment, for an app and each of its parts.
+        """Fire with the plans of the next deployment, for an app and each of its components.
 
         The app need not exist. This changes nothing, and runs none of the project's code.
 
@@ -169,11 +169,12 @@ class IController(Interface):
         """Activate an earlier release: the previous one, or the named one.
 
         :param release: ``cwd`` means the app's own ``cwd``, without a release.
-        :param copy: return to this copy instead, with its release and data, while visitors wait.
+        :param copy: return to this snapshot instead, with its release and data, while visitors
+            wait.
         """
 
     def copies(name: str) -> Deferred[list[Snapshot]]:
-        """Return the copies of an app from before updates and rollbacks, newest first."""
+        """Return the snapshots of an app from before updates and rollbacks, newest first."""
 
     def releases(name: str) -> list[Release]:
         """Return an app's releases, newest first."""
@@ -210,7 +211,7 @@ class IController(Interface):
         """
 
     def confinement() -> SandboxStatus:
-        """Return what of confinement is in force on this machine."""
+        """Return the sandbox features in effect on this machine."""
 
     def node_versions() -> list[NodeUse]:
         """Return the installed versions of Node, with the apps that use them."""
@@ -219,7 +220,7 @@ class IController(Interface):
         """Update an app, or all, to the newest version of its major."""
 
     def audit(name: str, *, now: bool) -> Deferred[AuditReport]:
-        """Fire with the known holes in an app's packages.
+        """Fire with the known vulnerabilities in an app's packages.
 
         :param now: check them first.
         """
@@ -261,9 +262,7 @@ class IController(Interface):
         """Return the last deaths of an app's workers, and what they have in common."""
 
     def diagnose(name: str) -> Deferred[DeathList]:
-        """Fire with its deaths, and with why it can't use its databases, or else with the signs
-        that it fails.
-        """
+        """Fire with an app's worker deaths, and its database faults or other symptoms."""
 
     def tail(name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         """Fire with an app's last log lines; lines that followers get later come after these."""
@@ -321,7 +320,7 @@ class IBuilds(Interface):
 
 
 class IAudits(Interface):
-    """Knows the holes in the packages of this machine's apps."""
+    """Scans the packages of this machine's apps for vulnerabilities, and keeps the results."""
 
     def check(name: str) -> Deferred[AuditReport]:
         """Check an app now; the result says if that has failed."""
@@ -333,4 +332,4 @@ class IAudits(Interface):
         """Return how often each security update of an app was attempted."""
 
     def set_attempts(name: str, attempts: Mapping[str, int]) -> None:
-        """Store those numbers."""
+        """Store how often each security update of an app was attempted."""

@@ -1,4 +1,4 @@
-"""Interfaces of apps' databases, data and copies."""
+"""Interfaces of apps' databases, data and snapshots."""
 
 from __future__ import annotations
 
@@ -61,7 +61,10 @@ class IDatabaseEngine(Interface):
         """Remove the database and its user, if they exist."""
 
     def check(login: Login) -> Awaitable[None]:
-        """:raises OodError: the login fails."""
+        """Check that the database accepts a login.
+
+        :raises OodError: the login fails.
+        """
 
     def shell(login: Login) -> ClientProgram:
         """Return the command of an interactive client."""
@@ -89,7 +92,7 @@ class IDatabaseEngine(Interface):
 
 
 class IStagingEngine(IDatabaseEngine):
-    """An engine that loads a dump beside the live database, and switches once it is complete.
+    """A database engine that loads a dump beside the live database, then switches to it.
 
     The state is kept in the server or on disk and found by the login alone, so that the next run of
     ood can finish or discard a load.
@@ -131,13 +134,15 @@ class IStagingEngine(IDatabaseEngine):
 
 
 class IRetainingEngine(IStagingEngine):
-    """An engine that can read the staged content before the switch, and the previous one after it.
+    """A database engine that keeps the previous content readable after loading a dump.
+
+    It can also read the staged content before the switch.
 
     The app is then paused for the switch only.
     """
 
     def staged_counts(login: Login) -> Awaitable[Mapping[str, int]]:
-        """Return what ``counts`` will after the switch."""
+        """Return the row counts of the staged content, as ``counts`` will after the switch."""
 
     def retained_name(login: Login) -> Awaitable[str]:
         """Return the name under which the next switch with ``keep_old`` keeps the present content.
@@ -156,42 +161,42 @@ class IRetainingEngine(IStagingEngine):
 
 
 class ILimitingEngine(Interface):
-    """An engine that limits the connections of each app."""
+    """A database engine that limits the connections of each app."""
 
     def connections(login: Login) -> Awaitable[tuple[int, int]]:
         """Return the number of connections that an app uses, and its limit; 0 if there is none."""
 
 
 class IMeasuringEngine(Interface):
-    """An engine that can tell how large a database is."""
+    """A database engine that can tell how large a database is."""
 
     def size(login: Login) -> Awaitable[int]:
         """Return the bytes that a database takes in its server, with its indexes."""
 
 
 class ICountingEngine(Interface):
-    """An engine that can count rows without reading whole tables."""
+    """A database engine that can count rows without reading whole tables."""
 
     def counts_up_to(login: Login, limit: int) -> Awaitable[Mapping[str, int]]:
-        """Like ``counts``, but stop at ``limit`` in each table, and lock one at a time."""
+        """Count up to ``limit`` rows in each table, locking one table at a time."""
 
 
 class IDescribingEngine(Interface):
-    """An engine that can tell the types of a database's columns."""
+    """A database engine that can tell the types of a database's columns."""
 
     def column_types(login: Login) -> Awaitable[Mapping[tuple[str, str], str]]:
-        """Return them by table and column; tables have the same names as in ``counts``."""
+        """Return the types by table and column; tables are named as in ``counts``."""
 
 
 class ICloneEngine(IDatabaseEngine):
-    """An engine whose server has only the databases of clones."""
+    """A database engine whose server has only the databases of clones."""
 
     def set_up(profile: ServerProfile) -> Awaitable[None]:
         """Create and start the server if necessary, and apply a profile."""
 
 
 class ISharedEngine(Interface):
-    """An engine with one server for all apps, so that clones need a separate instance."""
+    """A database engine with one server for all apps, so that clones need a separate instance."""
 
     def profile(original: Login | None) -> Awaitable[ServerProfile]:
         """Describe the server for a clone of this database; None stands for a new one."""
@@ -201,7 +206,10 @@ class ISharedEngine(Interface):
 
 
 class ITrialEngine(Interface):
-    """An engine that loads dumps into a temporary server, which the app's user has to reach."""
+    """A database engine that loads dumps into a temporary server, which needs an open port.
+
+    The app's user has to be able to connect to that server.
+    """
 
     ports_changed = Attribute("A function that it calls when such a server starts or ends.")
 
@@ -210,21 +218,21 @@ class ITrialEngine(Interface):
 
 
 class IActivityEngine(Interface):
-    """An engine that can tell whether an app uses its database."""
+    """A database engine that can tell whether an app uses its database."""
 
     def activity(login: Login) -> Awaitable[int]:
         """Return a counter of the server that the app's work raises, and ood's queries don't."""
 
 
 class IPasswordRotationEngine(Interface):
-    """An engine that can change the passwords of the databases that it has created."""
+    """A database engine that can change the passwords of the databases that it has created."""
 
     def set_password(login: Login) -> Awaitable[None]:
         """Make the password in ``login`` the only one of its user, whatever it was before."""
 
 
 class IDatabaseEngineMaker(Interface):
-    """Creates an engine; each plugin provides one."""
+    """Creates a database engine; each plugin provides one."""
 
     name = Attribute("The engine's name.")
 
@@ -312,9 +320,10 @@ class IDatabaseAdmin(Interface):
         """
 
     def remove(app: str, engine: str, *, overwrite: bool = False) -> Awaitable[ReplacementResult]:
-        """Keep a copy of an app's database, and remove it; an external one is only forgotten.
+        """Snapshot and remove an app's database; an external one is only forgotten.
 
-        :raises DataLossRiskError: no copy can be kept, or other apps use it; unless ``overwrite``.
+        :raises DataLossRiskError: no snapshot can be taken, or other apps use it; unless
+            ``overwrite``.
         """
 
     def program(app: str, engine: str, *, dumps: bool) -> Awaitable[ClientProgram]:
@@ -324,7 +333,7 @@ class IDatabaseAdmin(Interface):
         """Return the size of a database in bytes."""
 
     def dump(app: str, engine: str, path: Path) -> Awaitable[DumpFile]:
-        """Write what ``ood database dump`` would into a new file."""
+        """Dump a database into a new file, as ``ood database dump`` does."""
 
     def load(
         app: str, engine: str, path: str, *, overwrite: bool = False
@@ -336,34 +345,36 @@ class IDatabaseAdmin(Interface):
 
 
 class ISnapshotBase(Interface):
+    """The operations common to archives and snapshots: naming snapshots and freeing space."""
+
     def occasion(reason: str, *, apps: Sequence[str] = (), kind: str = ...) -> SnapshotOccasion:
-        """Return a new name for the copies that one command keeps; see :class:`SnapshotOccasion`."""
+        """Return a new name and label for the snapshots that one command takes."""
 
     def make_room(size: int = 0) -> Awaitable[bool]:
         """Remove old snapshots of any app, oldest first; return whether there were any to remove.
 
         Those that are in use, manual, or needed for a printed undo stay.
 
-        :param size: bytes that are needed in ood's home. If that is unknown (0), the free space is
-            doubled, so that few retries are needed.
+        :param size: bytes that are needed in the state directory. If that is unknown (0), the free
+            space is doubled, so that few retries are needed.
         """
 
 
 class IAppArchives(ISnapshotBase):
-    """Saves and restores complete apps, with all that their inventory lists.
+    """Saves a complete app (settings, files and databases) to a directory, and restores it.
 
-    Backups, copies before an update, and moves to other machines all use this.
+    Backups, snapshots before an update, and moves to other machines all use this.
     """
 
     def save(
         app: str, directory: Path, pieces: IPieceUploader | None = None
     ) -> Awaitable[Sequence[DataGap]]:
-        """Write a consistent snapshot of an app into an empty directory; return what it lacks.
+        """Write a consistent archive of an app into an empty directory; return what it lacks.
 
         The app keeps running. Unreadable files cause an error that names them.
 
         :param pieces: takes what needs no consistent copy, and dumps that are too large.
-        :raises PartlySavedError: the snapshot is usable, but lacks the app's own directory.
+        :raises PartlySavedError: the archive is usable, but lacks the app's own directory.
         :raises BackupInterruptedError: it has given way to a command.
         """
 
@@ -381,19 +392,19 @@ class IAppArchives(ISnapshotBase):
         """Replace one file or directory with that of a saved app, and keep the previous one."""
 
     def gaps(app: str) -> Awaitable[Sequence[DataGap]]:
-        """Return what a snapshot would lack, except link targets, which only a copy finds."""
+        """Return what an archive would lack, except link targets, which only saving finds."""
 
     def apps_sharing_data(app: str) -> Awaitable[Mapping[str, str]]:
-        """Return the other apps that use something which an app takes along in a move, and what."""
+        """Return the other apps that use data which moves with an app, each with that data."""
 
     def save_service_files(directory: Path) -> Awaitable[Sequence[DataGap]]:
         """Save the files that the service's own settings name; return those that can't be."""
 
     def restore_service_files(directory: Path) -> Awaitable[Sequence[str]]:
-        """Put back those of them that are missing; describe the others that differ."""
+        """Restore the service's saved files that are missing; describe those that differ."""
 
     def require_servers(app: str, directory: Path) -> Awaitable[None]:
-        """Check that the databases of a snapshot have their servers; reads only ``site.json``.
+        """Check that the databases of a saved app have their servers; reads only ``site.json``.
 
         :raises MissingPackagesError: one isn't installed.
         """
@@ -407,19 +418,19 @@ class IAppArchives(ISnapshotBase):
         overwrite: bool = False,
         moving: bool = False,
     ) -> Awaitable[ReplacementResult]:
-        """Replace an app's data with a snapshot and keep a copy, or create the app from it.
+        """Replace an app's data with a saved app's after a snapshot, or create the app from it.
 
         The operation is atomic, even if ood is killed meanwhile.
 
         :param spent: whether the saved files aren't needed afterwards, so that they can be moved
             instead of copied.
-        :param moving: whether the app ran on another machine until the snapshot.
+        :param moving: whether the app ran on another machine until it was saved.
         :raises DataLossRiskError: it would replace what isn't the app's, or what can't be copied,
             and ``overwrite`` is false.
         """
 
     def unload(app: str, occasion: str) -> Awaitable[None]:
-        """Undo the load that was made on the occasion with this name, if any, without a copy."""
+        """Undo the load made on the named occasion, if any, without taking a snapshot."""
 
     def check(directory: Path) -> Awaitable[None]:
         """Load a saved app into a temporary place, and compare its databases' content.
@@ -443,7 +454,7 @@ class IAppArchives(ISnapshotBase):
 
 
 class IAppSnapshots(ISnapshotBase):
-    """Copies of apps on their own machine, from before commands changed their data."""
+    """Takes, lists and restores local snapshots of apps' data, to undo changes."""
 
     def copying_ahead(app: str) -> AbstractAsyncContextManager[None]:
         """Copy an app's files in the background, so that :meth:`take` only adds the difference.
@@ -473,16 +484,16 @@ class IAppSnapshots(ISnapshotBase):
         """Wait until none of an app's snapshots is in progress."""
 
     def conclude(app: str, occasion: SnapshotOccasion) -> Awaitable[None]:
-        """Give an occasion's copy its final kind and reason, and remove expired copies."""
+        """Give an occasion's snapshot its final kind and reason, and remove expired snapshots."""
 
     def mark_next_doubtful(app: str) -> None:
-        """Record that a migration has failed without a copy, so that the next copy says so."""
+        """Flag the next snapshot as following a failed migration that had no snapshot."""
 
     def snapshot_database(app: str, engine: str) -> Awaitable[ReplacementResult]:
-        """Create a copy of one database, before it is removed."""
+        """Create a snapshot of one database, before it is removed."""
 
     def list_snapshots(app: str) -> list[Snapshot]:
-        """Return an app's copies, newest first."""
+        """Return an app's snapshots, newest first."""
 
     def forget(app: str, snapshot: str) -> Awaitable[None]:
         """Remove a snapshot, even one in progress.
@@ -493,10 +504,10 @@ class IAppSnapshots(ISnapshotBase):
     def roll_back(
         name: str, snapshots: Sequence[tuple[str, str]], *, overwrite: bool = False
     ) -> Awaitable[ReplacementResult]:
-        """Replace the data of an app and its parts, all or none, as :meth:`IAppArchives.load` does.
+        """Restore an app and its components, all or none, as :meth:`IAppArchives.load` does.
 
-        :param snapshots: each app, with the name of its copy.
-        :raises NotFoundError: there is no such copy.
+        :param snapshots: each app, with the name of its snapshot.
+        :raises NotFoundError: there is no such snapshot.
         """
 
     def load_dump(
@@ -508,13 +519,13 @@ class IAppSnapshots(ISnapshotBase):
         """
 
     def hold(app: str, occasion: SnapshotOccasion) -> Awaitable[Snapshot]:
-        """Stop an app, let its visitors wait, and return a copy of its present data.
+        """Stop an app, let its visitors wait, and return a snapshot of its present data.
 
         If ood ends before :meth:`release`, the next one resumes the app.
         """
 
     def pause(app: str) -> Awaitable[None]:
-        """Like :meth:`hold`, without a copy."""
+        """Stop an app and let its visitors wait, without taking a snapshot."""
 
     def release(app: str, after: App | None) -> Awaitable[None]:
         """Resume an app after :meth:`hold` or :meth:`pause`.
@@ -548,19 +559,19 @@ class IAppSnapshots(ISnapshotBase):
         """Return the last known settings of an app that was deleted or has moved away."""
 
     def has_traces(app: str) -> bool:
-        """See :meth:`IAppArchives.has_traces`."""
+        """Whether this machine has files or databases of an app, even a deleted one."""
 
     def sharing(app: str, login: Login) -> Awaitable[Sequence[str]]:
-        """Like :meth:`IDatabases.sharing`, but also look into the apps' ``.env`` files."""
+        """Return the other apps that use an app's database, also by their ``.env`` files."""
 
     def tenants(name: str) -> list[str]:
         """Return the other apps whose ``cwd`` is in the data directory or a release of an app."""
 
     def mounts(name: str) -> list[str]:
-        """Return the mount points among such files."""
+        """Return the mount points in an app's data directory and releases."""
 
     def users(name: str) -> Awaitable[Mapping[str, str]]:
-        """Return the other programs that name or link to such files, each with one of the paths."""
+        """Return the other programs that name or link to an app's files, each with one path."""
 
     def purge(app: str) -> Awaitable[None]:
-        """Remove all copies of a deleted app, and the user that was created for it."""
+        """Remove all snapshots of a deleted app, and the user that was created for it."""

@@ -1,4 +1,4 @@
-"""The interface of the commands that clean up after a break-in."""
+"""The interface of the commands that clean up after an intrusion."""
 
 from __future__ import annotations
 
@@ -11,15 +11,17 @@ from ood.model.security.incidents import DismissedAlerts, RotationResult
 
 
 class IIncidentCommands(Interface):
+    """The commands for incident response: dismiss intrusion alerts and rotate secrets."""
+
     def dismiss(name: str, *, expected: bool, everywhere: bool) -> Deferred[DismissedAlerts]:
-        """Remove an app's signs of a break-in.
+        """Remove an app's intrusion alerts.
 
         :param expected: whether their programs are the app's own, and never count again.
         :param everywhere: whether other machines of the cluster do so too.
         """
 
     def rotate_secrets(name: str, keep: Collection[str]) -> Deferred[RotationResult]:
-        """Replace the secrets that ood has made for an app and its parts.
+        """Replace the secrets that ood has made for an app and its components.
 
         :param keep: generated variables to leave as they are.
         """

@@ -1,4 +1,4 @@
-"""Metrics that parts provide for ``/metrics``."""
+"""Metrics that subsystems provide for ``/metrics``."""
 
 from __future__ import annotations
 

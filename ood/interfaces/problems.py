@@ -8,6 +8,8 @@ from ood.model.monitoring.problems import Problem, ProblemList
 
 
 class IProblems(Interface):
+    """Lists and silences the problems that monitoring has found."""
+
     def refresh() -> ProblemList:
         """Ask every source now, and return the list."""
 

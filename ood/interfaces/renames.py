@@ -9,6 +9,8 @@ from ood.model.deployment.renames import RenameResult
 
 
 class IRenames(Interface):
+    """Renames an app together with its files, databases and user."""
+
     def rename(old: str, new: str, *, redirect: bool) -> Deferred[RenameResult]:
         """Change an app's name and keep all else, or change nothing.
 

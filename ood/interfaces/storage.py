@@ -10,15 +10,20 @@ from ood.model.data.storage import AppStorage
 
 
 class ISnapshotCommands(Interface):
-    """Takes and removes snapshots of an app together with its parts."""
+    """Takes and removes snapshots of an app together with its components."""
 
     def take(app: str) -> Deferred[Snapshot]:
         """Take a snapshot that stays until it is removed. What it lacks is in its ``gaps``."""
 
     def remove(app: str, snapshot: str) -> Deferred[None]:
-        """:raises OodError: there is no such snapshot, or it is in use."""
+        """Remove a snapshot of an app and its components.
+
+        :raises OodError: there is no such snapshot, or it is in use.
+        """
 
 
 class IStorageReports(Interface):
+    """Reports each app's disk usage."""
+
     def of(app: str) -> Deferred[AppStorage]:
         """Return the latest figures promptly, and measure again if they are out of date."""
