@@ -1,6 +1,6 @@
-"""The composition root: creates the parts of an ood and connects them.
+"""The composition root: creates the service's subsystems and connects them.
 
-Each part receives its dependencies as arguments.
+Each subsystem receives its dependencies as arguments.
 """
 
 from __future__ import annotations

@@ -39,6 +39,7 @@ from ood.model.monitoring.resources import MachineUsage
 
 
 def make_api(subsystems: Subsystems, usage: Callable[[], MachineUsage]) -> Api:
+    """Create the HTTP API, with the web interface and ``/metrics``, on top of the subsystems."""
     base, store, controller = subsystems.base, subsystems.store, subsystems.controller
     services = subsystems.network.balancer.resource(
         base.token,

@@ -1,4 +1,4 @@
-"""Creates the parts that track each app: status, statistics, builds, intrusions and snapshots."""
+"""Creates the services that track apps' status, statistics, builds, intrusions and snapshots."""
 
 from __future__ import annotations
 
@@ -35,6 +35,8 @@ from ood.traffic.history import TrafficHistory
 
 
 class AppStateSubsystem:
+    """The services that track apps' status, statistics, builds, intrusions and snapshots."""
+
     def __init__(
         self,
         base: SharedResources,

@@ -1,4 +1,4 @@
-"""Creates all parts of the service in dependency order."""
+"""Creates all subsystems of the service in dependency order."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 
 class Subsystems:
-    """The parts of the service, grouped by subject.
+    """Creates and holds all subsystems of the service, grouped by subject.
 
     A group that depends on a later one gets a function that returns it, and must not call that
     function in its constructor.
@@ -55,7 +55,7 @@ class Subsystems:
     :param launch: starts proxy processes.
     :param fdstore: keeps workers' descriptors open if this process is killed.
     :param inheritance: what the previous version of ood left behind.
-    :ivar in_place: replaces the service; set when all parts are composed, as are ``api`` and
+    :ivar in_place: replaces the service; set when all subsystems are composed, as are ``api`` and
         ``public``.
     :raises OodError: the document can't be read, or a port can't be bound.
     """

@@ -30,7 +30,10 @@ def make_backups(
     member: str,
     api: Callable[[], Api],
 ) -> Backups:
-    """:param member: the name of this server in its cluster; empty if it is standalone."""
+    """Create the service that backs up and restores apps.
+
+    :param member: the name of this server in its cluster; empty if it is standalone.
+    """
     return Backups(
         base.reactor,
         base.clock,
@@ -68,6 +71,7 @@ def make_moves(
     *,
     is_member: bool,
 ) -> Moves:
+    """Create the service that moves apps to and from other servers."""
     context = MoveContext(
         clock=base.clock,
         directory=base.home.path / MOVES_DIRECTORY,

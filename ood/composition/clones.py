@@ -24,6 +24,8 @@ from ood.snapshots.service.app_archives import AppArchives
 
 
 class CloneSubsystem:
+    """The services for clones, rehearsals and branch previews, wired together."""
+
     def __init__(
         self,
         base: SharedResources,

@@ -30,6 +30,8 @@ from ood.system.runner import Runner
 
 
 class ControlSubsystem:
+    """Creates the controller, the vulnerability scanner and the record of deployments."""
+
     controller: Controller
 
     def __init__(

@@ -12,7 +12,9 @@ from ood.model.values.placeholders import URL
 
 
 class EffectiveDocument:
-    """:param overrides: command line options that replace settings, by their key.
+    """Derives the configuration in effect here, with command line options and real paths.
+
+    :param overrides: command line options that replace settings, by their key.
     :param placed: returns an app with its real working directory.
     :ivar is_out: whether this server was removed from its cluster, so that all apps are stopped.
     """
@@ -27,7 +29,7 @@ class EffectiveDocument:
         self.is_out, self._known = is_out, {}
 
     def forget_old_urls(self) -> bool:
-        """Have apps placed again if their ``{url}`` has changed; return whether there are any."""
+        """Drop cached apps whose ``{url}`` has changed; return whether there were any."""
         moved = [
             name
             for name, (app, placed) in self._known.items()

@@ -1,4 +1,4 @@
-"""Resources shared by all parts."""
+"""Resources shared by all subsystems."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ TOKEN_LENGTH_MIN = 16
 
 
 class SharedResources:
-    """Resources shared by all parts: configuration, bound ports, clock.
+    """Resources shared by all subsystems: configuration, bound ports, clock.
 
     :param home: the state directory, opened.
     :param overrides: command line options that replace settings, by their key.
@@ -90,7 +90,7 @@ def _port(sockets: Sequence[socket.socket]) -> int:
 
 
 def load_or_create_token(home: Path) -> str:
-    """Return the token in ``home``; create it if necessary.
+    """Return the API token in ``home``; create it if necessary.
 
     :raises StartupError: the file can't be read or written, or has no token.
     """

@@ -1,4 +1,4 @@
-"""Tells the watch for break-ins where each app's files are."""
+"""Tells the intrusion monitor where each app's files are."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ood.system.sandbox.sandboxer import allowed_paths
 
 
 def describe_watched_app(apps: Path, run: Path, name: str, app: App) -> WatchTarget | None:
-    """Return what to watch of an app; None if its user is missing.
+    """Return an app's user and directories for the intrusion monitor; None without its user.
 
     :param run: the directory of the apps' sockets.
     :param app: with its real working directory.

@@ -29,7 +29,10 @@ from ood.system.runner import Runner
 
 
 class MonitoringSubsystem:
-    """:ivar sources: by name. Problem IDs are derived from these names, so they must not change."""
+    """The probes that monitor apps, databases, disks, memory and CPUs for problems.
+
+    :ivar sources: by name. Problem IDs are derived from these names, so they must not change.
+    """
 
     def __init__(self, subsystems: Subsystems) -> None:
         self._subsystems = subsystems

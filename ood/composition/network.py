@@ -1,4 +1,4 @@
-"""Creates the parts that accept connections: proxy, certificates, webhooks and load balancer."""
+"""Creates the services that accept connections: proxy, certificates, webhooks and load balancer."""
 
 from __future__ import annotations
 
@@ -30,6 +30,8 @@ from ood.snapshots.app_secrets import AppSecrets
 
 
 class NetworkSubsystem:
+    """The network-facing services: proxy, certificates, webhooks and load balancer."""
+
     def __init__(
         self,
         base: SharedResources,

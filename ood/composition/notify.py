@@ -1,4 +1,4 @@
-"""Tells the notifier what the other parts know about an app."""
+"""Tells the notifier what the other subsystems know about an app."""
 
 from __future__ import annotations
 
@@ -20,9 +20,9 @@ from ood.procmon.sandbox_status import MonitoredApp
 
 
 class SecretMasker:
-    """Knows the secrets that an app has, and those that it or any of its workers had.
+    """Masks an app's current and former secrets in text, including those of its workers.
 
-    :param path: keeps the latter.
+    :param path: the file that stores the former secrets.
     """
 
     def __init__(
@@ -58,6 +58,7 @@ class SecretMasker:
 def collect_evidence(
     store: IStore, apps: AppRegistry, logs: Logs, masker: SecretMasker, name: str
 ) -> AppDiagnostics:
+    """Return an app's last log lines, last crash and secrets to mask, for a notification."""
     if name not in store.document.apps:
         return AppDiagnostics()
     hidden, death = masker.secrets(name), None

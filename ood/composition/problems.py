@@ -11,7 +11,10 @@ from ood.proxy.ipc.state import COMMON
 
 
 def add_problem_sources(subsystems: Subsystems, monitoring: MonitoringSubsystem) -> None:
-    """Add every source. Of an app's symptoms, the one of the earliest source is shown."""
+    """Register every monitoring check with the list of problems.
+
+    The order matters: of an app's symptoms, the one from the earliest source is shown.
+    """
     _add_known(subsystems)
     subsystems.records.problems.add("the notifications", subsystems.notifier.troubles)
     for name, source in monitoring.sources.items():
@@ -19,7 +22,7 @@ def add_problem_sources(subsystems: Subsystems, monitoring: MonitoringSubsystem)
 
 
 def _add_known(subsystems: Subsystems) -> None:
-    """Add the sources for what other parts already know."""
+    """Add the sources for what other subsystems already know."""
     problems, store, machines = (
         subsystems.records.problems,
         subsystems.store,

@@ -1,4 +1,4 @@
-"""Creates the parts that keep records: logs, traffic, problems and the history of actions."""
+"""Creates the services that keep records: logs, traffic, problems and the history of actions."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ from ood.traffic.traffic import Traffic
 
 
 class RecordsSubsystem:
+    """The services that keep records: logs, traffic, problems and the history of actions."""
+
     def __init__(
         self, base: SharedResources, store: IStore, *, controller: Callable[[], Controller]
     ) -> None:

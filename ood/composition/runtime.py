@@ -1,4 +1,4 @@
-"""Creates the parts that build and run apps: Node.js, databases, releases and workers."""
+"""Creates the services that build and run apps: Node.js, databases, releases and workers."""
 
 from __future__ import annotations
 
@@ -40,6 +40,8 @@ from ood.system.sandbox.sandboxer import Sandboxer
 
 
 class RuntimeSubsystem:
+    """The services that build and run apps: Node.js, databases, releases and workers."""
+
     def __init__(
         self,
         base: SharedResources,

@@ -1,4 +1,4 @@
-"""All parts as one Twisted service."""
+"""All subsystems as one Twisted service."""
 
 from __future__ import annotations
 
@@ -38,16 +38,18 @@ if TYPE_CHECKING:
 
 
 class OodService(MultiService):
-    """:param home: the state directory, which is released when the last part has stopped.
+    """The top-level Twisted service, which starts and stops all of ood's subsystems.
+
+    :param home: the state directory, which is released when the last subsystem has stopped.
     :param settings: the effective settings, with the API's port to announce.
     :param systemd: notified of the start, and of the end.
     :param retries: announces the port later if the disk is full.
     :param stop_seconds: returns how long stopping may take.
     :param when_running: calls a function once the reactor runs; until then a signal can't stop all
-        parts.
-    :param first: called before the parts are stopped, while all of them still work.
-    :param last: called in order once the other parts have stopped, because their last messages are
-        still wanted.
+        subsystems.
+    :param first: called before the subsystems are stopped, while all of them still work.
+    :param last: called in order once the other subsystems have stopped, because their last messages
+        are still wanted.
     """
 
     log = Logger(namespace="ood")
@@ -75,9 +77,9 @@ class OodService(MultiService):
         self._last = last
 
     def startService(self) -> None:
-        """Start every part, then tell the ``ood`` command where to find the API.
+        """Start every subsystem, then tell the ``ood`` command where to find the API.
 
-        :raises SystemExit: a part can't be started; the message is one line, not a traceback.
+        :raises SystemExit: a subsystem can't be started; the message is one line, not a traceback.
         """
         try:
             super().startService()  # type: ignore[no-untyped-call]
@@ -102,7 +104,7 @@ class OodService(MultiService):
         return self._home.write_api_port(self._settings.api_port)
 
     def stopService(self) -> Deferred[None]:
-        """Stop every part; fire when all processes and connections have ended."""
+        """Stop every subsystem; fire when all processes and connections have ended."""
         self._systemd.stopping(self._stop_seconds())
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, _stopping_already)
@@ -122,7 +124,7 @@ def _stopping_already(_number: int, _frame: object) -> None:
 
 
 def make_service(subsystems: Subsystems) -> OodService:
-    """Return all parts as one service, with the document applied."""
+    """Return all subsystems as one service, with the document applied."""
     base, store = subsystems.base, subsystems.store
     subsystems.runtime.monitor.set_proxy(subsystems.network.proxies)
     first: list[Callable[[], Awaitable[None]]] = [
@@ -189,7 +191,7 @@ def make_service(subsystems: Subsystems) -> OodService:
     subsystems.network.certificates.subscribe(partial(_follow_urls, subsystems), lambda: None)
     subsystems.reactor.callWhenRunning(
         subsystems.notifier.startService
-    )  # it stops after the other parts
+    )  # it stops after the other subsystems
     return service
 
 
@@ -243,7 +245,7 @@ def _keep_saved(home: Path, store: IStore, retries: RetryService) -> None:
 
 
 def _services(subsystems: Subsystems) -> Iterable[IService]:
-    """Return the parts that are services, in start order."""
+    """Return the subsystems that are services, in start order."""
     return (
         subsystems.base.retries,
         subsystems.records.actions,
@@ -276,7 +278,7 @@ def _services(subsystems: Subsystems) -> Iterable[IService]:
 def _last(
     subsystems: Subsystems, retired: Sequence[RootProcess]
 ) -> list[Callable[[], Awaitable[None]]]:
-    """Return functions to call in order once the parts have stopped."""
+    """Return functions to call in order once the subsystems have stopped."""
     return [
         subsystems.notifier.stopService,
         subsystems.records.access.close,
@@ -294,7 +296,7 @@ def _connect(
     service: OodService,
     first: list[Callable[[], Awaitable[None]]],
 ) -> None:
-    """Connect the parts to their counterparts on other machines."""
+    """Connect the subsystems to their counterparts on other machines."""
     from ood.cluster.features import dependencies as cluster_subsystems  # noqa: PLC0415 - only members load it
 
     def withdraw(is_out: bool) -> None:

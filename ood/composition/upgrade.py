@@ -28,7 +28,9 @@ ANSWER_SECONDS = 0.2
 
 
 class InPlaceUpgrade:
-    """:param others: the parts that the next version restarts.
+    """Replaces the running service with the installed version while workers keep running.
+
+    :param others: the subsystems that the next version restarts.
     :param last: called when they have stopped.
     :param retired: helpers of earlier versions, which run until their last proxy process has
         exited.
@@ -80,7 +82,7 @@ class InPlaceUpgrade:
             return
         try:
             await self._hand_over()
-        except Exception:  # stopped parts can't be started again
+        except Exception:  # stopped subsystems can't be started again
             self.log.failure("the new version can't take over; ood is stopping")
             signal.raise_signal(signal.SIGTERM)  # the service manager starts it again
 
