@@ -160,6 +160,8 @@ class StartupError(OodError):
 
 
 class NotFoundError(OodError):
+    """The requested app, release or other resource doesn't exist."""
+
     code = "not_found"
     http_status = 404
 
@@ -255,17 +257,20 @@ class SnapshotFailedError(ConflictError):
 
 
 class PartlySavedError(OodError):
-    """An app's own directory can't be read; its other data is saved."""
+    """An app was saved without its own directory, which couldn't be read."""
 
 
 class MissingPackagesError(OodError):
-    """Something has to be installed first; nothing was done."""
+    """Required system packages aren't installed; nothing was done."""
 
     code = "missing_packages"
     http_status = 409
 
     def __init__(self, what: str, packages: tuple[str, ...], hint: Hint = "") -> None:
-        """:param hint: how to install it, if the system has no package."""
+        """Report that the software ``what`` is missing.
+
+        :param hint: how to install it, if the system has no package.
+        """
         super().__init__(
             f"this server doesn't have {what}",
             hint or Remedy("install it", f"sudo apt install {quote(packages[0])}"),
@@ -275,7 +280,7 @@ class MissingPackagesError(OodError):
 
 @dataclass(frozen=True)
 class Choice:
-    """A suggested answer.
+    """A suggested answer to a question that ood asks the user.
 
     :ivar value: the answer as the option accepts it.
     :ivar text: its meaning, for somebody unfamiliar with Node.
@@ -287,7 +292,7 @@ class Choice:
 
 @dataclass(frozen=True)
 class FrontendWithApi:
-    """Two programs in one repository that form one app.
+    """A front-end server and its API server, found in one repository.
 
     :ivar frontend: the directory of the server with the pages.
     :ivar api: the directory of its API.
@@ -308,7 +313,7 @@ class QuestionError(OodError):
 
     :ivar option: the command line's option for the answer, without its dashes.
     :ivar choices: suggested answers, the best one first; empty for free text.
-    :ivar site: an app that can be created without an answer.
+    :ivar site: a front end and its API, which can be created without an answer.
     """
 
     code = "question"

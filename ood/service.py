@@ -32,7 +32,10 @@ if TYPE_CHECKING:
 
 
 def port_option(text: str) -> int:
-    """:raises ValueError: the option isn't a port."""
+    """Parse a port number from the command line; 0 means off.
+
+    :raises ValueError: the option isn't a port.
+    """
     if not text.isdigit() or int(text) > 65535:
         raise ValueError("a port is a number from 0 to 65535 (0: off)")
     return int(text)

@@ -1,1 +1,1 @@
-"""What ood is doing and has done: events, progress and the history of actions."""
+"""Events, progress reports and the history of actions."""

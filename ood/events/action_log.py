@@ -70,7 +70,9 @@ Confirm = Callable[[str | None, Callable[[str], None]], None]
 
 
 class ActionLog(Service):
-    """:ivar revision: changes whenever a line does.
+    """The history of actions, stored in SQLite: what was done, by whom, and the outcome.
+
+    :ivar revision: changes whenever a line does.
     :ivar confirm: replaced in a cluster.
     """
 
@@ -267,7 +269,7 @@ def outcome_of(error: BaseException) -> tuple[str, str]:
 
 
 def describe_gaps(gaps: Sequence[DataGap]) -> str:
-    """Return the detail for an action that has left something out; empty if it hasn't."""
+    """Summarize missing data in one line for the action history; empty if there is none."""
     lacking = "; ".join(f"{gap.app}: {gap.text}" if gap.app else gap.text for gap in gaps)
     return lacking and f"not complete: {lacking}"
 

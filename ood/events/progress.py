@@ -21,8 +21,9 @@ RATE_SAMPLES = 30
 def reporting_tasks(
     clock: IReactorTime, report: OnStep, *, as_steps: bool = False
 ) -> Iterator[OnStep]:
-    """Report the :func:`~ood.common.progress.track_progress` tasks of a block, with its current
-    step.
+    """Periodically report the progress of long tasks in a block, with its current step.
+
+    Tasks register through :func:`~ood.common.progress.track_progress`.
 
     The block reports its steps to the function that is yielded.
 

@@ -29,6 +29,8 @@ SYSTEMD = Path("/run/systemd/system")
 @implementer(IPlugin, IDatabaseEngineMaker)
 @dataclass(eq=False)
 class Maker:
+    """A plugin that creates one of the built-in database engines."""
+
     name: str
     _make: Callable[[Any, IReactorTime, Path], IDatabaseEngine]
 

@@ -13,7 +13,7 @@ from ood.balancer.userspace import UserspaceEngine
 
 @implementer(IPlugin, IEngineMaker)
 class KernelMaker:
-    """Makes the engine that configures the kernel's IPVS."""
+    """A plugin that creates the load balancer engine which uses the kernel's IPVS."""
 
     name = "ipvs"
     lasting = True
@@ -27,7 +27,7 @@ class KernelMaker:
 
 @implementer(IPlugin, IEngineMaker)
 class RelayMaker:
-    """Makes the engine that relays in this process."""
+    """A plugin that creates the load balancer engine which relays in user space."""
 
     name = "userspace"
     lasting = False

@@ -84,7 +84,7 @@ class FileOperations:
 
 @implementer(IStore)
 class FileStore:
-    """Keeps the document in ``directory``.
+    """Stores the configuration in ``config.json`` atomically, and notifies subscribers.
 
     :ivar document: the current document.
     :ivar unsaved: whether it couldn't be written yet, because the disk is full.
@@ -134,7 +134,7 @@ class FileStore:
             self._known = known
 
     def _read_edits(self) -> Document | None:
-        """Like :meth:`edited`, but mark the file's content as seen."""
+        """Return the document if the file was edited, and mark its content as seen."""
         try:
             content = self._files.read(self.path)
             if content is None or content == self._known:

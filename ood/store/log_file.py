@@ -65,13 +65,13 @@ def compress(path: Path) -> None:
 
 
 def encode(time: str, instance: int, stream: str, texts: Iterable[str]) -> bytes:
-    """Format lines for the file."""
+    """Format log lines for the file, each with its time, worker number and stream."""
     head = f"{time} {instance} {stream} "
     return "".join([f"{head}{text}\n" for text in texts]).encode("utf-8", "replace")
 
 
 def decode(line: bytes) -> LogLine | None:
-    """Parse a line; return None if it is incomplete."""
+    """Parse a line of a log file; return None if it is incomplete."""
     match = _LINE.fullmatch(line)
     if match is None:
         return None
