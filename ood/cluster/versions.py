@@ -1,4 +1,4 @@
-"""What members that run ood 0.1 can read.
+"""Compatibility with members that run ood 0.1.
 
 Such a member ignores all changes once the document has a key or a value that it doesn't know, so
 none is stored while the cluster has one. Later versions need no list: see :mod:`.store.codec`.
@@ -56,14 +56,14 @@ def machines_on_0_1(machines: Iterable[Machine]) -> list[str]:
 
 
 def choose_coordinator(members: IMembers) -> str | None:
-    """Return the machine that does what only one should, and what ood 0.1 doesn't do."""
+    """Choose the machine for once-per-cluster tasks: the first responsive one newer than 0.1."""
     machines = members.machines
     able = (name for name in members.answering if not runs_ood_0_1(machines[name]))
     return min(able, default=None)
 
 
 def unreadable_by_0_1(document: Document, before: Document | None = None) -> list[str]:
-    """Name what ood 0.1 can't read in ``document``, unless ``before`` already has it."""
+    """List the settings in ``document`` that ood 0.1 can't read, except those in ``before``."""
     before = before or Document()
     changed = [name for name, app in document.apps.items() if app is not before.apps.get(name)]
     known = set(_unknown(before, changed))
@@ -86,7 +86,7 @@ def _unknown(document: Document, apps: Iterable[str]) -> Iterator[str]:
 
 
 def check_all_can_read(machines: Iterable[Machine], before: Document, after: Document) -> None:
-    """Check that a change leaves all ``machines`` able to follow the document.
+    """Check that every machine's version of ood can read the changed configuration.
 
     :raises ConflictError: one of them couldn't.
     """

@@ -1,1 +1,1 @@
-"""Floating addresses: runs keepalived for VRRP."""
+"""Floating IPs: runs keepalived for VRRP."""

@@ -64,7 +64,7 @@ def responds(target: str, seconds: float) -> bool:
 
 
 def should_keep_addresses(here: str, *others: str) -> bool:
-    """Whether this machine should keep its addresses: it responds, or no other machine does."""
+    """Whether this machine should keep its floating IPs: it responds, or no other does."""
     return responds(here, ANSWER_SECONDS) or not any(
         responds(other, OTHERS_SECONDS) for other in others
     )
@@ -80,7 +80,7 @@ def is_upgrading(path: str) -> bool:
 
 
 def packed_address(target: str) -> bytes:
-    """Return the address part of ``target`` in binary form."""
+    """Return the IP address of ``ADDRESS/LENGTH@INTERFACE`` in binary form."""
     address = target.partition("/")[0]
     return socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
 
@@ -118,7 +118,7 @@ def local_addresses(netlink: socket.socket) -> dict[LocalAddress, int]:
 
 
 def change_address(netlink: socket.socket, kind: int, local: LocalAddress) -> None:
-    """Remove an address, or reset its lifetime."""
+    """Remove an IP address from its interface, or reset its lifetime, through netlink."""
     family, prefix, interface, address = local
     # A preferred IPv6 address would become the source address of outgoing connections.
     preferred = 0 if family == socket.AF_INET6 else LIFETIME_SECONDS
@@ -150,7 +150,7 @@ def extend_lifetimes(addresses: set[bytes]) -> None:
 
 
 def main(arguments: list[str]) -> int:
-    """Return the exit status."""
+    """Run the health check and extend the floating IPs' lifetimes; return the exit status."""
     floating = [one for one in arguments if "@" in one]
     hosts = [one for one in arguments if one not in floating and one[0] != "/"]
     files = [one for one in arguments if one[0] == "/"]

@@ -1,4 +1,4 @@
-"""Selects the interface of each floating address, and generates keepalived's configuration."""
+"""Selects the interface of each floating IP, and generates keepalived's configuration."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ Interfaces = Mapping[str, Sequence[InterfaceAddress]]
 
 @dataclass(frozen=True)
 class VrrpInstance:
-    """One machine's VRRP instance for a floating address.
+    """One machine's VRRP instance for a floating IP.
 
     :ivar router: the virtual router ID.
     :ivar peers: the other machines' own addresses.
@@ -57,7 +57,9 @@ def render_configuration(
     *,
     secure: bool = True,
 ) -> str:
-    """:param check: the command that runs :mod:`ood.cluster.address.check`.
+    """Return the text of ``keepalived.conf`` for a machine.
+
+    :param check: the command that runs :mod:`ood.cluster.address.check`.
     :param hosts: ood's HTTP endpoints, this machine's first; empty if there are none.
     :param secure: whether only root can modify the check program; if not, keepalived's script
         security must stay off.
@@ -143,14 +145,14 @@ def _peers(one: VrrpInstance) -> str:
 
 
 class NoInterfaceError(StartupError):
-    """No interface of this machine can carry an address."""
+    """No interface of this machine can carry a floating IP."""
 
     code = "no_place"
 
 
 @dataclass(frozen=True)
 class InterfaceBinding:
-    """Where to put an address.
+    """The network interface and prefix length with which a machine holds a floating IP.
 
     :ivar interface: the network interface.
     :ivar source: the machine's own address there, for VRRP.
@@ -165,7 +167,9 @@ class InterfaceBinding:
 def find_binding(
     floating: FloatingAddress, interfaces: Interfaces, others: Collection[str], member: str
 ) -> InterfaceBinding:
-    """:param others: all floating addresses, which don't count as the machine's own.
+    """Choose the network interface for a floating IP, preferably one in the same subnet.
+
+    :param others: all floating IPs, which don't count as the machine's own.
     :param member: the address at which other machines reach this one.
     :raises NoInterfaceError: no interface fits.
     """
@@ -200,7 +204,7 @@ def _interfaces_with(member: str, interfaces: Interfaces) -> Iterator[str]:
 
 
 def interface_address(address: str, netmask: str | None) -> InterfaceAddress:
-    """Return an address of an interface with its network."""
+    """Combine an IP address and its netmask into an ``ipaddress`` interface object."""
     bare = address.partition("%")[0]
     if netmask and ":" in netmask:
         return ip_interface(f"{bare}/{bin(int(ip_address(netmask))).count('1')}")

@@ -1,7 +1,7 @@
-"""A cluster's floating addresses, from one machine's point of view.
+"""A cluster's floating IPs, from one machine's point of view.
 
 ===========================  ==================================================================
-``addresses/at/ADDRESS``     a floating address, and its number in VRRP
+``addresses/at/ADDRESS``     a floating IP, and its number in VRRP
 ``addresses/from/MACHINE``   a machine's data for its configuration
 ===========================  ==================================================================
 """
@@ -46,15 +46,17 @@ ROUTERS_MAX = 255
 
 
 class StoredAddress(msgspec.Struct, frozen=True):
+    """A floating IP and its VRRP router ID, as stored in etcd."""
+
     floating: FloatingAddress
     router: int
 
 
 class VrrpPeer(msgspec.Struct, frozen=True):
-    """The data that other machines need to configure this one as a peer.
+    """The data that other machines need to configure a machine as their VRRP peer.
 
     :ivar host: its HTTP endpoint; empty if it has none.
-    :ivar sources: its source address for VRRP, by floating address that it can take.
+    :ivar sources: its source address for VRRP, by floating IP that it can take.
     """
 
     host: str
@@ -62,10 +64,10 @@ class VrrpPeer(msgspec.Struct, frozen=True):
 
 
 class MachineAddresses(msgspec.Struct, frozen=True):
-    """State of a machine.
+    """A machine's report of its IP addresses and its problems with floating IPs.
 
     :ivar addresses: all its IP addresses.
-    :ivar problems: why it can't take floating addresses.
+    :ivar problems: why it can't take floating IPs.
     """
 
     addresses: list[str] = msgspec.field(name="own")
@@ -73,7 +75,7 @@ class MachineAddresses(msgspec.Struct, frozen=True):
 
 
 class FloatingAddresses(BackgroundService):
-    """Configures keepalived on this machine.
+    """Keeps this machine's keepalived configured for the cluster's floating IPs.
 
     :param directory: the directory for keepalived's files.
     :param machine: this machine.

@@ -65,7 +65,7 @@ class EtcdClient:
     async def range(self, key: bytes, end: bytes = b"", **options: Any) -> m.RangeReply:
         """Read the keys from ``key`` up to ``end``, or only ``key``, with quorum consistency.
 
-        :raises UnavailableError: no member with a connection to the majority answers.
+        :raises UnavailableError: no member with a quorum answers.
         """
         return await self._ask(
             "/v3/kv/range", {"key": key, "range_end": end, **options}, m.RangeReply
@@ -136,7 +136,7 @@ class EtcdClient:
     # -- members
 
     async def members(self) -> tuple[m.Member, ...]:
-        """Return the members of the cluster, as an endpoint knows them, even without a majority."""
+        """Return the members of the cluster, as an endpoint knows them, even without a quorum."""
         return (await self._ask("/v3/cluster/member/list", {}, m.MembersReply)).members
 
     async def add_learner(self, peer_url: str) -> m.Member:

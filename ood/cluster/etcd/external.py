@@ -29,7 +29,7 @@ URL_ALLOWED = "a URL such as https://etcd1.example:2379"
 
 
 def parse_endpoints(urls: Iterable[str]) -> tuple[str, ...]:
-    """Normalize URLs.
+    """Validate the URLs of an external etcd, and normalize them to ``https://HOST:PORT``.
 
     :raises InvalidError: a URL is invalid.
     """
@@ -50,7 +50,7 @@ def _endpoint(text: str) -> str:
 
 
 def write_credentials(directory: Path, contents: Mapping[str, str]) -> None:
-    """Write those of :data:`FILES` that are in ``contents``.
+    """Save and validate the credentials for an external etcd, given by file name.
 
     :raises InvalidError: a file's content is unusable.
     """
@@ -66,6 +66,7 @@ def write_credentials(directory: Path, contents: Mapping[str, str]) -> None:
 
 
 def read_credentials(directory: Path) -> dict[str, str]:
+    """Return the contents of the credential files for an external etcd, by file name."""
     return {
         name: (directory / name).read_text("utf-8") for name in FILES if (directory / name).exists()
     }

@@ -31,7 +31,9 @@ AUTHORITY, MACHINE, REVOKED, DATA = "ca.pem", "machine.pem", "revoked.crl", "dat
 
 
 class EtcdFiles:
-    """:param source: the directory with this machine's certificates.
+    """Manages etcd's working directory: configuration, certificates, data and log.
+
+    :param source: the directory with this machine's certificates.
     :param directory: etcd's working directory.
     :ivar user: etcd's user; None: the service's.
     :raises StartupError: the files can't be created.

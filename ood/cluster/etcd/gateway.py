@@ -36,7 +36,7 @@ ANSWER_BYTES_MAX = 1 << 30
 LINE_BYTES_MAX = 64 << 20
 """Longest line of a stream: far above what one transaction of etcd's 1.5 MB can change."""
 _HEADERS = {"Content-Type": "application/json", "Grpc-Metadata-Hasleader": "true"}
-"""Makes a member without a majority refuse requests at once, and end its streams."""
+"""Makes a member without a quorum refuse requests at once, and end its streams."""
 
 FULL = 8
 """gRPC's code for a full database (RESOURCE_EXHAUSTED)."""
@@ -59,7 +59,9 @@ def endpoint_url(address: str, port: int) -> str:
 
 
 class EtcdRefusedError(OodError):
-    """:ivar reason: etcd's message.
+    """etcd answered a request with an error.
+
+    :ivar reason: etcd's message.
     :ivar grpc_code: gRPC's status code.
     """
 
@@ -70,7 +72,7 @@ class EtcdRefusedError(OodError):
 
 
 class NoAnswerError(OodError):
-    """An endpoint doesn't answer.
+    """An etcd endpoint doesn't answer.
 
     :ivar sent: whether it may have received the request.
     """
@@ -82,7 +84,7 @@ class NoAnswerError(OodError):
 
 @implementer(IPolicyForHTTPS)
 class MemberCredentials:
-    """Uses this machine's certificate, and trusts only the cluster's CAs.
+    """TLS policy for etcd that presents this machine's certificate and trusts the cluster's CAs.
 
     Both files are read again after a change, for new connections.
 
@@ -118,7 +120,7 @@ class EtcdLogin(msgspec.Struct, frozen=True):
 
 
 class GatewayClient:
-    """Sends requests to single endpoints.
+    """HTTP client for etcd's JSON gateway; the caller chooses each request's endpoint.
 
     :param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
@@ -141,7 +143,9 @@ class GatewayClient:
         )
 
     async def ask(self, endpoint: str, path: str, message: Any, seconds: float) -> bytes:
-        """:raises EtcdRefusedError: etcd refuses the request.
+        """Send a request, logging in if etcd demands it; return the response body.
+
+        :raises EtcdRefusedError: etcd refuses the request.
         :raises NoAnswerError: there is no answer in time.
         """
         try:
@@ -219,7 +223,10 @@ def _translating_errors(endpoint: str) -> Iterator[None]:
         if problem := tls_problem(error):
             reason = f"the TLS handshake with {endpoint} failed: {problem}"
         else:
-            reason = f"the connection to {endpoint} was lost: {'; '.join(map(str, unwrap_errors(error)))}"
+            reason = (
+                f"the connection to {endpoint} was lost: "
+                f"{'; '.join(map(str, unwrap_errors(error)))}"
+            )
         raise NoAnswerError(reason) from None
     except (OSError, SSL.Error) as error:
         raise NoAnswerError(f"the request to {endpoint} failed: {error}", sent=False) from None

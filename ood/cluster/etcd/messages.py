@@ -1,4 +1,4 @@
-"""The part of etcd's JSON gateway that ood uses.
+"""The messages of etcd's JSON gateway that ood uses.
 
 The names are those of etcd's API (``rpc.proto``); 64-bit numbers are strings and bytes are base64,
 which msgspec decodes.
@@ -16,14 +16,19 @@ T = TypeVar("T", bound=msgspec.Struct)
 
 
 class Header(msgspec.Struct, frozen=True):
-    """:ivar revision: the store's revision, which each modifying transaction increments."""
+    """The header of an etcd response.
+
+    :ivar revision: the store's revision, which each modifying transaction increments.
+    """
 
     revision: int = 0
     cluster_id: int = 0
 
 
 class KeyValue(msgspec.Struct, frozen=True):
-    """:ivar mod_revision: the revision at which it was last set.
+    """An etcd key with its value and metadata.
+
+    :ivar mod_revision: the revision at which it was last set.
     :ivar version: the number of times it was set.
     :ivar lease: the lease with which it expires; 0: none.
     """
@@ -36,6 +41,8 @@ class KeyValue(msgspec.Struct, frozen=True):
 
 
 class RangeReply(msgspec.Struct, frozen=True):
+    """etcd's response to a read of a range of keys."""
+
     header: Header = Header()
     kvs: tuple[KeyValue, ...] = ()
 
@@ -45,7 +52,10 @@ class _Result(msgspec.Struct, frozen=True):
 
 
 class TxnReply(msgspec.Struct, frozen=True):
-    """:ivar succeeded: whether all conditions held."""
+    """etcd's response to a transaction.
+
+    :ivar succeeded: whether all conditions held.
+    """
 
     header: Header = Header()
     succeeded: bool = False
@@ -58,7 +68,7 @@ class TxnReply(msgspec.Struct, frozen=True):
 
 
 class Event(msgspec.Struct, frozen=True):
-    """A change of a key; ``type`` is PUT or DELETE."""
+    """A change of an etcd key, as a watch reports it; ``type`` is PUT or DELETE."""
 
     kv: KeyValue
     type: str = "PUT"
@@ -78,14 +88,17 @@ class WatchReply(msgspec.Struct, frozen=True):
 
 
 class LeaseReply(msgspec.Struct, frozen=True):
-    """A lease; ``TTL`` is in seconds, 0 if it has expired."""
+    """etcd's response about a lease; ``TTL`` is in seconds, 0 if the lease has expired."""
 
     ID: int = 0
     TTL: int = 0
 
 
 class Member(msgspec.Struct, frozen=True):
-    """:ivar name: empty until its etcd has started for the first time."""
+    """A member of an etcd cluster.
+
+    :ivar name: empty until its etcd has started for the first time.
+    """
 
     ID: int
     name: str = ""
@@ -95,7 +108,7 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class MembersReply(msgspec.Struct, frozen=True):
-    """All members; ``member`` is the added one, if any."""
+    """etcd's list of its members; ``member`` is the one that was just added, if any."""
 
     header: Header = Header()
     members: tuple[Member, ...] = ()
@@ -103,29 +116,42 @@ class MembersReply(msgspec.Struct, frozen=True):
 
 
 class Alarm(msgspec.Struct, frozen=True):
-    """:ivar alarm: NOSPACE or CORRUPT."""
+    """An alarm that an etcd member has raised.
+
+    :ivar alarm: NOSPACE or CORRUPT.
+    """
 
     memberID: int = 0
     alarm: str = ""
 
 
 class AlarmsReply(msgspec.Struct, frozen=True):
+    """etcd's list of active alarms."""
+
     alarms: tuple[Alarm, ...] = ()
 
 
 class StatusReply(msgspec.Struct, frozen=True):
-    """:ivar errors: includes the alarms of all members, as text."""
+    """An etcd member's response to a status request.
+
+    :ivar errors: includes the alarms of all members, as text.
+    """
 
     header: Header = Header()
     errors: tuple[str, ...] = ()
 
 
 class KeepAliveReply(msgspec.Struct, frozen=True):
+    """etcd's response to the renewal of a lease."""
+
     result: LeaseReply
 
 
 def decode_reply(content: bytes | msgspec.Raw, kind: type[T]) -> T:
-    """:raises NoAnswerError: the message is truncated, as when etcd exits mid-response."""
+    """Decode a JSON response from etcd as ``kind``.
+
+    :raises NoAnswerError: the message is truncated, as when etcd exits mid-response.
+    """
     try:
         return msgspec.json.decode(content, type=kind, strict=False)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError as error:
@@ -136,20 +162,22 @@ def decode_reply(content: bytes | msgspec.Raw, kind: type[T]) -> T:
 
 
 def revision_equals(key: bytes, revision: int) -> dict[str, Any]:
-    """Return the condition that ``key`` was last set at ``revision``; 0: it doesn't exist."""
+    """Return the etcd condition that ``key`` was last set at ``revision``; 0: it doesn't exist."""
     return {"key": key, "target": "MOD", "result": "EQUAL", "mod_revision": revision}
 
 
 def put(key: bytes, value: bytes, lease: int = 0) -> dict[str, Any]:
+    """Return the etcd transaction operation that sets ``key``."""
     return {"request_put": {"key": key, "value": value, "lease": lease}}
 
 
 def delete(key: bytes) -> dict[str, Any]:
+    """Return the etcd transaction operation that deletes ``key``."""
     return {"request_delete_range": {"key": key}}
 
 
 def get(key: bytes) -> dict[str, Any]:
-    """Return the operation that reads ``key``."""
+    """Return the etcd transaction operation that reads ``key``."""
     return {"request_range": {"key": key}}
 
 

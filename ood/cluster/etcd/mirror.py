@@ -20,7 +20,7 @@ from ood.common.waiting import Waiters
 from ood.errors import UnavailableError
 
 CHECK_SECONDS = 3.0
-"""Interval of checks whether the watch's endpoint still has a majority, and is up to date."""
+"""Interval of checks whether the watch's endpoint still has a quorum, and is up to date."""
 PAUSE_SECONDS = 0.5
 """Delay before the watch is restarted."""
 ELECTION_SECONDS = 3.0
@@ -44,10 +44,12 @@ class _Watcher:
 
 
 class EtcdMirror(BackgroundService):
-    """:param prefix: the prefix of the keys to mirror.
+    """An in-memory replica of etcd's keys below a prefix, kept current by a watch.
+
+    :param prefix: the prefix of the keys to mirror.
     :ivar values: the known keys with their values.
     :ivar cluster: the id of the etcd cluster: revisions of another one are unrelated.
-    :ivar has_quorum: whether a majority of the members can be reached now.
+    :ivar has_quorum: whether a quorum of the members can be reached now.
     """
 
     log = Logger()
@@ -63,7 +65,7 @@ class EtcdMirror(BackgroundService):
         """Revision of the last known change; 0 if some are missing."""
         self._progress = Waiters()
         self._last_quorum = 0.0
-        """Time of the last contact with a majority, on the monotonic clock."""
+        """Time of the last contact with a quorum, on the monotonic clock."""
         self.values: dict[bytes, m.KeyValue] = {}
         self.cluster = 0
         self.has_quorum = False
@@ -120,7 +122,7 @@ class EtcdMirror(BackgroundService):
     async def _catch_up(self) -> None:
         """Reload all keys, unless a watch can resume from the last revision.
 
-        :raises UnavailableError: there is no majority.
+        :raises UnavailableError: there is no quorum.
         """
         newest = await self._client.newest(self._prefix)
         if self._revision and newest.header.cluster_id == self.cluster:
@@ -134,7 +136,7 @@ class EtcdMirror(BackgroundService):
         self._progress.release()
 
     async def _watch(self, endpoint: str) -> None:
-        """Process changes until the endpoint fails, loses the majority, or omits changes."""
+        """Process changes until the endpoint fails, loses quorum, or omits changes."""
         watching = Deferred.fromCoroutine(
             self._client.watch(endpoint, self._prefix, self._revision + 1, self._apply)
         )

@@ -66,7 +66,9 @@ _VERSION = re.compile(r"(\d+)\.(\d+)")
 
 @dataclass(frozen=True)
 class EtcdOptions:
-    """:ivar name: the machine's name.
+    """The settings from which this machine's etcd configuration is generated.
+
+    :ivar name: the machine's name.
     :ivar address: an IP address at which the others reach it.
     :ivar members: the peer URLs of all members by name, including this one. Only used for etcd's
         first start, which creates a cluster if there is no other member.
@@ -139,7 +141,10 @@ class NoEtcdError(StartupError):
 
 
 def find_etcd() -> str:
-    """:raises NoEtcdError: etcd is not installed."""
+    """Return the path of the etcd program.
+
+    :raises NoEtcdError: etcd is not installed.
+    """
     program = shutil.which(PROGRAM)
     if program is None:
         raise NoEtcdError(f"{PROGRAM} is not installed", "install it: apt install etcd-server")

@@ -1,4 +1,4 @@
-"""Watches etcd's space alarm, which stops all changes until somebody ends it."""
+"""Watches etcd's space alarm, which stops all changes until it is disarmed."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ REPAIR_SECONDS = 300.0
 
 
 class SpaceWatcher(BackgroundService):
-    """:param repairs: whether ood runs this etcd, and so may drop its history to make room.
+    """Watches for etcd's out-of-space alarm, and frees space if ood runs this etcd.
+
+    :param repairs: whether ood runs this etcd, and so may drop its history to make room.
     :ivar problem: empty unless the alarm is on.
     """
 
@@ -46,7 +48,7 @@ class SpaceWatcher(BackgroundService):
                 await self.check()
 
     async def check(self) -> None:
-        """Look for the alarm, and end it if possible.
+        """Look for the alarm, and disarm it if possible.
 
         :raises OodError: etcd doesn't answer.
         """

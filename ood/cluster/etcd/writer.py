@@ -22,7 +22,7 @@ from ood.cluster.etcd.gateway import FULL, EtcdRefusedError, NoAnswerError
 from ood.errors import StoreError, UnavailableError
 
 CHANGE_SECONDS = 5.0
-"""Time to wait for a majority: a new leader is usually elected within two seconds."""
+"""Time to wait for a quorum: a new leader is usually elected within two seconds."""
 PAUSE_SECONDS = 0.2
 """Pause after a failed attempt."""
 QUORUM_HINT = "see which servers are unreachable: ood cluster status"
@@ -36,7 +36,7 @@ class NoQuorumError(UnavailableError, StoreError):
 
 @dataclass(frozen=True)
 class WriteResult:
-    """The result of a change.
+    """The result of a conditional write to etcd.
 
     :ivar revision: the revision of the change; None if its conditions didn't hold.
     :ivar found: the values that were read because the conditions didn't hold.
@@ -47,7 +47,7 @@ class WriteResult:
 
 
 class ExactlyOnceWriter:
-    """Applies changes one at a time.
+    """Runs etcd transactions one at a time, retrying without ever applying one twice.
 
     :param key: its own key; no other writer may use it at the same time.
     """
@@ -116,7 +116,7 @@ class ExactlyOnceWriter:
 
 
 def no_quorum_error(reason: str, *, uncertain: bool = False) -> NoQuorumError:
-    """Return the error for a change without a majority.
+    """Return the error for a change without a quorum.
 
     :param uncertain: whether it may still take effect.
     """

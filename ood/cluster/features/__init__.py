@@ -1,1 +1,1 @@
-"""Connects the parts of an ood with the other machines of its cluster."""
+"""Connects ood's subsystems with the other machines of the cluster."""

@@ -1,4 +1,4 @@
-"""Floating addresses: the API's operations, and requests between machines."""
+"""Floating IPs: the API's operations, and requests between machines."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ ANSWER_SECONDS = 2.0
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Set up floating addresses between the machines that serve visitors."""
+    """Set up floating IPs between the machines that serve visitors."""
     home, members = deps.home.path, cluster.members
     machine = read_membership(home).machine
     floating = FloatingAddresses(
@@ -68,7 +68,10 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
 
 @implementer(IFloatingAddresses)
 class FloatingAddressAdmin:
-    """See :class:`~ood.interfaces.IFloatingAddresses`."""
+    """Lists, adds and removes the cluster's floating IPs for the API.
+
+    See :class:`~ood.interfaces.IFloatingAddresses`.
+    """
 
     def __init__(self, floating: FloatingAddresses, members: IMembers, clock: IReactorTime) -> None:
         self._floating = floating

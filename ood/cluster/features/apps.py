@@ -1,8 +1,7 @@
-"""Executes commands on all machines of a cluster, and returns when they have taken effect
-everywhere.
+"""Executes commands on all machines of a cluster, and waits until they take effect.
 
 Unresponsive machines are skipped. They catch up with the document later, and with the commands in
-:mod:`.postponed`.
+:mod:`.command_queue`.
 """
 
 from __future__ import annotations
@@ -158,7 +157,7 @@ class ClusterApps(BackgroundService):
         except InvalidError as error:
             if app is None:
                 raise
-            if verb == "settle":  # the change is stored; see :mod:`.effects`
+            if verb == "settle":  # the change is stored; see :mod:`.propagation`
                 return {}
             keys = ", ".join(fault.key for fault in error.faults)
             reason = f"its version of ood can't read the setting {keys} of {name}"
@@ -209,7 +208,10 @@ class ClusterApps(BackgroundService):
             lock = await self._acquire(name, LOCK_LEASE_SECONDS)  # the holder may have failed
         if lock is None:
             reason = f"{name} is already being deployed from another server"
-            hint = f"wait for that deployment to finish, or {LOCK_LEASE_SECONDS} s if it was interrupted"
+            hint = (
+                "wait for that deployment to finish, "
+                f"or {LOCK_LEASE_SECONDS} s if it was interrupted"
+            )
             raise ConflictError(reason, hint)
         try:
             await self._standing.confirm()  # the last holder has changed the document
@@ -219,9 +221,9 @@ class ClusterApps(BackgroundService):
         return lock
 
     async def _acquire(self, name: str, seconds: float) -> ClusterLock | None:
-        """Return the right to change an app; None if another machine keeps it.
+        """Acquire an app's cluster lock; return None if another machine keeps holding it.
 
-        :raises OodError: etcd grants no leases, as without a majority or when it is full.
+        :raises OodError: etcd grants no leases, as without a quorum or when it is full.
         """
         what = f"deploy/{name}"
         try:
@@ -390,7 +392,10 @@ class ClusterApps(BackgroundService):
         await gatherResults(work, consumeErrors=True)
 
     async def _run_postponed(self, command: QueuedCommand) -> None:
-        """:raises OodError: it has failed, and is to be repeated."""
+        """Execute a command that was queued while its machine was unreachable.
+
+        :raises OodError: it has failed, and is to be repeated.
+        """
         machine, verb, name = command
         if verb in {PURGE, CLEAR_CACHE}:
             await self._execute_on(machine, name, verb, path="")
@@ -433,7 +438,7 @@ class ClusterApps(BackgroundService):
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Connect commands and releases with all machines."""
+    """Set up cluster-wide execution of app commands, and the distribution of releases."""
     machines = deps.controller.machines
     local = LocalApps(cluster, deps, machines)
     apps = ClusterApps(cluster, deps, local)

@@ -12,7 +12,7 @@ from ood.net.interfaces import AddressWatch, machine_addresses
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:  # noqa: ARG001 - all is in the document
-    """Serve the services with this machine's addresses; a witness serves none."""
+    """Limit the L4 balancer to services on this machine's addresses; a witness serves none."""
     if read_membership(deps.home.path).machine.witness:
         deps.balancer.serve(lambda _: False)
     else:
@@ -20,7 +20,7 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:  # noqa
 
 
 class LocalServices(BackgroundService):
-    """Updates the services when addresses change."""
+    """Updates which balancer services this machine serves when its IP addresses change."""
 
     name = "local-services"
 
@@ -44,7 +44,7 @@ class LocalServices(BackgroundService):
 
 
 def is_served_on(service: Service, addresses: frozenset[str]) -> bool:
-    """Whether a machine with these addresses serves ``service``."""
+    """Whether a machine with these addresses serves the balancer's ``service``."""
     if service.type == "fwmark":
         return True
     host = ip_address(service.host)

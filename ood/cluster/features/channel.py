@@ -39,7 +39,9 @@ from ood.net.listen import bind
 
 
 class MemberChannel:
-    """:param reactor: an IReactorTCP, IReactorSocket and IReactorTime.
+    """This machine's communication with the other members: client, listener and roster.
+
+    :param reactor: an IReactorTCP, IReactorSocket and IReactorTime.
     :param directory: ``$OOD_HOME/cluster``.
     :param machine: this machine.
     :ivar members: sends requests to the others.
@@ -67,7 +69,7 @@ class MemberChannel:
         self.routes = MemberRoutes()
 
     def services(self, api: Api, prepare_join: PrepareJoin) -> tuple[IService, ...]:
-        """Return the services to start and stop with the other parts.
+        """Return the services to start and stop with the other subsystems.
 
         :param api: this machine's API, which members may use without a token.
         :param prepare_join: prepares the cluster for a machine that joins.

@@ -28,6 +28,8 @@ RETRY_SECONDS = 30.0
 
 
 class QueuedCommand(NamedTuple):
+    """A command for an app, such as a restart, that a machine has yet to execute."""
+
     machine: str
     verb: str
     app: str
@@ -46,7 +48,10 @@ class QueuedCommand(NamedTuple):
 
 
 class CommandQueue(BackgroundService):
-    """:param execute: executes a command on its machine; it is repeated if that fails."""
+    """Stores commands for unreachable machines in etcd, and runs them when those return.
+
+    :param execute: executes a command on its machine; it is repeated if that fails.
+    """
 
     log = Logger()
 
@@ -75,7 +80,7 @@ class CommandQueue(BackgroundService):
         self.on_stop(*(self._shared.watch(queue, self._changed) for queue in QUEUES))
 
     async def add(self, verb: str, app: str, machines: Iterable[str]) -> None:
-        """Queue a command; without a majority it waits in memory until there is one."""
+        """Queue a command; without a quorum it waits in memory until there is one."""
         self._unstored.update(QueuedCommand(machine, verb, app) for machine in machines)
         await self._store()
 

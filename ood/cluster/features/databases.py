@@ -70,14 +70,19 @@ BACKLOG = 128
 
 
 class SharedDatabase(msgspec.Struct, frozen=True):
-    """:ivar machine: the machine that hosts the database, or registered it if it is external."""
+    """The cluster's record of an app's database: its machine and credentials.
+
+    :ivar machine: the machine that hosts the database, or registered it if it is external.
+    """
 
     machine: str
     login: Login
 
 
 class _Record(msgspec.Struct, frozen=True):
-    """:ivar databases: databases by ``APP/ENGINE``.
+    """The content of ``databases.json``.
+
+    :ivar databases: databases by ``APP/ENGINE``.
     :ivar ports: ports of this machine through which its apps reach them.
     """
 
@@ -93,6 +98,8 @@ def is_on_loopback(login: Login) -> bool:
 
 
 class AppConnection(PausedRelayEnd):
+    """An app's connection to the local end of a tunnel to its database on another machine."""
+
     def __init__(self, port: DatabaseTunnelPort) -> None:
         super().__init__(port.open)
         self._port = port
@@ -174,7 +181,10 @@ class DatabaseTunnelPort(Factory):
 
 
 class SharedDatabases(BackgroundService):
-    """See :class:`~ood.databases.service.RemoteDatabases`."""
+    """Announces this machine's databases to the cluster, and tunnels to remote ones.
+
+    See :class:`~ood.databases.service.RemoteDatabases`.
+    """
 
     name = "shared databases"
     log = Logger()
@@ -263,7 +273,7 @@ class SharedDatabases(BackgroundService):
 
     async def _share(self) -> None:
         self._set_aside_replaced()
-        with suppress(UnavailableError):  # no majority
+        with suppress(UnavailableError):  # no quorum
             for key in self._stored().keys() | self._known.keys():
                 found = self._known.get(key)
                 if found is None or self._is_mine(key, found):
@@ -282,9 +292,9 @@ class SharedDatabases(BackgroundService):
         return found.login == self._stored().get(key)
 
     def _set_aside_replaced(self) -> None:
-        """Keep the databases that were replaced while this machine was out from coming back.
+        """Set aside local databases that the cluster replaced while this machine was out of it.
 
-        Only those from before this start: a newer one may be about to be announced.
+        This covers only databases from before this start: a newer one may be about to be announced.
         """
         for key, login in self._brought.items():
             found = self._known.get(key)
@@ -318,7 +328,10 @@ class SharedDatabases(BackgroundService):
         return {app for (app, _), one in self._known.items() if one.machine != self._members.me}
 
     def check_free(self, app: str, engine: str) -> None:
-        """:raises OodError: another machine has, or may have, this database."""
+        """Check that no other member hosts an app's database for ``engine``.
+
+        :raises OodError: another machine has, or may have, this database.
+        """
         found = self._known.get((app, engine))
         others = self._members.machines.keys() - {self._members.me}
         if found is not None and found.machine in others:
@@ -499,7 +512,7 @@ def _key(name: str) -> Key:
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Share the apps' databases."""
+    """Make apps' databases reachable from all machines of the cluster."""
     databases = SharedDatabases(cluster, deps)
     deps.databases.others = databases
     cluster.problem_sources.append(databases.problems)

@@ -14,6 +14,8 @@ KEYS = "deleted/"
 
 
 class DeletedApps(BackgroundService):
+    """Remembers which machines still have the data of deleted apps."""
+
     def __init__(self, cluster: ClusterContext) -> None:
         super().__init__()
         self._members, self._shared = cluster.members, cluster.shared
@@ -31,7 +33,10 @@ class DeletedApps(BackgroundService):
                 self._machines.pop(key.removeprefix(KEYS), None)
 
     async def record(self, name: str, machines: Sequence[str]) -> None:
-        """:raises UnavailableError: there is no majority."""
+        """Record the machines on which a deleted app has left its data.
+
+        :raises UnavailableError: there is no quorum.
+        """
         await self._shared.put({KEYS + name: ",".join(machines).encode() or None})
 
     def machines(self, name: str) -> list[str]:

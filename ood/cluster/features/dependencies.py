@@ -1,4 +1,4 @@
-"""The objects that features connect."""
+"""The objects that each cluster feature receives in its ``connect`` function."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ from ood.snapshots.app_secrets import AppSecrets
 
 @dataclass(frozen=True)
 class FeatureDependencies:
-    """The parts of this ood.
+    """The local subsystems that cluster features use and extend.
 
     :ivar service: the parent of any services that features add.
     :ivar before_shutdown: called in order at the start of a shutdown, while everything still works;
@@ -45,7 +45,7 @@ class FeatureDependencies:
     :ivar data: apps' data on this machine.
     :ivar databases: the apps' databases on this machine.
     :ivar history: apps' statistics on this machine.
-    :ivar permit: sets whom the process monitor asks before it starts processes.
+    :ivar permit: sets the permits that the process monitor checks before it starts processes.
     :ivar withdraw: sets whether all apps are stopped here, whatever the document says.
     """
 
@@ -84,7 +84,7 @@ async def _up_to_date() -> None:
 
 @dataclass(frozen=True)
 class ClusterContext:
-    """The cluster that this machine is in.
+    """The cluster as its features see it: members, shared store and routes between machines.
 
     :ivar routes: for requests of other machines, besides the API; features add theirs.
     :ivar problem_sources: functions that describe this machine's problems; features add theirs.

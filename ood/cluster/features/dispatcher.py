@@ -33,7 +33,10 @@ Body = Mapping[str, Any]
 
 
 class ClusterDispatcher(TaskService):
-    """See :class:`~ood.api.operation.Dispatcher`."""
+    """Forwards each API request to the machine that has to carry it out.
+
+    See :class:`~ood.api.operation.Dispatcher`.
+    """
 
     def __init__(
         self, cluster: ClusterContext, deps: FeatureDependencies, placement: CommandPlacement

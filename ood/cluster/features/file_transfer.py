@@ -39,6 +39,8 @@ Body = Mapping[str, Any]
 
 
 class FileTransfer:
+    """Uploads the file or directory named in a forwarded request to the executing machine."""
+
     def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         self._members = cluster.members
         self._store = deps.store
@@ -79,7 +81,7 @@ class FileTransfer:
             await self._discard(machine, upload)
 
     async def check_stored_source(self, machine: str, name: str, body: Body) -> None:
-        """Check that a deployment from the setting ``source`` gets what that path has here.
+        """Check that an app's ``source`` path has the same content on ``machine`` as here.
 
         :raises ConflictError: both machines have the path, with different content.
         """

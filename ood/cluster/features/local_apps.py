@@ -58,7 +58,9 @@ class _Trial:
 
 
 class LocalApps(BackgroundService):
-    """:ivar releases: the releases of the cluster.
+    """Runs the cluster's apps on this machine: fetches releases and executes members' commands.
+
+    :ivar releases: the releases of the cluster.
     :ivar problems: why an app doesn't run here as configured, by app name.
     """
 

@@ -32,7 +32,7 @@ QUORUM = "cluster quorum"
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Make the process monitor ask before it starts processes; stop all after a removal."""
+    """Require the cluster's permit to start processes; stop all apps if this machine is removed."""
     deps.permit(ClusterPermits(cluster, deps))
 
     def follow() -> None:
@@ -43,7 +43,7 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
 
 
 def make_lock_manager(cluster: ClusterContext, deps: FeatureDependencies) -> LockManager:
-    """Return a source of rights that stops with the service."""
+    """Create a manager of cluster locks that stops with the service."""
     locks = LockManager(
         deps.reactor, deps.clock, cluster.shared, deps.home.path / CLUSTER_DIRECTORY
     )
@@ -52,7 +52,10 @@ def make_lock_manager(cluster: ClusterContext, deps: FeatureDependencies) -> Loc
 
 
 class ClusterPermits:
-    """See :class:`~ood.procmon.permits.StartPermits`."""
+    """Holds back jobs and stateful apps until the cluster confirms that they may run here.
+
+    See :class:`~ood.procmon.permits.StartPermits`.
+    """
 
     def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         self._me = cluster.members.me
@@ -114,7 +117,7 @@ class ClusterPermits:
 
 
 class JobRecordCleaner(BackgroundService):
-    """Deletes the keys of deleted jobs.
+    """Removes the last-run records of deleted jobs from the cluster's store.
 
     :param exists: whether the document has an app, even one that this version can't read.
     """

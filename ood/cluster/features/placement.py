@@ -19,6 +19,8 @@ from ood.model.document import App
 
 
 class CommandPlacement:
+    """Chooses the machine that carries out a command for an app; None means this machine."""
+
     def __init__(
         self,
         cluster: ClusterContext,
@@ -37,7 +39,7 @@ class CommandPlacement:
         return self._choose(name, self._running(name))
 
     def of_data(self, name: str) -> str | None:
-        """Choose the machine where a copy of an app is the most complete."""
+        """Choose the machine where a snapshot of an app is the most complete."""
         return self._choose(name, self._with_data(name))
 
     def of_database(self, name: str, engine: str) -> str | None:
@@ -63,7 +65,10 @@ class CommandPlacement:
         return self._first(f"the data of the deleted app {name} is on", name, machines)
 
     def check_here(self, name: str) -> None:
-        """:raises OodError: an app doesn't run on this machine."""
+        """Check that an app runs on this machine.
+
+        :raises OodError: an app doesn't run on this machine.
+        """
         machines = self._running(name)
         if self._members.me not in machines:
             machine = self._first(f"{name} runs on", name, machines)
@@ -92,7 +97,7 @@ class CommandPlacement:
         return found or [self._members.me]
 
     def _with_data(self, name: str) -> list[str]:
-        """Narrow an app's machines down to those that run its parts and have their databases."""
+        """Return an app's machines, preferring those with its components and their databases."""
         document, machines = self._store.document, self._running(name)
         if len(machines) == 1:
             return machines

@@ -79,8 +79,10 @@ class PropagationChecker(BackgroundService):
         return {"notInEffect": [{"machine": name, "reason": missed[name]} for name in missed]}
 
     def confirm(self, app: str | None, report: Callable[[str], None]) -> None:
-        """See :data:`~ood.events.action_log.Confirm`; changes that pile up share one round of
-        requests.
+        """Call ``report`` with a description of the machines that a change hasn't reached.
+
+        Changes that pile up share one round of requests. See
+        :data:`~ood.events.action_log.Confirm`.
         """
         self._unconfirmed.setdefault(app, []).append(report)
         if self.running and not len(self._background):
@@ -130,7 +132,10 @@ class PropagationChecker(BackgroundService):
         return machine.name in {self._members.me, *self._members.answering}
 
     async def _ask(self, machine: Machine, app: str | None, seconds: float) -> str:
-        """:raises UnavailableError: the machine may be up to date in a moment."""
+        """Ask a machine once why it isn't up to date; return an empty string if it is.
+
+        :raises UnavailableError: the machine may be up to date in a moment.
+        """
         if machine.name == self._members.me:
             reason = await self._reason_here(app)
         elif runs_ood_0_1(machine):
@@ -170,7 +175,7 @@ class PropagationChecker(BackgroundService):
         raise UnavailableError("it still has an earlier configuration")
 
     def troubles(self) -> Iterator[Trouble]:
-        """A source for the list of problems: machines that are too old for the document."""
+        """Yield a problem for each machine whose ood is too old for the document."""
         me, unread = self._members.me, self._store.unread
         causes = {}
         if self._store.fault:
@@ -200,7 +205,7 @@ def _matcher(matches: Callable[[Operation], bool]) -> Router:
 
 
 class EffectHeaderResource(LeafResource):
-    """Adds the header to the responses of ``inner``."""
+    """Adds a response header with the URL that shows whether a change has reached all machines."""
 
     def __init__(self, cluster: ClusterContext, inner: IResource) -> None:
         self._members = cluster.members
@@ -229,6 +234,7 @@ class EffectHeaderResource(LeafResource):
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies, store: ClusterStore) -> None:
+    """Set up the checks that report machines on which a change hasn't taken effect."""
     effects, root = PropagationChecker(cluster, deps, store), deps.api.root
     effects.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
     if deps.api.actions is not None:

@@ -30,7 +30,9 @@ KEYS = f"{TOPIC}/"
 
 
 class _Record(msgspec.Struct, frozen=True):
-    """:ivar since: when it was shared, in seconds since the epoch.
+    """A webhook's URL and secret, as stored in etcd.
+
+    :ivar since: when it was shared, in seconds since the epoch.
     :ivar renewal: 0, or the number of the renewal that made it.
     """
 
@@ -50,7 +52,10 @@ def _valid(records: Collection[_Record]) -> list[PushSecret]:
 
 
 class SharedWebhooks(BackgroundService):
-    """See :class:`~ood.control.pushes.ClusterWebhooks`."""
+    """Shares apps' webhook secrets across the cluster, and forwards pushes for deployment.
+
+    See :class:`~ood.control.pushes.ClusterWebhooks`.
+    """
 
     log = Logger()
 
@@ -111,7 +116,10 @@ class SharedWebhooks(BackgroundService):
         return {}
 
     def _check_quorum(self) -> None:
-        """:raises UnavailableError: a deployment would be refused, so the push has to wait."""
+        """Refuse a push while this machine has no quorum.
+
+        :raises UnavailableError: a deployment would be refused, so the push has to wait.
+        """
         if not self._shared.quorum:
             reason = f"{self._members.me} has no quorum"
             raise UnavailableError(reason, "see: ood cluster")
@@ -145,7 +153,7 @@ class SharedWebhooks(BackgroundService):
             self._background.run("sharing the secrets of webhooks", self._agree())
 
     async def _agree(self) -> None:
-        with suppress(UnavailableError):  # this is repeated when the majority is back
+        with suppress(UnavailableError):  # this is repeated when the quorum is back
             while self._is_due:
                 self._is_due = False
                 for name in [*self._deleted]:
@@ -190,7 +198,7 @@ class SharedWebhooks(BackgroundService):
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Share the apps' webhooks."""
+    """Make apps' push webhooks work on all machines of the cluster."""
     pushes = SharedWebhooks(cluster, deps)
     deps.pushes.others = pushes
     deps.previews.pass_on = pushes.pass_on_branch

@@ -53,7 +53,10 @@ WRITTEN_BYTES = 1 << 20
 
 
 class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """:ivar node: the Node versions that the release can run on; empty if it needs no Node."""
+    """The cluster's record of a release whose archive other machines can fetch.
+
+    :ivar node: the Node versions that the release can run on; empty if it needs no Node.
+    """
 
     release: Release
     archive: ArchiveInfo
@@ -68,7 +71,7 @@ class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class SharedReleases(BackgroundService):
-    """The releases of the cluster, and the copies on this machine.
+    """Publishes this machine's releases to the cluster, and fetches those built elsewhere.
 
     :param running: returns the active release of an app on this machine.
     :param changed: called when the cluster's releases have changed.
@@ -177,7 +180,7 @@ class SharedReleases(BackgroundService):
             self._nodes_here[key] = None if found is None else found.node
         return self._nodes_here[key]
 
-    # -- OtherCopies
+    # -- for the release store
 
     def listed(self, name: str) -> Iterable[Release]:
         """Return the releases of an app that some machine has."""

@@ -45,7 +45,10 @@ PATHS_MAX = 3
 
 
 class RelocationChecker(BackgroundService):
-    """See :class:`~ood.control.cluster.RelocationChecks`."""
+    """Checks that moving an app to other machines doesn't leave its data behind.
+
+    See :class:`~ood.control.cluster.RelocationChecks`.
+    """
 
     def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         super().__init__()
@@ -246,7 +249,7 @@ class RelocationChecker(BackgroundService):
         prefix = f"{TOPIC}/{self._members.me}/"
         while self._is_due:
             self._is_due = False
-            with suppress(OodError):  # there is no majority; the timer tries again
+            with suppress(OodError):  # there is no quorum; the timer tries again
                 if self._reported is None:
                     self._reported = {
                         key.removeprefix(prefix): _decoded(report)
@@ -297,7 +300,7 @@ def _filled(directory: str) -> list[str]:
 
 
 def _filled_persistent(home: Path, release: str) -> list[str]:
-    """Return the shared paths in a release that are or contain files."""
+    """Return the persistent paths in a release that are or contain files."""
     paths = {
         place: f"{home}/releases/{release}/{place}"
         for place in persistent_paths_in_release(home, release)
@@ -318,6 +321,6 @@ def _filled_outside(apps: Path, name: str, app: App) -> list[str]:
 def _has_files(directory: str, name: str, parent: int) -> bool:
     mode = os.lstat(name, dir_fd=parent).st_mode
     if stat.S_ISLNK(mode) and os.readlink(name, dir_fd=parent).startswith("../releases/"):
-        return userfiles.is_file(f"{directory}/{name}")  # a shortcut; see _filled_shared
+        return userfiles.is_file(f"{directory}/{name}")  # a shortcut; see _filled_persistent
     is_directory = stat.S_ISDIR(mode)
     return not is_directory or any(files for _, _, files, _ in os.fwalk(name, dir_fd=parent))

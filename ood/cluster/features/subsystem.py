@@ -1,4 +1,4 @@
-"""Composes the parts for a machine in a cluster."""
+"""Assembles the services of a machine in a cluster."""
 
 from __future__ import annotations
 
@@ -55,11 +55,14 @@ FEATURES = (
     pushes,
     visitors,
 )
-"""Modules with a function ``connect(cluster, parts)``."""
+"""Modules with a function ``connect(cluster, deps)``."""
 
 
 def check_cluster_files(home: Path) -> None:
-    """:raises StartupError: the cluster files in ``home`` can't be read."""
+    """Check that this machine's cluster membership file is readable.
+
+    :raises StartupError: the cluster files in ``home`` can't be read.
+    """
     read_membership(home)
 
 
@@ -71,7 +74,7 @@ def make_cluster_subsystem(
     *,
     restart_service: Callable[[], Deferred[None]],
 ) -> ClusterSubsystem | DamagedCluster:
-    """Return the cluster part, or a stand-in if its files are damaged."""
+    """Return the cluster subsystem, or a stand-in if its files are damaged."""
     try:
         return ClusterSubsystem(reactor, clock, home, file, restart_service=restart_service)
     except StartupError as error:  # a cluster must not cost a machine its apps
@@ -81,7 +84,7 @@ def make_cluster_subsystem(
 
 
 class ClusterSubsystem(Service):
-    """The additional parts of a machine in a cluster.
+    """Creates and connects the additional services that a cluster member runs.
 
     As a service it runs etcd, which continues when the service stops: see :meth:`close`.
 
@@ -150,7 +153,7 @@ class ClusterSubsystem(Service):
         )
 
     def connect(self, deps: FeatureDependencies) -> None:
-        """Connect all features with the parts of this ood."""
+        """Connect all features with the local subsystems."""
         self._channel.members.subscribe(self._machines_changed)
         self._machines_changed()
         services = self._channel.services(deps.api, partial(prepare_join, self._link))
@@ -195,7 +198,7 @@ class ClusterSubsystem(Service):
             self._etcd.startService()
 
     async def close(self) -> None:
-        """Stop etcd. Call this last: the other parts need etcd until they have stopped."""
+        """Stop etcd. Call this last: the other subsystems need etcd until they have stopped."""
         await self._link.client.close()
         if self._etcd is not None:
             await self._etcd.stopService()

@@ -51,7 +51,7 @@ NAME = "ood: machines of a cluster"
 
 
 class ProxyCertificateRecord(msgspec.Struct, frozen=True):
-    """The certificate, and the machines that have had it."""
+    """The TLS certificate that the cluster's proxies share, and the machines that have had it."""
 
     certificate: MachinesCertificate
     machines: frozenset[str]
@@ -68,7 +68,7 @@ def certificate_for_machines(
     naming: bytes,
     now: datetime,
 ) -> ProxyCertificateRecord:
-    """Return the current certificate if it suits these machines, otherwise a new one.
+    """Return the proxies' shared certificate, replacing it if a removed machine has had it.
 
     :param gone: machines that have left the cluster, whose copy must be invalidated.
     :param naming: determines the names of cookies in a new cluster.
@@ -82,7 +82,7 @@ def certificate_for_machines(
 
 
 def new_certificate(now: datetime, naming: bytes = b"") -> MachinesCertificate:
-    """Return a new certificate.
+    """Create the self-signed certificate with which the cluster's proxies trust each other.
 
     :param naming: determines the names of cookies; random if absent.
     """
@@ -96,12 +96,15 @@ def new_certificate(now: datetime, naming: bytes = b"") -> MachinesCertificate:
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
-    """Forward requests between this machine and the others."""
+    """Set up the forwarding of visitors' requests between machines."""
     VisitorForwarder(cluster, deps).setServiceParent(deps.service)  # type: ignore[no-untyped-call]
 
 
 class VisitorForwarder(BackgroundService):
-    """:param port: the port for forwarded requests."""
+    """Tells proxy processes which machines serve each app, so that they can forward requests.
+
+    :param port: the port for forwarded requests.
+    """
 
     name = "visitors"
     log = Logger()
@@ -225,7 +228,7 @@ class VisitorForwarder(BackgroundService):
         try:
             await self._agree_on_keys()
             await self._announce()
-        except UnavailableError:  # no majority
+        except UnavailableError:  # no quorum
             self._retry_later()
         apps = self._deps.store.document.apps
         if self._sock is None or any(self._runs_here(apps[name]) for name in self._absent()):

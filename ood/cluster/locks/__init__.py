@@ -1,1 +1,1 @@
-"""Exclusive rights of a machine, and the end of its work when it loses them."""
+"""Cluster-wide locks, and the fencing that ends a machine's work when it loses one."""

@@ -1,4 +1,4 @@
-"""Kills a command whose right is about to expire, even if ood is dead or hangs.
+"""Kills a command whose lock is about to expire, even if ood is dead or hangs.
 
 It runs beside each such command as a separate program, so it imports almost nothing::
 
@@ -15,7 +15,7 @@ import sys
 import time
 
 POLL_SECONDS = 0.25
-"""Interval of checks: the deadline moves closer if etcd reports the right as expired."""
+"""Interval of checks: the deadline moves closer if etcd reports the lock as expired."""
 KILLS_MAX = 100
 """Rounds of SIGKILL: a process may fork meanwhile, or be blocked by a broken disk."""
 KILL_PAUSE_SECONDS = 0.01
@@ -44,6 +44,7 @@ def session_processes(session: int) -> set[int]:
 
 
 def kill_session(session: int) -> None:
+    """Kill all processes of a Unix session, and their descendants."""
     for _ in range(KILLS_MAX):
         processes = session_processes(session)
         if not processes:
@@ -57,7 +58,10 @@ def kill_session(session: int) -> None:
 
 
 def kill_at_deadline(path: str, session: int) -> None:
-    """:raises FileNotFoundError: the right was released."""
+    """Watch a Unix session, and kill it when the deadline in the mtime of ``path`` passes.
+
+    :raises FileNotFoundError: the lock was released.
+    """
     try:
         leader = [os.pidfd_open(session)]
     except ProcessLookupError:

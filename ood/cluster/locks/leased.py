@@ -22,11 +22,11 @@ from ood.errors import OodError
 from ood.interfaces import IReplicatedStore, Lease
 
 LOCK_LEASE_SECONDS = 20
-"""Time after a machine's failure until another one can have its rights. It is long enough that an
+"""Time after a machine's failure until another one can take its locks. It is long enough that an
 election, or a restart of etcd, ends no work.
 """
 STOP_SECONDS = 5.0
-"""A right is lost this long before its lease can expire, so that its processes can stop."""
+"""A lock is lost this long before its lease can expire, so that its processes can stop."""
 KILL_SECONDS = 1.5
 """Processes that are left this long before the lease can expire are killed."""
 CHECK_SECONDS = 0.5
@@ -34,15 +34,17 @@ CHECK_SECONDS = 0.5
 UPGRADE_SECONDS = 80.0
 """Time for which processes that outlive this ood may wait for the next version."""
 RESUME_SECONDS = 2.0 * LOCK_LEASE_SECONDS
-"""Time allowed to regain the right of an earlier ood, whose lease may have to expire first."""
+"""Time allowed to regain the lock of an earlier ood, whose lease may have to expire first."""
 FENCES_DIRECTORY = "fences"
 
 
 class LeasedLock:
-    """See :class:`~ood.common.locks.ClusterLock`.
+    """A cluster lock backed by an etcd lease; processes tied to it are ended if it is lost.
+
+    See :class:`~ood.common.locks.ClusterLock`.
 
     :param path: the file with the deadline for :mod:`.fence`.
-    :param lease: None while the right of an earlier ood is being regained.
+    :param lease: None while the lock of an earlier ood is being regained.
     :param released: called on release.
     """
 
@@ -78,7 +80,7 @@ class LeasedLock:
         return self._is_lost and not self._is_over
 
     def tie_process(self, pid: int, lost: Callable[[], None]) -> Callable[[], None]:
-        if self._is_over:  # background work that began under the right
+        if self._is_over:  # background work that began under the lock
             return lambda: None
         self._tied[pid] = lost
         try:
@@ -100,7 +102,7 @@ class LeasedLock:
         return ended
 
     def _set_deadline(self, deadline: float) -> None:
-        with suppress(OSError):  # no process was guarded yet
+        with suppress(OSError):  # no process was tied to the lock yet
             os.utime(self._path, (deadline, deadline))
 
     def _check(self) -> None:
@@ -114,7 +116,7 @@ class LeasedLock:
             lost()
 
     def hand_over(self) -> None:
-        """Leave the guarded processes to the next version of ood."""
+        """Leave the tied processes to the next version of ood."""
         self._checks.stop()
         if not self._is_lost:
             self._set_deadline(self._clock.seconds() + UPGRADE_SECONDS)
@@ -132,7 +134,10 @@ class LeasedLock:
 
 
 class LockManager(BackgroundService):
-    """:param directory: ``$OOD_HOME/cluster``."""
+    """Acquires cluster-wide locks, and hands them over to the next ood on an upgrade.
+
+    :param directory: ``$OOD_HOME/cluster``.
+    """
 
     def __init__(
         self, reactor: Any, clock: IReactorTime, shared: IReplicatedStore, directory: Path
@@ -151,18 +156,18 @@ class LockManager(BackgroundService):
 
     @deferred
     async def acquire(self, what: str) -> LeasedLock:
-        """Acquire the right to a task. Cancel the Deferred to stop waiting."""
+        """Acquire the cluster lock for a task. Cancel the Deferred to stop waiting."""
         return self._new_lock(what, await self._shared.acquire_lease(what, LOCK_LEASE_SECONDS))
 
     def resume(self, what: str) -> LeasedLock:
-        """Return the right for work that an earlier ood began; it is lost unless regained soon."""
+        """Return the lock for work that an earlier ood began; it is lost unless regained soon."""
         lock = self._new_lock(what, None)
 
         async def regain() -> None:
             lock.lease = await self._shared.acquire_lease(what, LOCK_LEASE_SECONDS)
 
         regaining = self._background.start(regain())
-        self._held[lock] = regaining.addErrback(lambda _: None)  # then the right is lost
+        self._held[lock] = regaining.addErrback(lambda _: None)  # then the lock is lost
         return lock
 
     def _new_lock(self, what: str, lease: Lease | None) -> LeasedLock:

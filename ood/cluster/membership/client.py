@@ -87,7 +87,9 @@ MachineConnector = Callable[[str], "tuple[IStreamClientEndpoint, IOpenSSLClientC
 
 
 class MemberClient:
-    """:param reactor: an IReactorTCP and IReactorTime.
+    """HTTPS client for the APIs of other cluster members, with keep-alive connections.
+
+    :param reactor: an IReactorTCP and IReactorTime.
     :param clock: for timeouts.
     """
 
@@ -262,7 +264,7 @@ def _error_of(status: int, remote: _Error) -> OodError:
 
 
 def accept_upgrade(connection: Any, side: RelayEnd) -> None:
-    """Hand the connection of a request over to ``side``."""
+    """Answer with ``101 Switching Protocols``, and hand the connection over to ``side``."""
     connection.upgrade(side)
     connection.write(
         ACCEPTED + f"Connection: Upgrade\r\nUpgrade: {UPGRADE_PROTOCOL}".encode() + HEAD_END

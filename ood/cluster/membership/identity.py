@@ -62,6 +62,7 @@ class CertificateAuthority(msgspec.Struct, frozen=True):
 
 
 def new_authority(now: datetime) -> CertificateAuthority:
+    """Create a cluster CA: a new key and its self-signed certificate."""
     key = new_key()
     return CertificateAuthority(_pem(_sign_authority(key, now)), key_pem(key).decode())
 

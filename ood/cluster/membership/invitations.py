@@ -39,7 +39,9 @@ LIFETIME = timedelta(hours=24)
 
 @dataclass(frozen=True)
 class JoinToken:
-    """:ivar ends: time of expiry.
+    """The single-use secret with which a machine joins a cluster and verifies its CA.
+
+    :ivar ends: time of expiry.
     :ivar check: the hash that identifies the cluster's CA.
     """
 
@@ -106,12 +108,17 @@ def _check(secret: bytes, hours: int, authority_pin: str) -> bytes:
 
 
 class OpenInvitation(msgspec.Struct, frozen=True):
-    """:ivar ends: time of expiry: RFC 3339 in UTC."""
+    """The cluster's record of a join token that hasn't been used yet.
+
+    :ivar ends: time of expiry: RFC 3339 in UTC.
+    """
 
     ends: str
 
 
 class Invitations:
+    """Issues, tracks and consumes the tokens with which machines join the cluster."""
+
     def __init__(self, shared: IReplicatedStore, identity: MemberIdentity) -> None:
         self._shared = shared
         self._identity = identity
@@ -129,7 +136,7 @@ class Invitations:
     async def invite(self) -> JoinToken:
         """Return a new token for one machine; ``str(token)`` is for the user.
 
-        :raises UnavailableError: there is no majority.
+        :raises UnavailableError: there is no quorum.
         """
         authority_pin = public_key_pin(self._identity.authority.public_key())
         token = JoinToken.make(authority_pin, wall_time() + LIFETIME)

@@ -43,7 +43,7 @@ CLOCK_SECONDS_MAX = 60
 
 
 class JoinGreeting(msgspec.Struct, frozen=True):
-    """A member's answer to a valid token.
+    """A member's first response to a machine that presents a valid join token.
 
     :ivar name: the member's name.
     :ivar time: its wall-clock time: RFC 3339 in UTC.
@@ -54,7 +54,7 @@ class JoinGreeting(msgspec.Struct, frozen=True):
 
 
 class JoinRequest(msgspec.Struct, frozen=True):
-    """The request of a machine that wants to join.
+    """The request of a machine that wants to join a cluster.
 
     :ivar pin: the pin of its key.
     """
@@ -73,7 +73,7 @@ class JoinRequest(msgspec.Struct, frozen=True):
 
 
 class JoinResponse(msgspec.Struct, frozen=True):
-    """The answer for an admitted machine.
+    """The response to a machine that has been admitted to the cluster.
 
     :ivar machine: the machine as the cluster knows it now.
     :ivar authority: the cluster's CA.
@@ -86,14 +86,14 @@ class JoinResponse(msgspec.Struct, frozen=True):
 
 
 PrepareJoin = Callable[[Machine], Awaitable[Mapping[str, Any]]]
-"""``await welcome(machine)`` prepares the cluster for an admitted machine, and returns more data
-for it. The cluster may be without a majority until the machine takes part: nothing is written after
-it.
+"""``await prepare_join(machine)`` prepares the cluster for an admitted machine, and returns more
+data for it. The cluster may be without a quorum until the machine takes part: nothing is written
+after it.
 """
 
 
 class JoinHandler:
-    """Admits machines with an invitation, one at a time."""
+    """Admits invited machines to the cluster, one at a time."""
 
     log = Logger()
 

@@ -1,4 +1,4 @@
-"""A machine's data about its cluster: the files in ``cluster/`` of ood's home."""
+"""A machine's data about its cluster: the files in ``cluster/`` of the state directory."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ ETCD_DIRECTORY = "etcd"
 
 
 class Membership(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The file ``member.json``.
+    """This machine's settings for taking part in its cluster, stored in ``member.json``.
 
     :ivar machine: this machine.
     :ivar etcd: URLs of etcd for clients, this machine's own first.
@@ -33,7 +33,10 @@ class Membership(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def read_membership(home: Path) -> Membership:
-    """:raises StartupError: the file can't be read."""
+    """Load this machine's cluster membership from ``member.json``.
+
+    :raises StartupError: the file can't be read.
+    """
     path = home / MEMBER_FILE
     try:
         return msgspec.json.decode(path.read_bytes(), type=Membership)  # noqa: TID251 - the service's file
@@ -48,6 +51,9 @@ def read_membership(home: Path) -> Membership:
 
 
 def write_membership(directory: Path, membership: Membership) -> None:
-    """:raises OSError: the file can't be written."""
+    """Save this machine's cluster membership to ``member.json``.
+
+    :raises OSError: the file can't be written.
+    """
     content = msgspec.json.format(msgspec.json.encode(membership))
     replace_file(directory / Path(MEMBER_FILE).name, content + b"\n", mode=0o600)

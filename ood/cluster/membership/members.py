@@ -1,6 +1,6 @@
 """The machines of the cluster, and requests to them.
 
-The value ``alive/NAME`` exists while a machine is connected to the majority.
+The value ``alive/NAME`` exists while a machine is connected to the quorum.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ T = TypeVar("T")
 
 
 async def wait_until_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
-    """Whether a machine that doesn't answer is gone; waits until all machines know it."""
+    """Wait until the cluster declares an unresponsive machine gone; return False on timeout."""
     deadline = clock.seconds() + GONE_SECONDS_MAX
     while machine in members.answering:
         if clock.seconds() > deadline:
@@ -77,7 +77,9 @@ async def cancel_if_gone(members: IMembers, machine: str, work: Deferred[T]) -> 
 
 @implementer(IMembers)
 class Members(TaskService):
-    """:param reactor: an IReactorTCP and IReactorTime.
+    """Tracks which machines of the cluster are alive, and sends requests to them.
+
+    :param reactor: an IReactorTCP and IReactorTime.
     :param roster: the list of machines; followed while this service runs.
     """
 
@@ -115,7 +117,7 @@ class Members(TaskService):
 
     @property
     def answering(self) -> frozenset[str]:
-        """The machines with a connection to the majority; empty if this one has none."""
+        """The machines with a connection to the quorum; empty if this one has none."""
         return self._alive & self._roster.entries.keys() if self._shared.quorum else frozenset()
 
     def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:

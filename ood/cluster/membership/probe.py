@@ -1,4 +1,4 @@
-"""Finds out whether another machine still counts this one as a member, without a majority.
+"""Finds out whether another machine still counts this one as a member, without a quorum.
 
 Members accept only keys that are on their list. In TLS 1.3 a client has verified the server before
 the server judges it, so a refusal is authentic, whatever CA or version the server has by now.
@@ -34,7 +34,10 @@ ALERT, DAMAGED = " alert ", "alert bad record mac"
 
 
 class ProbeVerdict(Enum):
-    """:cvar STRANGER: the machine has another key, so it is in another cluster now."""
+    """The result of testing whether another machine still accepts this one as a member.
+
+    :cvar STRANGER: the machine has another key, so it is in another cluster now.
+    """
 
     ACCEPTS = "accepts"
     REFUSES = "refuses"
@@ -78,6 +81,8 @@ class _Probe(Protocol):
 async def probe_membership(
     clock: IReactorTime, tcp: IStreamClientEndpoint, tls: IOpenSSLClientConnectionCreator
 ) -> ProbeVerdict:
+    """Test with a TLS connection whether another machine still accepts this one as a member."""
+
     async def ask() -> ProbeVerdict:
         asking = _Probe()
         await tcp.connect(TLSMemoryBIOFactory(tls, True, Factory.forProtocol(lambda: asking)))

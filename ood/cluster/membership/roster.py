@@ -39,7 +39,7 @@ SERIAL_DIGITS = 32
 
 
 class RosterEntry(msgspec.Struct, frozen=True):
-    """The cluster's data about a machine.
+    """A machine's entry in the cluster's list of members.
 
     :ivar pin: the pin of its key.
     :ivar serials: its certificates that may still be valid, in hexadecimal.
@@ -53,7 +53,9 @@ class RosterEntry(msgspec.Struct, frozen=True):
 
 
 class Roster:
-    """:param directory: ``$OOD_HOME/cluster``.
+    """The list of the cluster's members and their pinned keys, kept in etcd and cached on disk.
+
+    :param directory: ``$OOD_HOME/cluster``.
     :param me: this machine.
     :ivar entries: all machines by name, including this one unless it was removed.
     :ivar pins: the pins of their keys.
@@ -114,7 +116,7 @@ class Roster:
     async def locked(self, seconds: int | None = None) -> AsyncIterator[Lease]:
         """Lock the list against changes by others.
 
-        :param seconds: how long the lock outlasts a loss of the majority, if not the usual time.
+        :param seconds: how long the lock outlasts a loss of quorum, if not the usual time.
         """
         lease = await self._shared.acquire_lease("machines", seconds)
         try:
@@ -126,7 +128,7 @@ class Roster:
         """Add a machine, within :meth:`locked`; return it as the cluster knows it.
 
         :raises ConflictError: another machine has its name or its address.
-        :raises UnavailableError: there is no majority.
+        :raises UnavailableError: there is no quorum.
         """
         known = decode_roster(await self._shared.read(MACHINES))
         for entry in known.values():
@@ -154,7 +156,7 @@ class Roster:
     async def undo_add(self, machine: Machine, pin: str) -> None:
         """Undo :meth:`add`, within :meth:`locked`, if it took effect.
 
-        :raises UnavailableError: there is no majority.
+        :raises UnavailableError: there is no quorum.
         """
         known = decode_roster(await self._shared.read(MACHINES)).get(machine.name)
         if known is not None and known.pin == pin:
@@ -164,7 +166,7 @@ class Roster:
         """Remove a machine; the other members reject it from then on.
 
         :raises NotFoundError: it is not on the list.
-        :raises UnavailableError: there is no majority.
+        :raises UnavailableError: there is no quorum.
         """
         async with self.locked():
             entry = decode_roster(await self._shared.read(MACHINES)).get(name)
@@ -259,7 +261,7 @@ class Roster:
 
 
 def decode_roster(values: Mapping[str, bytes | None]) -> dict[str, RosterEntry]:
-    """Decode the machines in the cluster's values."""
+    """Decode the cluster's list of members from its values in etcd, by machine name."""
     return {
         key.removeprefix(MACHINES): msgspec.json.decode(value, type=RosterEntry)  # noqa: TID251 - ood's own record
         for key, value in values.items()

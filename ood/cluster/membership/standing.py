@@ -1,6 +1,6 @@
 """Whether this server may act as a member; distinguishes lost quorum from removal.
 
-A member stays one through a loss of the majority. But while a machine was off, the others may have
+A member stays one through a loss of quorum. But while a machine was off, the others may have
 removed it, or given its apps to another one. So it has to hear from them first.
 """
 
@@ -34,7 +34,7 @@ BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 PAUSE_SECONDS = 2.0
 """Pause between attempts to hear from the others."""
 PATIENCE_SECONDS = 15.0
-"""Time to wait for a majority if another machine answers: etcd may have to catch up first."""
+"""Time to wait for a quorum if another machine answers: etcd may have to catch up first."""
 LEAVE = "sudo ood cluster leave --force"
 REMOVED = (
     f"this server was removed from the cluster and runs no apps; to run it standalone: {LEAVE}"
@@ -42,8 +42,10 @@ REMOVED = (
 
 
 class MemberState(Enum):
-    """:cvar ASKING: ood has just started, and no attempt to hear from the others has ended yet.
-    :cvar WAITING: it hasn't heard from a majority since the machine booted.
+    """Whether this machine's cluster membership is confirmed, unconfirmed or revoked.
+
+    :cvar ASKING: ood has just started, and no attempt to hear from the others has ended yet.
+    :cvar WAITING: it hasn't heard from a quorum since the machine booted.
     """
 
     ASKING = "asking"
@@ -53,7 +55,7 @@ class MemberState(Enum):
 
 
 class MemberStanding:
-    """This machine's state in the cluster."""
+    """Holds this machine's cluster membership state, and notifies subscribers of changes."""
 
     def __init__(self, state: MemberState = MemberState.MEMBER) -> None:
         self.state = state
@@ -75,7 +77,7 @@ class MemberStanding:
             await self._changed.wait()
 
     async def confirm(self) -> None:
-        """Confirm with a majority that this is a member, and bring its document up to date.
+        """Confirm with a quorum that this is a member, and bring its document up to date.
 
         :raises OodError: it can't be confirmed.
         """
@@ -91,7 +93,9 @@ class MemberStanding:
 
 
 class _Record(msgspec.Struct, frozen=True):
-    """:ivar boot: the last boot during which this machine was a member; None: not recorded yet.
+    """The content of ``standing.json``.
+
+    :ivar boot: the last boot during which this machine was a member; None: not recorded yet.
     :ivar acquainted: pins of the machines that are known to have had this one on their list.
     """
 
@@ -101,13 +105,15 @@ class _Record(msgspec.Struct, frozen=True):
 
 
 def current_boot_id() -> str:
-    """Identify the time since the machine, or its container, has started."""
+    """Return an ID that changes whenever the machine, or its container, restarts."""
     first = processes.read(1)
     return f"{BOOT_ID.read_text('ascii').strip()} {first.started if first else ''}"
 
 
 class StandingMonitor(MemberStanding, BackgroundService):
-    """:param directory: ``$OOD_HOME/cluster``.
+    """Keeps checking with the other machines whether this one is still a cluster member.
+
+    :param directory: ``$OOD_HOME/cluster``.
     :param catch_up: applies the cluster's current document.
     :param votes: whether the machines are etcd's members, so that changes need most of them.
     :param is_leaving: whether this machine is removing itself, and keeps its apps.
@@ -160,7 +166,7 @@ class StandingMonitor(MemberStanding, BackgroundService):
         self.set(state)
         self._changes.notify()
 
-    # -- with a majority
+    # -- with a quorum
 
     def _members_changed(self) -> None:
         entries = self._roster.entries

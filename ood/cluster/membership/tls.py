@@ -87,7 +87,7 @@ class _MemberTls:
 
 @implementer(IOpenSSLContextFactory)
 class ServerTls(_MemberTls):
-    """TLS of the port for members.
+    """Server-side TLS that accepts only the keys of cluster members and invited machines.
 
     :param is_member: whether a pin belongs to a machine of the cluster.
     :param is_invited: whether it belongs to an open invitation.
@@ -109,7 +109,7 @@ class ServerTls(_MemberTls):
 
 @implementer(IOpenSSLClientConnectionCreator)
 class ClientTls(_MemberTls):
-    """TLS of connections to another machine.
+    """Client-side TLS that accepts only the pinned key of one cluster member.
 
     :param pin: the pin of its key.
     """
@@ -126,6 +126,7 @@ class ClientTls(_MemberTls):
 
 
 def client_connection(context: SSL.Context) -> SSL.Connection:
+    """Return an in-memory TLS connection in client mode."""
     connection = SSL.Connection(context, None)
     connection.set_connect_state()
     return connection

@@ -1,1 +1,1 @@
-"""The cluster's shared data, encrypted in etcd: the document, values of each part, leases."""
+"""The cluster's shared data, encrypted in etcd: the document, subsystems' values, leases."""

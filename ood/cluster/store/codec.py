@@ -1,8 +1,8 @@
 """The document as etcd stores it, which a newer version of ood may have written.
 
 What this version can't read is set aside, and written back unchanged. An unknown setting of an app
-may be a guard, so the app keeps its last readable state, except that it can still be stopped, put
-into maintenance and deleted. Everything else follows the document.
+may be an access rule, so the app keeps its last readable state, except that it can still be
+stopped, put into maintenance and deleted. Everything else follows the document.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class _RawDocument(msgspec.Struct):
 
 @dataclass(frozen=True)
 class UnreadableSettings:
-    """The parts of a document that this version can't read, as plain values.
+    """Settings that a newer ood has stored and this version can't read, kept as plain values.
 
     :ivar apps: whole apps, by name.
     :ivar settings: single settings of the service, by key.
@@ -86,7 +86,7 @@ ALL_READ = UnreadableSettings()
 
 
 class DocumentCodec:
-    """Encodes and decodes documents.
+    """Converts the configuration document to and from the compressed JSON stored in etcd.
 
     Decoding an app blocks the service for 0.2 ms, so unchanged apps are reused from a cache. Their
     identity also speeds up comparisons elsewhere.
@@ -105,7 +105,10 @@ class DocumentCodec:
             self._known[name] = before
 
     def encode(self, document: Document, unread: UnreadableSettings = ALL_READ) -> bytes:
-        """:raises StoreError: the document is too large."""
+        """Return the document as compressed JSON, with the unreadable settings put back.
+
+        :raises StoreError: the document is too large.
+        """
         self.cache_apps(document)
         apps = {name: msgspec.Raw(content) for name, (content, _) in self._known.items()}
         sections = {

@@ -43,7 +43,7 @@ LAST_SHARED_FILE = "last-shared.json"
 
 @dataclass(frozen=True)
 class SharedDocument:
-    """The shared part of the document.
+    """The configuration that all machines share, at one etcd revision.
 
     :ivar revision: its revision in etcd; 0: there is none yet; :data:`UNKNOWN`: not read yet.
     :ivar unread: what this version of ood can't read of it.
@@ -56,9 +56,10 @@ class SharedDocument:
 
 @implementer(IStore)
 class ClusterStore(BackgroundService):
-    """Keeps the document of a cluster; runs with ``values``.
+    """The configuration store of a cluster member: keeps ``config.json`` in sync with etcd.
 
-    The content of ``config.json`` applies until the cluster is reached, and without a majority.
+    It runs as a child service of ``values``. The content of ``config.json`` applies until the
+    cluster is reached, and without a quorum.
 
     :param file: the store of this machine, for exclusive use.
     :param directory: the cluster's files, ``$OOD_HOME/cluster``.
@@ -249,7 +250,7 @@ class ClusterStore(BackgroundService):
     def catch_up(self) -> Deferred[None]:
         """Fire when all changes that any machine has made so far are in effect here.
 
-        Fails with :class:`~ood.errors.StoreError` without a majority, or if there is a ``fault``.
+        Fails with :class:`~ood.errors.StoreError` without a quorum, or if there is a ``fault``.
         """
         return self._pending.track(Deferred.fromCoroutine(self._catch_up()))
 
@@ -304,7 +305,9 @@ def _machine_settings(document: Document) -> Settings:
 
 
 class _Content(msgspec.Struct):
-    """:ivar written: digests of the last two documents; ``config.json`` matches one of them even
+    """The content of ``last-shared.json``.
+
+    :ivar written: digests of the last two documents; ``config.json`` matches one of them even
         after a crash during a write.
     :ivar document: the latest document.
     """

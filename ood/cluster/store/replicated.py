@@ -39,9 +39,9 @@ FAILURES = (UnavailableError, NoAnswerError, EtcdRefusedError)
 
 @implementer(IReplicatedStore)
 class ReplicatedStore(Service):
-    """:class:`~ood.interfaces.IReplicatedStore` in etcd; runs with ``values``.
+    """The cluster's key-value store with watches and leases, backed by etcd.
 
-    Stopping it releases this machine's leases.
+    It runs as a child service of ``values``. Stopping it releases this machine's leases.
     """
 
     log = Logger()

@@ -1,6 +1,6 @@
 """The cluster's values in etcd: encrypted, with transactions and subscriptions.
 
-The services that use them, :class:`.Shared` and :class:`.ClusterStore`, run as children of
+The services that use them, :class:`.ReplicatedStore` and :class:`.ClusterStore`, run as children of
 :class:`EncryptedValues`. If ood runs etcd itself, that is started before and stopped after it.
 """
 
@@ -73,24 +73,29 @@ class ValueCipher:
 
 
 def new_key() -> bytes:
-    """Return the secret of a new cluster."""
+    """Generate the key with which a new cluster encrypts its values in etcd."""
     return secrets.token_bytes(KEY_BYTES)
 
 
 @dataclass(frozen=True)
 class VersionedValue:
-    """:ivar revision: the revision at which the value was set; 0 if it doesn't exist."""
+    """A decrypted value from etcd, with its revision.
+
+    :ivar revision: the revision at which the value was set; 0 if it doesn't exist.
+    """
 
     revision: int = 0
     content: bytes = b""
 
 
 class EncryptedValues(MultiService):
-    """Values by their names, which are paths such as ``shared/certs/shop.example``.
+    """Reads, writes and watches the cluster's encrypted values in etcd.
+
+    Their names are paths such as ``shared/certs/shop.example``.
 
     :param prefix: the prefix of this cluster's keys in etcd.
     :param machine: the name of this machine, whose changes are serialized.
-    :ivar mirror: the known values, and whether this machine is connected to a majority.
+    :ivar mirror: the known values, and whether this machine is connected to a quorum.
     """
 
     log = Logger()
@@ -189,7 +194,7 @@ class EncryptedValues(MultiService):
     def watch(
         self, prefix: str, changed: Callable[[Mapping[str, VersionedValue | None]], None]
     ) -> Callable[[], None]:
-        """Call ``changed`` as :meth:`.Mirror.watch` does, with names and decrypted values."""
+        """Call ``changed`` as :meth:`.EtcdMirror.watch` does, with names and decrypted values."""
 
         def opened(changes: Changes) -> None:
             values: dict[str, VersionedValue | None] = {}

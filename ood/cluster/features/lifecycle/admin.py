@@ -66,7 +66,9 @@ log = Logger()
 
 @implementer(IClusterAdmin)
 class ClusterAdmin:
-    """See :class:`~ood.interfaces.IClusterAdmin`.
+    """Carries out a member's ``ood cluster`` commands: status, invite, remove, leave, backup.
+
+    See :class:`~ood.interfaces.IClusterAdmin`.
 
     :param rollover: replaces the CA; None if ood runs no etcd.
     :param close: stops this machine's etcd.
@@ -258,7 +260,7 @@ async def become_standalone(
     close: Callable[[], Awaitable[None]],
     restart_service: Callable[[], Deferred[None]],
 ) -> bool:
-    """Continue without a cluster; return whether ood restarts itself for that.
+    """Turn this member into a standalone machine; return whether ood restarts itself.
 
     :param machine: the name of this machine.
     :param document: its future configuration.

@@ -66,7 +66,7 @@ async def remove_etcd_member(link: EtcdLink, machine: Machine) -> None:
 
 
 class JoinData(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Data that is sent only to joining members.
+    """The secret, etcd URLs and member list that a machine receives on joining a cluster.
 
     :ivar secret: see :class:`~ood.cluster.membership.memberfile.Membership`, as for ``prefix``.
     :ivar etcd: etcd's URLs for clients.
@@ -85,7 +85,9 @@ class JoinData(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 async def prepare_join(link: EtcdLink, machine: Machine) -> Mapping[str, Any]:
-    """Return the data for ``machine``, whose etcd gets a vote once it has caught up.
+    """Add a joining machine to etcd as a non-voting member; return its :class:`JoinData`.
+
+    Its etcd gets a vote once it has caught up. An external etcd gets no new member.
 
     :raises OodError: it can't join now.
     """

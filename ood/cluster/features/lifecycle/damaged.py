@@ -1,4 +1,4 @@
-"""Stand-in for the cluster part if its files are damaged: apps run, but changes are refused."""
+"""Stand-in for a cluster subsystem with damaged files: apps run, but changes are refused."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from ood.model.document import Document
 
 
 class ClusterDamagedError(UnavailableError, StoreError):
-    """This machine can't take part in its cluster, so it can't change anything."""
+    """A change was refused because this machine's cluster files are damaged."""
 
     code = "cluster_damaged"
 
@@ -63,7 +63,9 @@ class ReadOnlyStore:
 
 @implementer(IClusterAdmin)
 class DamagedCluster:
-    """Replaces :class:`~ood.cluster.features.subsystem.ClusterSubsystem`.
+    """A stand-in that keeps apps running but refuses changes if the cluster files are damaged.
+
+    Replaces :class:`~ood.cluster.features.subsystem.ClusterSubsystem`.
 
     :param known: the document in ``config.json``.
     :param fault: what is wrong with the files.

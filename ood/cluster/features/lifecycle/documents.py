@@ -23,7 +23,7 @@ NAMES_SHOWN = 5
 
 
 def check_apps_choice(document: Document, wanted: str, *, witness: bool = False) -> None:
-    """Check that the user has decided about a machine's own apps.
+    """Check that the user has chosen to keep or remove the apps of a joining machine.
 
     :param wanted: :data:`KEEP` or :data:`REMOVE`; empty if undecided.
     :param witness: whether the machine won't run any apps.
@@ -44,7 +44,7 @@ def check_apps_choice(document: Document, wanted: str, *, witness: bool = False)
 
 
 def check_name_reuse(shared: Document, machine: Machine, has_data: Callable[[str], bool]) -> None:
-    """Keep a new machine from running, without their data, the apps of a former one with its name.
+    """Refuse a joining machine whose name would give it a former member's apps without data.
 
     :param has_data: whether this machine has the data directory of an app.
     :raises ConflictError: there are such apps.
@@ -136,7 +136,11 @@ def _absent(document: Document, former: FormerCluster) -> dict[str, App]:
 def without_deleted_apps(
     local: Document, shared: Document, former: FormerCluster, members: Collection[str]
 ) -> Document:
-    """Drop the apps that were waiting for machines which have joined, and no longer have them."""
+    """Drop the apps that their own machines have deleted from a rejoining machine's document.
+
+    These apps were kept, stopped, for other machines of a former cluster. Those machines have since
+    joined the new cluster without them.
+    """
     absent = _absent(local, former).items()
     back = (name for name, app in absent if app.machines and {*app.machines} <= {*members})
     return without_apps(local, [name for name in back if name not in shared.apps])
@@ -195,9 +199,10 @@ def standalone_document(document: Document, machine: Machine) -> Document:
 
 
 def document_after_removal(document: Document, machine: Machine) -> Document:
-    """Like :func:`standalone_document`, but what needs no visitor stays stopped.
+    """Return the configuration for a removed machine that continues standalone.
 
-    The cluster may be running it on another machine by now.
+    Unlike in :func:`standalone_document`, cron jobs, background workers and other apps that take no
+    requests stay stopped: the cluster may be running them on another machine by now.
     """
     own = standalone_document(document, machine)
     apps = {name: _only_for_visitors(app) for name, app in own.apps.items()}
@@ -214,7 +219,7 @@ def _only_for_visitors(app: App) -> App:
 def document_after_quorum_loss(
     document: Document, machine: Machine
 ) -> tuple[Document, FormerCluster]:
-    """Return the document for a machine that leaves a cluster without a majority.
+    """Return the document for a machine that leaves a cluster without a quorum.
 
     It may be the last copy, so it keeps the apps of other machines, too: stopped, because their
     data isn't here.

@@ -1,4 +1,4 @@
-"""What a machine remembers of a cluster that it left without a majority.
+"""The record of a cluster that this machine left without a quorum.
 
 It lets the survivors put their apps together again in a new cluster.
 """
@@ -14,7 +14,9 @@ FORMER_FILE = "former-cluster.json"
 
 
 class FormerCluster(msgspec.Struct, frozen=True):
-    """:ivar machine: this machine's name in that cluster.
+    """The record of a cluster that this machine left without a quorum, kept to merge apps later.
+
+    :ivar machine: this machine's name in that cluster.
     :ivar apps: the names of all apps of that cluster.
     :ivar elsewhere: those that ran only on other machines, and were stopped here.
     """
@@ -28,6 +30,7 @@ NO_FORMER = FormerCluster()
 
 
 def read_former_cluster(home: StateDirectory) -> FormerCluster:
+    """Load the record of the cluster that this machine left without a quorum; empty if none."""
     try:
         return msgspec.json.decode((home.path / FORMER_FILE).read_bytes(), type=FormerCluster)  # noqa: TID251 - ood's own
     except (OSError, msgspec.MsgspecError):
@@ -35,8 +38,10 @@ def read_former_cluster(home: StateDirectory) -> FormerCluster:
 
 
 def write_former_cluster(home: StateDirectory, former: FormerCluster) -> None:
+    """Save the record of a cluster that this machine leaves without a quorum."""
     replace_file(home.path / FORMER_FILE, msgspec.json.encode(former))
 
 
 def forget_former_cluster(home: StateDirectory) -> None:
+    """Delete the record of the cluster that this machine left without a quorum."""
     (home.path / FORMER_FILE).unlink(missing_ok=True)

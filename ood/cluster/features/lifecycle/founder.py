@@ -112,7 +112,9 @@ RestartService = Callable[[], "Deferred[None]"]
 
 @implementer(IClusterFounder)
 class ClusterFounder:
-    """See :class:`~ood.interfaces.IClusterFounder`.
+    """Makes a standalone machine a member by creating, restoring or joining a cluster.
+
+    See :class:`~ood.interfaces.IClusterFounder`.
 
     :param store: the document of this machine.
     :param facts: returns the result of an app's source analysis.
@@ -190,7 +192,7 @@ class ClusterFounder:
     ) -> bool:
         """Create a cluster with ``document`` and other shared values.
 
-        :param writing: as in :func:`.founding_document`, like ``former``.
+        :param writing: as in :func:`.new_cluster_document`, like ``former``.
         """
         await self._check(runs_etcd=not order.etcd)
         facts = {

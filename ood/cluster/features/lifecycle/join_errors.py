@@ -10,13 +10,14 @@ from ood.errors import ConflictError, OodError, UnavailableError
 from ood.model.cluster.members import Machine
 
 TOO_OLD = "incompatible with current running cluster"
-"""etcd's last words if all members have a newer minor version than it has."""
+"""etcd's exit message if all members have a newer minor version than it has."""
 
 
 def check_source_address(machine: Machine, source: str, members: Iterable[Machine]) -> None:
-    """Check that the members accept connections that come from another address than the machine's.
+    """Check that all members accept a joining machine's connections from ``source``.
 
-    :raises ConflictError: the etcd of ood 0.1 doesn't.
+    :raises ConflictError: ``source`` isn't the machine's address, which the etcd of ood 0.1
+        requires.
     """
     old = ", ".join(member.name for member in members if runs_ood_0_1(member))
     if old and source != machine.address:

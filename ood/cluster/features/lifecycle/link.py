@@ -25,7 +25,9 @@ from ood.model.document import Document
 
 
 class EtcdLink:
-    """:ivar directory: ``$OOD_HOME/cluster``, with the identity's files.
+    """A member's connection to etcd: its identity, the client, and the stores built on it.
+
+    :ivar directory: ``$OOD_HOME/cluster``, with the identity's files.
     :ivar values: the encrypted values; a service.
     :ivar shared: the features' interface to those values.
     """
@@ -52,9 +54,9 @@ class EtcdLink:
 
 
 async def change_document(values: EncryptedValues, change: Callable[[Document], Document]) -> None:
-    """Change the shared document, independently of this machine's own.
+    """Change the cluster's configuration directly in etcd, retrying on conflicts.
 
-    :raises OodError: an error of ``change``, or there is no majority.
+    :raises OodError: an error of ``change``, or there is no quorum.
     """
     written: object = None
     while not isinstance(written, int):
@@ -65,9 +67,9 @@ async def change_document(values: EncryptedValues, change: Callable[[Document], 
 
 
 async def read_document(values: EncryptedValues) -> tuple[int, Document, UnreadableSettings]:
-    """Return the shared document's revision, its readable part, and the rest.
+    """Read the cluster's configuration; return its revision, content and unreadable settings.
 
-    :raises OodError: there is no majority.
+    :raises OodError: there is no quorum.
     """
     found = (await values.read(DOCUMENT, values.clock.seconds() + CHANGE_SECONDS))[DOCUMENT]
     return found.revision, *DocumentCodec().decode(found.content)
@@ -80,7 +82,10 @@ def make_etcd_process(
     membership: Membership,
     peers: Mapping[str, str] | None = None,
 ) -> EtcdProcess:
-    """:param peers: the members for etcd's first start, including this one."""
+    """Create the service that runs this machine's etcd.
+
+    :param peers: the members for etcd's first start, including this one.
+    """
     directory, machine = home.path / CLUSTER_DIRECTORY, membership.machine
     options = EtcdOptions(machine.name, machine.address, members=peers or {})
     return EtcdProcess(reactor, clock, directory, directory / ETCD_DIRECTORY, options)

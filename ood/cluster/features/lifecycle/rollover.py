@@ -42,7 +42,7 @@ CHECK_SECONDS = 10.0
 READY_SECONDS = 30.0
 """Time allowed for etcd to restart and regain quorum, which usually takes a second or two."""
 LOCK_SECONDS = 45
-"""The lock outlasts a restart of etcd, during which two machines have no majority. If it didn't,
+"""The lock outlasts a restart of etcd, during which two machines have no quorum. If it didn't,
 slow machines would begin again and again.
 """
 PAUSE_SECONDS = 0.2
@@ -53,7 +53,7 @@ JOINING = timedelta(minutes=5)
 
 
 class CaReport(msgspec.Struct, frozen=True):
-    """A machine's answer about the CA.
+    """A member's report of the cluster CA that it currently uses.
 
     :ivar majority: whether the machine has a quorum, in which case its CA is current.
     """
@@ -65,7 +65,7 @@ class CaReport(msgspec.Struct, frozen=True):
 def rollover_steps(
     old: CertificateAuthority, new: CertificateAuthority, others: Iterable[str]
 ) -> Iterator[CertificateAuthority]:
-    """Yield the states that all machines go through, one after the other.
+    """Yield the stages of a CA replacement: trust the new CA, sign with it, drop the old one.
 
     :param others: further CAs in use, if an earlier replacement was interrupted.
     """
@@ -76,7 +76,9 @@ def rollover_steps(
 
 
 class CaRollover(BackgroundService):
-    """:param etcd: this machine's etcd.
+    """Replaces the cluster's CA after a removal, because the removed machine knows its key.
+
+    :param etcd: this machine's etcd.
     :param endpoint: its URL for clients.
     """
 
@@ -195,7 +197,10 @@ class CaRollover(BackgroundService):
         return responsive
 
     async def _ask(self, machine: str) -> CaReport:
-        """:raises OodError: the machine is offline, or too old to support a rollover."""
+        """Ask a machine which CA it uses.
+
+        :raises OodError: the machine is offline, or too old to support a rollover.
+        """
         if machine == self._members.me:
             return self._known()
         found = await self._members.ask(machine, "GET", f"/cluster/{TOPIC}/")
@@ -246,7 +251,7 @@ class CaRollover(BackgroundService):
     async def _adopt(self, authority: CertificateAuthority) -> None:
         """Switch to another CA, and wait until etcd has switched too.
 
-        :raises UnavailableError: etcd doesn't reach a majority in time.
+        :raises UnavailableError: etcd doesn't reach a quorum in time.
         """
         self._identity.adopt(authority)
         self._roster.update_entry()

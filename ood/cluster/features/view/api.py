@@ -63,7 +63,7 @@ invitations.
 
 
 class ClusterHandlers(MonitoringHandlers):
-    """One method for each operation that differs in a cluster.
+    """API handlers that merge the status, logs and statistics of all machines.
 
     :param given: arguments of the base class besides the controller.
     """
@@ -97,7 +97,10 @@ class ClusterHandlers(MonitoringHandlers):
         )
 
     async def _app(self, name: str) -> Plain:
-        """:raises NotFoundError: there is no such app."""
+        """Return an app's status, merged from all machines.
+
+        :raises NotFoundError: there is no such app.
+        """
         here = msgspec.to_builtins(self._controller.status(name)[0])
         answers = await self._others.ask(app_path(name))
         reports = {self._others.me: {name: here}}
@@ -164,7 +167,7 @@ class ClusterHandlers(MonitoringHandlers):
 
 
 class ClusterRouter(LeafResource):
-    """Wraps the API's routes.
+    """Routes cluster-specific requests to their handlers, and all others to the ordinary API.
 
     :param routes: operations that differ in a cluster, or only exist there.
     :param api: the common operations.

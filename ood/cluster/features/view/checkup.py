@@ -24,7 +24,10 @@ VERSION_PATH = "/version"
 
 
 class MachineCheckup:
-    """:param certificate: the file with this machine's certificate for the others."""
+    """Collects each member's version, clock offset, certificate expiry and addresses.
+
+    :param certificate: the file with this machine's certificate for the others.
+    """
 
     def __init__(
         self,

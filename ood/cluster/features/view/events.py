@@ -22,7 +22,9 @@ DATA = b"data: "
 
 
 class ClusterEvents(BackgroundService):
-    """:param here: this machine's events.
+    """Merges the event streams of all machines into one bus.
+
+    :param here: this machine's events.
     :ivar bus: all events; their data includes the machine.
     """
 
@@ -59,9 +61,7 @@ class ClusterEvents(BackgroundService):
             self._followed.discard(name)
 
     def _received(self, name: str, line: bytes) -> None:
-        """Process a line of another machine's stream, which starts with past events after each
-        connection.
-        """
+        """Publish an event from another machine's stream, unless a reconnection repeated it."""
         if not line.startswith(DATA):
             return
         event = msgspec.json.decode(line.removeprefix(DATA), type=Event)  # noqa: TID251 - of ood

@@ -35,7 +35,9 @@ LINE_BYTES_MAX = 4 << 20
 
 
 class FanoutClient:
-    """:param shared: knows whether there is a majority.
+    """Sends an API request to all other machines at once, skipping unresponsive ones.
+
+    :param shared: knows whether there is a quorum.
     :param clock: for timeouts.
     """
 
@@ -169,7 +171,7 @@ def _member_path(path: str) -> str:
 
 
 class StreamFollower:
-    """Reads the lines of another machine's API path.
+    """Follows a streamed API response of another machine line by line, reconnecting as needed.
 
     :param name: the machine.
     :param path: the path, or a function that returns it for each request.

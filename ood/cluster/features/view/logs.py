@@ -49,7 +49,7 @@ class _LineDeduplicator:
         self._rereading = False
 
     def begins(self) -> None:
-        """Called when the log is read again."""
+        """Prepare for the log to be read again."""
         self._left = Counter(self._shown_at_time)
         self._rereading = bool(self._time)
 
@@ -79,7 +79,10 @@ def _identity(line: Plain) -> tuple[Any, ...]:
 
 
 class ClusterLogs:
-    """:param controller: provides this machine's logs."""
+    """Reads and follows an app's log across all machines.
+
+    :param controller: provides this machine's logs.
+    """
 
     def __init__(self, controller: IController, others: FanoutClient, clock: IReactorTime) -> None:
         self._controller = controller
@@ -179,7 +182,7 @@ def _path(app: str, lines: int, stream: str | None) -> str:
 
 
 def last_lines(tails: Mapping[str, list[Plain]], lines: int) -> list[Plain]:
-    """Return the last ``lines`` of all machines by time, each with its machine."""
+    """Merge the machines' log tails by time; return the last ``lines``, each with its machine."""
     return _by_time(tails)[-lines:] if lines else []
 
 

@@ -199,6 +199,7 @@ def _newest(reports: Mapping[str, Plain], key: str) -> list[Plain]:
 
 
 def merge_history(reports: Sequence[Plain]) -> Plain:
+    """Merge the machines' time series of an app: sum the load, and take the highest latencies."""
     points: dict[int, list[Plain]] = {}
     for report in reports:
         for point in report["points"]:

@@ -24,9 +24,10 @@ AWAY_SECONDS = 45.0
 
 
 def find_unreachable_machines(cluster: Plain) -> Iterator[Trouble]:
-    """Report unreachable machines; only the first that answers and can does, so it is told once.
+    """Yield a problem for each unreachable machine, or for the loss of quorum.
 
-    Without a majority no machine knows who else is alive, so each reports that.
+    Only the first responsive machine with a recent ood reports the others, to avoid duplicates.
+    Without a quorum no machine knows who else is alive, so each reports that.
 
     :param cluster: as :meth:`FanoutClient.summary` returns it.
     """
@@ -78,7 +79,7 @@ def find_stranded_apps(members: IMembers, apps: Mapping[str, App]) -> Iterator[T
 
 
 class ClusterProblems:
-    """Handlers for the operations on problems."""
+    """API handlers that list and silence the problems of all machines."""
 
     def __init__(self, here: IProblems, others: FanoutClient) -> None:
         self._here = here

@@ -1,6 +1,6 @@
 """Reports problems of a machine to the whole cluster, and by notifications.
 
-``troubles/NAME`` has the problems of a machine while it is connected to the majority.
+``troubles/NAME`` has the problems of a machine while it is connected to the quorum.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
 
 
 class ProblemReporter(BackgroundService):
+    """Publishes this machine's lasting cluster problems to other members and as events."""
+
     name = "troubles"
 
     def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
