@@ -58,7 +58,9 @@ def _with_changes(candidate: App, before: App, now: App) -> App:
 
 @dataclass(frozen=True)
 class _RestartRequest:
-    """:ivar candidate: settings to try; None means the app's wanted settings.
+    """A queued request for a rolling restart.
+
+    :ivar candidate: settings to try; None means the app's wanted settings.
     :ivar wanted: the app's wanted settings at the time of the request.
     :ivar coalesce: whether a restart in progress satisfies the request.
     :ivar cause: the setting that asks for it; empty if a command does.

@@ -60,7 +60,7 @@ def with_runtime_settings(app: App, newest: App) -> App:
 
 
 class BaseApp(ABC):
-    """An app that runs a program.
+    """Base class of supervised apps and jobs: holds their settings, endpoints and crash history.
 
     :param when_gone: called once the app has shut down completely.
     :param task: ``KIND.NAME`` if this is a task of the app ``name``; see :mod:`.jobs.tasks`.
@@ -136,7 +136,7 @@ class BaseApp(ABC):
 
     @property
     def awaited(self) -> str:
-        """What new processes have to wait for in a cluster; empty if they may start."""
+        """The cluster condition that new processes have to wait for; empty if they may start."""
         permits = self.context.permits
         name = self.name if self.settings.has_workers else self.key
         return "" if permits is None else permits.awaited(name)
@@ -308,17 +308,19 @@ class BaseApp(ABC):
                 remedies.insert(0, Remedy("if it doesn't need a port", command))
         return WorkerError(message, remedies, death.evidence.log)
 
-    # -- the guard
+    # -- the preload module
 
     def preload_unsupported(self, settings: App) -> bool:
-        """Whether the guard is known not to work with ``settings``."""
+        """Whether the preload module is known not to work with ``settings``."""
         node = self.context.runtime.version(settings)
         if node is not None and node[0] < PRELOAD_MAJOR_MIN:
             return True
         return self._unsupported is not None and not needs_new_workers(self._unsupported, settings)
 
     def preload_failed(self, settings: App, why: str) -> bool:
-        """Record that the guard fails in this app's Node; return whether there is a fallback."""
+        """Record that the preload module fails in this app's Node; return whether there is a
+        fallback.
+        """
         if self.settings.handoff == "guard":
             self.log(f"the preload module doesn't work here ({why}), but handoff is set to guard")
             return False
@@ -349,4 +351,5 @@ class BaseApp(ABC):
 
 
 def state_file_path(run: Path, directory: str, key: str) -> Path:
+    """Return the path of an app's or task's JSON state file in ``run/directory``."""
     return run / directory / f"{socket_directory_name(key.replace('/', '+'), 0)}.json"

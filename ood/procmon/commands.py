@@ -48,7 +48,9 @@ Prepare = Callable[[str], Awaitable[BaseApp]]
 
 @implementer(IRunningCommands)
 class CommandService(Service):
-    """:param path: the socket, in a directory of its own.
+    """Serves ``ood run``: accepts commands on a Unix socket and runs them as an app.
+
+    :param path: the socket, in a directory of its own.
     :param busy_releases: returns the releases in which an app's jobs run.
     """
 
@@ -92,7 +94,7 @@ class CommandService(Service):
             )
         return self._background.stop()
 
-    # -- ICommands
+    # -- IRunningCommands
 
     def apps(self) -> Sequence[str]:
         return sorted({session.app for session in self._sessions if session.app})

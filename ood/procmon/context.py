@@ -32,10 +32,10 @@ from ood.traffic.traffic import Traffic
 
 @dataclass
 class MonitorContext:
-    """Shared resources of all apps and workers.
+    """The services and state that the process monitor shares among all apps and workers.
 
     :ivar reactor: starts processes and watches descriptors.
-    :ivar run: the directory of sockets and of the guard's copy.
+    :ivar run: the directory of sockets and of the installed preload module.
     :ivar store: holds the descriptors that workers need to outlive this service.
     :ivar sandboxer: decides what sandboxed apps may do.
     :ivar inherited_workers: workers that the previous service left running.
@@ -46,7 +46,7 @@ class MonitorContext:
     :ivar between_workers: called with an app, the settings of a worker that has ended and of the
         one that is about to take its place, and whether the app has no others.
     :ivar inherited: the service's own environment.
-    :ivar preload_path: path of the guard's entry file, once it is installed.
+    :ivar preload_path: path of the preload module's entry file, once it is installed.
     :ivar proxy: the proxy, once it is set.
     :ivar permits: None on a standalone machine.
     :ivar public_ports: ports for clients' connections.

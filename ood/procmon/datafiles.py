@@ -19,25 +19,26 @@ from ood.procmon.crashes.evidence import read_worker_file
 
 REPORT_PREFIX = "files-"
 REPORT_BYTES_MAX = 2 << 20
-"""Size of a report to read: twice the size at which ``guard/files.cjs`` stops writing."""
+"""Size of a report to read: twice the size at which ``preload/files.cjs`` stops writing."""
 CLEARED_MAX = 4 * PATHS_MAX
 """Cleared suspects to remember: as many as one worker can have."""
 UNWATCHED = "ood can't see which files its worker writes"
 
 
 def file_report_path(directory: Path, token: str) -> Path:
+    """Return the file in which the worker with ``token`` lists the files it reads and writes."""
     return directory / (REPORT_PREFIX + hashlib.sha256(token.encode()).hexdigest()[:16])
 
 
 def remove_file_reports(directory: Path) -> None:
-    """Remove the reports of workers whose end ood hasn't seen, as after a power failure."""
+    """Remove workers' leftover file-use reports, as after a power failure."""
     with suppress(OSError):
         for path in directory.glob(f"{REPORT_PREFIX}*"):
             path.unlink()
 
 
 class FileUseReport:
-    """The report of one worker.
+    """Follows the report in which a worker lists the files that it reads and writes.
 
     :ivar has_served: whether the worker has been given requests.
     :ivar is_outdated: whether another worker has changed the store since this one loaded it. It
@@ -58,9 +59,12 @@ class FileUseReport:
 
 
 class DataFileFindings(msgspec.Struct, frozen=True):
-    """:ivar release: the one in which ``store`` was found.
+    """The saved result of checking whether an app keeps its data in a plain file.
+
+    :ivar store: the file that the app both loads and writes; empty if none was found.
+    :ivar release: the release in which ``store`` was found.
     :ivar at_startup: whether the app loads it when it starts.
-    :ivar cleared: suspects that a worker's exit has not shown to be stores.
+    :ivar cleared: suspected files that a worker's exit has not shown to be stores.
     """
 
     store: str = ""
@@ -70,7 +74,9 @@ class DataFileFindings(msgspec.Struct, frozen=True):
 
 
 class DataFileDetector:
-    """What an app's workers have done with their files.
+    """Detects a data file that an app both loads and writes, which rules out a second worker.
+
+    Such a file is called a *store*.
 
     :param path: keeps the findings between services.
     :param is_enforced: whether a store makes the app single-instance.
@@ -87,7 +93,7 @@ class DataFileDetector:
         self.forget = self._kept.forget
 
     def evidence(self) -> str:
-        """Return what shows that the app has a store; empty if nothing does."""
+        """Describe the data file that the app loads and writes; empty if none is known."""
         self.refresh()
         store = self._kept.record.store
         return f"it loads and writes {store}" if store else ""

@@ -19,13 +19,13 @@ QUERY_SECONDS = 10.0
 QUIET_SECONDS = 10.0
 """Time after a visit during which activity, such as a request's timers, may still be due to it."""
 UNSEEN = "work that ood can't see without its preload module"
-"""Assumed work of apps without the guard."""
+"""Assumed work of apps without the preload module."""
 UNREPORTED = "processes that don't report their activity until they are restarted"
 """Assumed work of processes started by an earlier version of ood."""
 
 
 class IdleScaler(PeriodicCall):
-    """Polls the processes of apps that may sleep for visitors and background work."""
+    """Scales apps that may sleep to zero once they have no visitors or background work."""
 
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps

@@ -32,8 +32,8 @@ OLD_PROCESSES = "its old processes to exit"
 class LeftoverProcess:
     """A process that an earlier ood, or one of its workers, has started.
 
-    :ivar marker: file that its guard creates when it notices that ood is gone, and begins to
-        stop the process itself.
+    :ivar marker: file that its preload module creates when it notices that ood is gone, and begins
+        to stop the process itself.
     """
 
     app: str
@@ -42,7 +42,7 @@ class LeftoverProcess:
 
 
 class LeftoverReaper:
-    """Ends remaining processes of workers.
+    """Stops the processes that a killed ood left running, before their apps start again.
 
     :param ended: called when no process of an app is left.
     """

@@ -42,11 +42,11 @@ Program = NodeApp | JobApp
 STOP_SLACK_SECONDS = 10.0
 """Time allowed beyond the drain and the stop signal, for SIGKILL and reaping."""
 PRELOAD_ENTRY = "guard.cjs"
-"""The guard's file that is preloaded; it requires the others."""
+"""The preload module's entry file; it requires the others."""
 
 
 class ProcessMonitor(Service):
-    """Runs all apps as described by the document.
+    """The service that starts, supervises and stops the processes of all configured apps.
 
     :param provision: creates what an app lacks on this machine, as after a backup was restored.
     :ivar apps: by name, including those that are being stopped.
@@ -299,7 +299,7 @@ class ProcessMonitor(Service):
 
 
 def install_preload(run: Path, *, in_use: bool = False) -> str:
-    """Copy the guard below ``run``; return the path of its entry.
+    """Copy the preload module below ``run``; return the path of its entry.
 
     ood may be installed in a directory that other users can't read. Existing files are kept, so
     that the service can start on a full disk.

@@ -21,6 +21,8 @@ class _Watched(NamedTuple):
 
 
 class Rebalancer(PeriodicCall):
+    """Evens out the load of each app's processes by periodically moving idle connections."""
+
     def __init__(self, clock: IReactorTime, apps: Callable[[], Iterable[NodeApp]]) -> None:
         self._apps = apps
         super().__init__(clock, SAMPLE_SECONDS, self._check)

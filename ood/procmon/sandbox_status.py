@@ -1,4 +1,4 @@
-"""Reports what of confinement is in force, from the kernel and the running workers."""
+"""Reports which sandbox protections are in force, from the kernel and the running workers."""
 
 from __future__ import annotations
 
@@ -26,12 +26,14 @@ from ood.system.sandbox import overlayroot, privatetmp
 from ood.system.sandbox.sandboxer import Sandboxer
 
 FIXED_AT_START = ("allowRead", "allowWrite", "allowRun")
-"""A worker keeps these rights when the setting changes."""
+"""A worker keeps these permissions when the setting changes."""
 EXCEPTIONS = (*FIXED_AT_START, "allowConnect", "installEnv")
 _PROC_MOUNT = re.compile(rb"^\S+ /proc proc (\S+)", re.MULTILINE)
 
 
 class MonitoredApp(Protocol):
+    """The attributes of a supervised app that the sandbox status report needs."""
+
     name: str
     settings: App
 
@@ -42,7 +44,10 @@ class MonitoredApp(Protocol):
 def collect_sandbox_status(
     sandboxer: Sandboxer, apps: Iterable[MonitoredApp], runs_here: Callable[[App], bool]
 ) -> SandboxStatus:
-    """Leave out the sandboxed apps of other machines, whose users and files aren't here."""
+    """Report which sandbox protections are in force on this machine and for each app.
+
+    Sandboxed apps of other machines are left out, because their users and files aren't here.
+    """
     apps = [app for app in apps if runs_here(app.settings) or not app.settings.confine]
     has_clones = any(app.settings.clone_of and app.settings.confine for app in apps)
     sandboxer.ports.repair()
@@ -82,7 +87,10 @@ def _host_temporary(sandboxer: Sandboxer, app: MonitoredApp) -> tuple[str, ...]:
 
 
 def _exceptions(in_use: Sequence[App]) -> Iterator[str]:
-    """:param in_use: an app's settings, followed by those that its workers started with."""
+    """Yield the settings that loosen an app's sandbox, each with its values in effect.
+
+    :param in_use: an app's settings, followed by those that its workers started with.
+    """
     plain = [to_plain(settings) for settings in in_use]
     for key in EXCEPTIONS:
         in_effect = plain if key in FIXED_AT_START else plain[:1]
@@ -91,7 +99,7 @@ def _exceptions(in_use: Sequence[App]) -> Iterator[str]:
 
 
 def _is_sandboxed(worker: Worker) -> bool:
-    """Whether it was started sandboxed; of that, the kernel shows only no_new_privs and mounts."""
+    """Whether a worker was started sandboxed; the kernel shows only no_new_privs and mounts."""
     if (
         worker.settings.clone_of
         and not overlayroot.unavailable_reason()

@@ -14,7 +14,10 @@ from ood.system.machine import WORKER_BYTES_MIN, FreeResources
 
 
 class Autoscaler(PeriodicCall):
-    """:param machine: returns the resources for new workers."""
+    """Periodically adjusts each app's number of workers to its load.
+
+    :param machine: returns the resources for new workers.
+    """
 
     def __init__(
         self,

@@ -33,13 +33,13 @@ _log = Logger(namespace="ood")
 
 
 class NewVersionError(UnavailableError):
-    """The installed version doesn't start."""
+    """The newly installed version of ood doesn't start."""
 
     code = "new_version"
 
 
 def read_inheritance(environ: MutableMapping[str, str]) -> UpgradeState | None:
-    """Return the state that an earlier version left to this process, if any."""
+    """Return the state that the previous ood passed on in an in-place upgrade, if any."""
     number = environ.pop(VARIABLE, "")
     if not number:
         return None
@@ -51,7 +51,7 @@ def read_inheritance(environ: MutableMapping[str, str]) -> UpgradeState | None:
 
 
 def take_over_state(fdstore: FdStore, inheritance: UpgradeState | None, run: Path) -> UpgradeState:
-    """Return the inherited state when a service begins.
+    """Take over the workers and sockets of the previous service, after an upgrade or a crash.
 
     :param fdstore: replaces the previous store.
     :param inheritance: the state that an earlier version left to this process, if any.
@@ -70,7 +70,9 @@ def take_over_state(fdstore: FdStore, inheritance: UpgradeState | None, run: Pat
 
 
 def exec_new_version(inheritance: UpgradeState, environ: dict[str, str]) -> None:
-    """Execute the installed version; never returns unless it raises.
+    """Replace this process with the installed version of ood, passing on workers and sockets.
+
+    It never returns unless it raises.
 
     :param environ: the environment with which this process was started.
     :raises OSError: it can't be executed.
@@ -83,7 +85,7 @@ def exec_new_version(inheritance: UpgradeState, environ: dict[str, str]) -> None
 
 
 def check_foreground() -> None:
-    """Check whether this process can be replaced.
+    """Check that ood runs in the foreground, which an in-place upgrade requires.
 
     :raises UnavailableError: ood runs as a twistd daemon, without ``--nodaemon``.
     """
@@ -95,7 +97,7 @@ def check_foreground() -> None:
 
 
 def check_new_version(home: str) -> None:
-    """Test the installed version; blocks.
+    """Check in a child process that the installed version of ood can start; blocks.
 
     :raises NewVersionError: it doesn't load, or can't read the configuration in ``home``.
     """

@@ -94,7 +94,7 @@ def _proxy_counts(worker: Worker) -> RequestCounts:
 
 
 def _recent_counts(worker: Worker, joined: Sequence[JoinedEndpoint]) -> RecentStats:
-    """Return recent request statistics: the guard's if available, otherwise the proxy's."""
+    """Return recent request statistics: the preload module's if available, else the proxy's."""
     context = worker.app.context
     if joined:
         tallies = [endpoint.request_stats.tally for endpoint in joined]
@@ -129,7 +129,7 @@ def _app_state(app: BaseApp, launcher: Launcher, workers: tuple[WorkerStatus, ..
 
 
 def basic_status(app: BaseApp, state: str, wanted: int) -> AppStatus:
-    """Return the part of a state that apps and jobs have in common."""
+    """Return an app's status with only the fields that long-running apps and jobs share."""
     settings = app.settings
     return AppStatus(
         name=app.name,

@@ -30,7 +30,10 @@ def cleanup_command(directory: str) -> tuple[str, ...]:
 
 
 class TmpCleaner(PeriodicCall):
-    """:param apps: returns the apps by name."""
+    """Periodically removes old files from apps' private temporary directories.
+
+    :param apps: returns the apps by name.
+    """
 
     def __init__(self, context: MonitorContext, apps: Callable[[], Mapping[str, App]]) -> None:
         def begin() -> None:

@@ -21,12 +21,12 @@ UNKNOWN = -1
 
 
 def program_key(app: str, task: str) -> str:
-    """Return the name that tells an app's tasks from each other, and from the app itself."""
+    """Return ``APP/TASK`` for a cron job or background worker, or ``APP`` for the app itself."""
     return f"{app}/{task}" if task else app
 
 
 class ListeningServer(msgspec.Struct, frozen=True):
-    """A listening server.
+    """A server that an app's process has opened, with its port and protocols.
 
     :ivar name: its id (joined) or key (cluster channel).
     :ivar plain: whether it speaks HTTP without TLS, as far as known.
@@ -46,7 +46,7 @@ class ListeningServer(msgspec.Struct, frozen=True):
 
 
 class SavedEndpoint(msgspec.Struct, frozen=True):
-    """A process that joined.
+    """The state of the channel to a worker's process, saved for the next ood to resume.
 
     :ivar channel: the socket on which it joined.
     :ivar rest: the beginning of an incomplete message.
@@ -62,7 +62,7 @@ class SavedEndpoint(msgspec.Struct, frozen=True):
 
 
 class SavedWorker(msgspec.Struct, frozen=True):
-    """A worker, or a job's run.
+    """The record of a running worker or job, with which the next ood can take it over.
 
     :ivar app: its settings.
     :ivar outputs: the pipes from its standard streams, by their numbers there.
@@ -133,7 +133,7 @@ class SavedWorker(msgspec.Struct, frozen=True):
 
 
 class UpgradeState(msgspec.Struct, frozen=True):
-    """What a service leaves to the next one, in an update or when it is killed.
+    """The workers and sockets that a service leaves to the next, in an upgrade or a crash.
 
     :ivar listening: sockets that listen for visitors.
     :ivar children: children that exit by themselves, and have to be reaped.
@@ -162,7 +162,7 @@ class UpgradeState(msgspec.Struct, frozen=True):
 
 
 class InheritedWorkers:
-    """Hands out the workers and sockets of an :class:`UpgradeState`, each once.
+    """Holds the workers and sockets that the previous ood left, until their apps claim them.
 
     Names are those of :func:`program_key`.
     """

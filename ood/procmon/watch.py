@@ -24,12 +24,12 @@ _Key = tuple[str, bool | tuple[str, ...], tuple[str, ...]]
 
 
 def watch_key(app: App) -> _Key | None:
-    """Return the settings that watching ``app`` depends on; None if it isn't watched."""
+    """Return the settings of an app's file watcher, to detect changes; None if it needs none."""
     return (app.cwd, app.watch, app.ignore_watch) if app.running and app.watch else None
 
 
 class AppFileWatcher:
-    """Watches the files of one app, until it is stopped.
+    """Restarts an app when its files change, for the ``watch`` setting.
 
     :ivar problems: paths that can't be watched, with reasons.
     """
@@ -117,7 +117,7 @@ class AppFileWatcher:
 
 
 def _own_paths(cwd: str, run: Path) -> list[str]:
-    """Return the paths in ``cwd`` that ood itself writes, because its home may be there."""
+    """Return the paths in ``cwd`` that ood itself writes, if its state directory is there."""
     found = [path for path in (run, run.parent) if path.is_relative_to(cwd) and str(path) != cwd]
     # Relative to cwd, not anywhere below it; characters with a meaning in globs match any letter.
     return ["/" + re.sub(r"[*?\[{]", "?", str(path.relative_to(cwd))) for path in found]

@@ -33,7 +33,10 @@ def _hangs(worker: Worker, seconds: float) -> bool:
 
 
 class Watchdog:
-    """:param wall: returns the time of day."""
+    """Replaces workers that hang or use too much memory, and triggers scheduled restarts.
+
+    :param wall: returns the time of day.
+    """
 
     def __init__(
         self,

@@ -48,7 +48,7 @@ class _Directory:
 
 
 def inotify_limit(name: str) -> str:
-    """Return a kernel limit, or ``unknown``."""
+    """Return the value of the sysctl ``fs.inotify.NAME``, or ``unknown``."""
     try:
         return (LIMITS / name).read_text("ascii").strip()
     except OSError:
@@ -56,7 +56,7 @@ def inotify_limit(name: str) -> str:
 
 
 class WatchedTree:
-    """The watched files of one app.
+    """Watches an app's directories recursively with inotify, and reports changed files.
 
     :param cwd: the app's directory.
     :param roots: paths to watch, relative to ``cwd``; the empty one is ``cwd`` itself.
@@ -136,7 +136,7 @@ class WatchedTree:
             directory.names[name] = root
 
     def _as_owner(self) -> AbstractContextManager[None]:
-        """Use the rights of the directory's owner, who could have placed a link there."""
+        """Use the permissions of the directory's owner, who could have placed a link there."""
         return nullcontext() if self._owner is None else acting_as(self._owner)
 
     def _add(self, directory: _Directory, events: int, *, follow: bool) -> _Directory | None:

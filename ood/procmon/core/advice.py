@@ -29,7 +29,7 @@ class AppFacts:
     :ivar windows_file: a start script with Windows line endings; empty if there is none.
     :ivar denied_path: nearest existing parent of a path that the app can't access, if that is
         among its own files.
-    :ivar persistent: the app's setting ``persistent``.
+    :ivar persistent: the app's persistent paths (the setting ``shared``).
     :ivar missing_directory: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
     :ivar serves: whether it depends on a framework for servers.
@@ -90,7 +90,7 @@ class AppFacts:
 NO_APP_FACTS = AppFacts()
 
 Advise = Callable[[AppFacts, str], str]
-"""``advise(app, about)``: ``subject`` is the module, file or variable in the error."""
+"""``advise(facts, subject)``: ``subject`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
 """File extensions that Node supports only partly or not at all."""
@@ -109,6 +109,7 @@ REBUILD = " && ood deploy {app}"
 
 
 def newer_node_command(facts: AppFacts) -> str:
+    """Return the shell command that switches an app to a newer Node.js version."""
     command = f"ood config -a {{app}} -s node {shlex.quote(facts.newer_node)}"
     return command + (REBUILD if facts.released else RESTART)
 
@@ -146,7 +147,7 @@ def advise_on_wrong_port(facts: AppFacts, port: str) -> str:
 
 
 def advise_on_no_port(facts: AppFacts) -> str:
-    """Distinguish a worker from a server that is slow, or listens elsewhere."""
+    """Suggest a longer timeout or the worker type for an app that hasn't opened a port."""
     if facts.silent:
         return f"the app's code opens no port, so run it as a background worker: {AS_WORKER}"
     slow = f"if it is just slow to start, give it more time: {MORE_TIME}"
@@ -225,7 +226,7 @@ def _short_name(facts: AppFacts) -> str:
 def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str:
     """Suggest a change of package.json, which npm makes with ``arguments``.
 
-    A release would lose it with the next update, so there it belongs into the sources.
+    A release would lose it with the next update, so there it belongs in the source code.
     """
     if facts.released:
         return advise_source_change(change)
@@ -233,11 +234,12 @@ def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str:
 
 
 def advise_source_change(change: str) -> str:
+    """Suggest making ``change`` in the source code and deploying again."""
     return f"{change} in the source code, then: ood deploy {{app}}"
 
 
 def advise_on_line_endings(facts: AppFacts) -> str:
-    """Suggest converting a start script, where the next update doesn't undo that."""
+    """Suggest converting a start script to Unix line endings, in a way that survives updates."""
     if facts.released:
         return advise_source_change(
             f"save {PurePath(facts.windows_file).name} with Unix line endings (LF)"
@@ -246,7 +248,7 @@ def advise_on_line_endings(facts: AppFacts) -> str:
 
 
 def advise_on_missing_config(facts: AppFacts, _: str) -> str:
-    """Suggest creating a configuration file, where the next update doesn't remove it."""
+    """Suggest creating the app's configuration file, in a way that survives updates."""
     remedy = "apps usually come with an example file: copy it to the right name and edit it"
     return (
         advise_source_change(remedy)
@@ -256,7 +258,7 @@ def advise_on_missing_config(facts: AppFacts, _: str) -> str:
 
 
 def package_type_advisor(kind: str) -> Callable[[AppFacts, str], str]:
-    """Return advice to declare the kind of the app's modules."""
+    """Return an advice function that suggests setting package.json's ``type`` to ``kind``."""
     change = f'set "type" to "{kind}" in package.json'
     return lambda facts, _: advise_package_change(facts, change, "pkg", "set", f"type={kind}")
 
@@ -275,7 +277,7 @@ def advise_on_typescript(facts: AppFacts, _: str) -> str:
 
 
 def advise_on_syntax_error(facts: AppFacts, subject: str) -> str:
-    """Distinguish invalid syntax from syntax that this Node doesn't support yet."""
+    """Suggest a fix for a syntax error: a TypeScript runner, a correction or a newer Node."""
     if facts.script.endswith(TYPESCRIPT):
         return advise_on_typescript(facts, subject)
     return (
@@ -305,7 +307,7 @@ def advise_on_permissions(facts: AppFacts, subject: str) -> str:
 
 
 def advise_on_missing_file(facts: AppFacts, _: str) -> str:
-    """Suggest creating a directory that is missing from the sources."""
+    """Suggest creating a missing file's directory, or else checking the file's path."""
     if not facts.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
     path = PurePath(facts.missing_directory)
@@ -325,6 +327,7 @@ def advise_on_missing_file(facts: AppFacts, _: str) -> str:
 
 
 def advise_on_variable(_: AppFacts, name: str) -> str:
+    """Suggest setting the environment variable ``name``."""
     quoted = shlex.quote(f"env.{name}")
     command = f"ood config -a {{app}} -s {quoted} VALUE{RESTART}"
     return f"the app's documentation or its developer can tell you the value. To set it: {command}"
@@ -335,7 +338,7 @@ VARIABLES_SHOWN = 8
 
 
 def advise_on_unset_variables(facts: AppFacts) -> str:
-    """Name variables that may be missing; return an empty string if there are none."""
+    """Suggest setting the environment variables that the app reads but lacks; empty if none."""
     if not facts.unset:
         return ""
     shown = facts.unset[:VARIABLES_SHOWN]
@@ -376,7 +379,7 @@ ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mon
 
 
 def advise_on_refused_connection(facts: AppFacts, address: str) -> str:
-    """Name the service that refused the connection, for users who don't know the app."""
+    """Suggest how to start or configure the service that refused a connection, by its port."""
     port = address.rpartition(":")[2]
     service, package = SERVICES.get(port, ("", ""))
     if port in facts.database_ports:
@@ -407,6 +410,7 @@ def _new_database(engine: str) -> str:
 
 
 def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> str:
+    """Suggest checking the app's MongoDB settings, or creating a database for it."""
     return _new_database("mongodb")
 
 
@@ -458,12 +462,13 @@ def advise_on_mysql_database(_: AppFacts, database: str) -> str:
 
 
 def advise_on_unknown_host(_: AppFacts, host: str) -> str:
+    """Suggest checking a host name that couldn't be resolved."""
     check = "check the name, and whether DNS works on this server"
     return f"{check}: getent hosts {shlex.quote(host)}" if host else check
 
 
 def advise_on_port_in_use(_: AppFacts, address: str) -> str:
-    """Name the process that uses a port."""
+    """Suggest how to find what already listens on the app's port."""
     port = re.search(r"(\d+)$", address)
     which = f" 'sport = :{port[1]}'" if port else ""
     return (

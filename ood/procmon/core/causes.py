@@ -65,7 +65,7 @@ STARTS = re.compile(r"\s+(--(?:run|start|serve)|start|serve|run|server|listen|up
 NO_PORT = "silent"
 """Cause kind for a server that opened no port, or the wrong one."""
 WAITS = re.compile(r"ood: it waits for a service: (.*)")
-"""Lines that ``guard/start.cjs`` writes."""
+"""Lines that ``preload/start.cjs`` writes."""
 ERROR_LENGTH_MAX = 500
 """Maximum length of an exception: some include a whole query."""
 LINE_LENGTH_MAX = 2000
@@ -74,7 +74,7 @@ LINE_LENGTH_MAX = 2000
 
 @dataclass(frozen=True)
 class ExitFacts:
-    """Facts about a death.
+    """The input for diagnosing a worker's death: exit status, signal and last output.
 
     :ivar app: the app's name, for commands in advice.
     :ivar cwd: its working directory.
@@ -82,7 +82,7 @@ class ExitFacts:
     :ivar other_ports: the ports on which it listened instead of its own.
     :ivar err: the last lines of its stderr.
     :ivar log: the last lines of all its output.
-    :ivar thrown: the exception, if the guard has seen it.
+    :ivar thrown: the exception, if the preload module has seen it.
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
     :ivar hung: whether its event loop was blocked.
     :ivar app_facts: the app that it ran.
@@ -106,7 +106,7 @@ class ExitFacts:
 
 @dataclass(frozen=True)
 class CrashCause:
-    """The cause of a death.
+    """The diagnosed cause of a worker's death, with advice for the user.
 
     :ivar kind: a machine-readable identifier.
     :ivar text: a human-readable explanation; may be empty.
@@ -136,6 +136,7 @@ UNEXPLAINED = frozenset({"exception", "exit", "ended", "rejection", "database-lo
 
 
 def explain_exit(facts: ExitFacts) -> CrashCause:
+    """Diagnose why a worker died, from its exit status, signal and last output."""
     err, log = (tuple(map(without_colours, lines)) for lines in (facts.err, facts.log))
     facts = replace(facts, err=err, log=log)
     cause = (
@@ -294,9 +295,7 @@ NOT_STARTED = (126, 127)
 
 
 def _line_ends(facts: ExitFacts) -> CrashCause | None:
-    """Look for a start script with Windows line ends: the carriage return becomes part of a
-    name.
-    """
+    """Diagnose a start script with Windows line endings, which corrupt the names in it."""
     file = facts.app_facts.windows_file
     thrown = facts.thrown.message if facts.thrown else ""
     if not file or not (facts.code in NOT_STARTED or "\r" in "\n".join((*facts.err, thrown))):

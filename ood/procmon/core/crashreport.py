@@ -1,4 +1,4 @@
-"""Reads the file that ``guard/flight.cjs`` leaves when a process dies.
+"""Reads the file that ``preload/flight.cjs`` leaves when a process dies.
 
 Its content comes from the app's process, so everything is checked and limited.
 """
@@ -16,7 +16,7 @@ from msgspec import Meta
 from ood.model.death import DeathReport, RequestInFlight
 
 FILE_BYTES_MAX = 65_536
-"""More than the guard ever writes: 64 records of 256 bytes, or one short object."""
+"""More than the preload module ever writes: 64 records of 256 bytes, or one short object."""
 SLOT_BYTES = 256
 REQUESTS_MAX = 32
 """Maximum number of requests recorded for one death."""
@@ -34,7 +34,7 @@ RequestTuple = tuple[Text, Text, Annotated[float, Meta(ge=0)]]
 
 
 class UncaughtException(msgspec.Struct, frozen=True):
-    """An uncaught exception."""
+    """An uncaught JavaScript exception, as the preload module reports it."""
 
     name: Text = ""
     message: Text = ""
@@ -49,18 +49,21 @@ class _ReportFile(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True)
 class CrashReport:
-    """:ivar thrown: the exception that ended the process."""
+    """The requests in flight and the uncaught exception that a dying process has recorded.
+
+    :ivar thrown: the exception that ended the process.
+    """
 
     requests: tuple[RequestInFlight, ...] = ()
     thrown: UncaughtException | None = field(default=None)
 
 
 EMPTY_REPORT = CrashReport()
-_decode = msgspec.json.Decoder(_ReportFile).decode  # noqa: TID251 - the guard's messages
+_decode = msgspec.json.Decoder(_ReportFile).decode  # noqa: TID251 - the preload module's messages
 
 
 def parse_crash_report(content: bytes) -> CrashReport:
-    """Parse the valid part of the file."""
+    """Parse the crash report file of a Node process, ignoring invalid content."""
     if not content.startswith(b"{"):
         return CrashReport(_slots(content))
     try:
@@ -81,7 +84,7 @@ def _slots(content: bytes) -> tuple[RequestInFlight, ...]:
 
 
 def requests_in_flight(entries: Iterable[tuple[str, str, float]]) -> tuple[RequestInFlight, ...]:
-    """Convert the guard's requests: method, path and age."""
+    """Convert reported ``(method, path, age)`` tuples to records, masking secrets in paths."""
     return tuple(
         RequestInFlight(method=method, path=mask_path(path), age_ms=round(age))
         for method, path, age in entries

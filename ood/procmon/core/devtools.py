@@ -25,7 +25,7 @@ FRAMES_MAX = 30
 """Calls of the stack to keep, innermost first: an endless recursion has thousands."""
 NAME_LENGTH_MAX = 200
 FLIGHT = "process[Symbol.for('ood.flight')]()"
-"""Expression with which the guard returns the requests in flight."""
+"""Expression with which the preload module returns the requests in flight."""
 
 _UPGRADE = (
     "GET /{path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nUpgrade: websocket\r\n"
@@ -39,11 +39,11 @@ _entries = msgspec.json.Decoder(list[tuple[str, str, float]]).decode  # noqa: TI
 
 
 class DevtoolsError(Exception):
-    """The peer isn't an inspector."""
+    """The peer doesn't follow the protocol of Node's inspector."""
 
 
 def find_inspector_address(lines: Iterable[str]) -> tuple[int, str] | None:
-    """Return port and path of the last opened inspector."""
+    """Return the port and path of the last inspector that Node announced in ``lines``."""
     found = [match for match in map(LISTENING.search, lines) if match is not None]
     return (int(found[-1][1]), found[-1][2]) if found else None
 
@@ -59,7 +59,7 @@ def _frame(message: Mapping[str, Any]) -> bytes:
 
 
 class InspectorSession:
-    """The inspector protocol, without I/O.
+    """A sans-IO client of Node's inspector that pauses a process and reads its stack.
 
     :ivar stack: the process's stack, innermost call first; once it is known.
     :ivar requests: its requests in flight.

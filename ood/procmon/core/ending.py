@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Ending(Enum):
-    """Whether a worker exited by itself, or else why ood gave it up."""
+    """The way in which a worker failed: it exited, didn't start, or was ended by ood."""
 
     EXITED = auto()
     """Its process exited, or a signal killed it."""
@@ -22,9 +22,9 @@ class Ending(Enum):
 
 
 class WorkerFailure(NamedTuple):
-    """Why a worker can't serve.
+    """The reason why a worker can't serve requests.
 
-    :ivar reason: the same for people, as a clause whose subject is the worker.
+    :ivar reason: a human-readable description, as a clause whose subject is the worker.
     :ivar other_ports: the ports on which it listens instead of its own.
     """
 

@@ -1,4 +1,4 @@
-"""Reads what ``guard/files.cjs`` reports about a worker: lines with a kind and a path.
+"""Parses the preload module's report of a worker's file use: lines with a kind and a path.
 
 The app can write anything there, so paths are only compared and shown, never opened.
 """
@@ -34,7 +34,9 @@ PATH_LENGTH_MAX = 200
 
 
 class FileUse:
-    """One worker's use of files. Paths in its release are relative, to compare between releases.
+    """The files that one worker has read and written, as its preload module reports them.
+
+    Paths in its release are relative, so that releases can be compared.
 
     :param root: the end of the path of its release, or its directory if it has none.
     """
@@ -78,7 +80,7 @@ class FileUse:
         return self._paths[FILLED] | self._paths[REWROTE]
 
     def suspects(self) -> set[str]:
-        """Return the files that it may save when it stops, and directories with possible stores."""
+        """Return files that the worker may save on exit, and directories with possible stores."""
         paths = self._paths
         saved = paths[LOADED] | paths[MISSED] if paths[TRAPS] else set()
         created = map(posixpath.dirname, self.created_on_demand)

@@ -22,7 +22,7 @@ LAST_MOMENT_MS = 253_402_300_799_000
 ACCESS_PREFIX = b'{"ood":"access",'
 """Beginning of this message, the only frequent one."""
 SLOW_REQUESTS_MAX = 16
-"""Slow requests in a message; the guard sends half as many."""
+"""Slow requests in a message; the preload module sends half as many."""
 FAILED_MAX = 32
 """Paths of failed requests in a message."""
 VERSION = 1
@@ -43,7 +43,7 @@ FailedRequests = tuple[
 
 
 class Hello(msgspec.Struct, frozen=True):
-    """The first message of a process.
+    """The first message of a worker's process, which identifies it to ood.
 
     :ivar way: number of an additional channel, if the process has already joined.
     """
@@ -56,7 +56,7 @@ class Hello(msgspec.Struct, frozen=True):
 
 
 class ServerListening(msgspec.Struct, frozen=True):
-    """A server has started listening.
+    """A worker's message that one of its servers has started listening.
 
     :ivar http: whether it speaks HTTP/1.1.
     :ivar http2: whether it speaks HTTP/2 only.
@@ -73,23 +73,23 @@ class ServerListening(msgspec.Struct, frozen=True):
 
 
 class ServerClosed(msgspec.Struct, frozen=True):
-    """A server was closed."""
+    """A worker's message that one of its servers was closed."""
 
     id: ServerId
 
 
 class ReturnedConnection(msgspec.Struct, frozen=True):
-    """A returned connection, with a descriptor."""
+    """A worker's message that hands a client connection back; the descriptor comes with it."""
 
 
 class ConnectionCount(msgspec.Struct, frozen=True):
-    """Number of connections received on this channel: the answer to :data:`COUNT`."""
+    """A worker's reply to :data:`COUNT`: the number of connections received on this channel."""
 
     n: Count
 
 
 class AppReady(msgspec.Struct, frozen=True):
-    """The app called ``process.send('ready')``."""
+    """A worker's message that the app has called ``process.send('ready')``."""
 
 
 StatusCounts = Annotated[list[Count], Meta(min_length=5, max_length=5)]
@@ -97,7 +97,7 @@ Buckets = Annotated[list[Count], Meta(min_length=BUCKETS, max_length=BUCKETS)]
 
 
 class RouteStats(msgspec.Struct, frozen=True, rename="camel"):
-    """Statistics of the requests that arrived by one route.
+    """A process's statistics for either its handed-off or its proxied requests.
 
     :ivar status: responses by the first digit of their status, from 1; upgrades count as 1.
     :ivar buckets: responses by duration; see :mod:`ood.traffic.histogram`.
@@ -113,9 +113,10 @@ class RouteStats(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class ProcessStats(msgspec.Struct, frozen=True, rename="camel"):
-    """Statistics since the process started.
+    """A worker process's periodic report of its load, and of its requests since it started.
 
-    :ivar busy: share of the last second in which its event loop was busy; missing in older guards.
+    :ivar busy: share of the last second in which its event loop was busy; missing in older preload
+        modules.
     :ivar failed: failed or slow requests on clients' connections, since the last message.
     """
 
@@ -155,20 +156,20 @@ class AccessLogEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class AccessLogBatch(msgspec.Struct, frozen=True):
-    """Finished requests, and the number of those that couldn't be reported."""
+    """A worker's batch of access log entries, with the number of entries that were lost."""
 
     lines: list[AccessLogEntry]
     lost: Count = 0
 
 
 class DrainComplete(msgspec.Struct, frozen=True):
-    """The drain is complete, except for ``left`` upgraded connections."""
+    """A worker's message that it has drained, except for ``left`` upgraded connections."""
 
     left: Count = 0
 
 
 class ActivityReport(msgspec.Struct, frozen=True):
-    """The answer to :data:`WORK`.
+    """A worker's reply to :data:`WORK`: its idle time, and background work that keeps it awake.
 
     :ivar idle: milliseconds since the process had a visitor.
     :ivar keeps: descriptions of its background work.
@@ -179,11 +180,14 @@ class ActivityReport(msgspec.Struct, frozen=True):
 
 
 class ReadyToStop(msgspec.Struct, frozen=True):
-    """The process is ready for the stop signal."""
+    """A worker's message that it is ready for the stop signal."""
 
 
 class PreloadUnsupported(msgspec.Struct, frozen=True):
-    """The guard doesn't work with this Node (sent by a process without an IPC channel)."""
+    """A worker's message that the preload module doesn't work with its Node version.
+
+    Only a process without an IPC channel sends it.
+    """
 
     why: Annotated[str, Meta(max_length=1024)] = ""
 
@@ -204,12 +208,12 @@ _KINDS: Mapping[str, type[msgspec.Struct]] = {
     "access": AccessLogBatch,
 }
 
-_decode_access = msgspec.json.Decoder(AccessLogBatch).decode  # noqa: TID251 - the guard's messages
+_decode_access = msgspec.json.Decoder(AccessLogBatch).decode  # noqa: TID251 - the preload module's messages
 _encode = msgspec.json.Encoder().encode
 
 
 def decode(line: bytes) -> msgspec.Struct | None:
-    """Decode a message; return None for an unknown kind.
+    """Decode a join protocol message from a worker; return None for an unknown kind.
 
     :raises InvalidMessageError: it is invalid.
     """
@@ -222,7 +226,7 @@ def decode(line: bytes) -> msgspec.Struct | None:
 
 
 class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Which requests are an app's own, and how it is stopped.
+    """Settings for a worker's preload module: which requests to serve itself, and how to stop.
 
     :ivar own: its host names; may hold ``*.example.com``.
     :ivar foreign: names of other apps that ``default`` or one of its wildcards would match.
@@ -259,8 +263,9 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def encode_hosts(hosts: RoutingConfig) -> bytes:
-    """Return the message; if it would be too long, omit names, and let the process return more
-    requests.
+    """Encode the message that gives a worker its routing settings.
+
+    If it would be too long, host names are omitted, so the worker returns more requests to ood.
     """
     without_default = msgspec.structs.replace(hosts, foreign=(), default=False)
     nothing = msgspec.structs.replace(without_default, own=(), proxies=(), every=True)
@@ -288,10 +293,10 @@ LEAVE = b'{"ood":"leave"}\n'
 
 
 def encode_channel_request(number: int) -> bytes:
-    """Ask a process for an additional channel for connections."""
+    """Encode the message that asks a worker to open another channel for connections."""
     return b'{"ood":"way","n":%d}\n' % number
 
 
 def encode_return_request(share: float) -> bytes:
-    """Ask a process to return connections that account for ``share`` of its requests."""
+    """Encode the message that asks a worker to return connections with ``share`` of its load."""
     return b'{"ood":"return","share":%.3f}\n' % share

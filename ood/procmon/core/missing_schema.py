@@ -16,9 +16,11 @@ _TABLE = re.compile(
 def schema_still_lacks(
     columns: Collection[tuple[str, str]], cause: CrashCause, log: Sequence[str]
 ) -> bool | None:
-    """Return None if some table has such a column, and the log doesn't show which one was meant.
+    """Whether the database still lacks the table or column that a logged error names.
 
-    :param columns: those of the database, each after its table.
+    Return None if some table has such a column, and the log doesn't show which one was meant.
+
+    :param columns: the database's ``(table, column)`` pairs.
     """
     *outer, missing = cause.text.rpartition(": ")[2].split(".")
     pairs = {(table.rpartition(".")[2], column) for table, column in columns}

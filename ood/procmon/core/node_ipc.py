@@ -25,7 +25,7 @@ _WORKER = re.compile(r"""\bcluster[\w.'")]*\.worker\.""")
 
 
 def needs_cluster_worker(err: Iterable[str]) -> bool:
-    """Whether an app died because it is no worker of Node's cluster, as under PM2.
+    """Whether an app crashed because it expects ``cluster.worker`` to be set, as under PM2.
 
     :param err: its last lines; Node shows the source of the error.
     """
@@ -35,7 +35,7 @@ def needs_cluster_worker(err: Iterable[str]) -> bool:
 
 @dataclass(frozen=True)
 class ListenQuery:
-    """``server.listen()``: the worker asks for a listening handle."""
+    """A Node cluster worker's request for a listening handle, sent by ``server.listen()``."""
 
     seq: int
     address: str | None
@@ -53,28 +53,31 @@ class ListenQuery:
 
 @dataclass(frozen=True)
 class ServerListening:
-    """A server is listening; Node repeats its query, with the actual port if it asked for 0."""
+    """A Node cluster worker's message that a server is listening.
+
+    Node repeats its query, with the actual port if it asked for 0.
+    """
 
     query: ListenQuery
 
 
 @dataclass(frozen=True)
 class ServerClosed:
-    """The server ``key`` was closed."""
+    """A Node cluster worker's message that the server ``key`` was closed."""
 
     key: str
 
 
 @dataclass(frozen=True)
 class ExitedAfterDisconnect:
-    """The worker is exiting on purpose and waits for a reply."""
+    """A Node cluster worker's message that it is exiting on purpose; it waits for a reply."""
 
     seq: int
 
 
 @dataclass(frozen=True)
 class Ack:
-    """The worker accepted or refused the message ``seq``."""
+    """A Node cluster worker's reply that accepts or refuses the message ``seq``."""
 
     seq: int
     accepted: bool
@@ -82,19 +85,19 @@ class Ack:
 
 @dataclass(frozen=True)
 class HandleAck:
-    """The worker received or refused the next descriptor."""
+    """Node's reply that says whether a file descriptor sent to the worker has arrived."""
 
     arrived: bool
 
 
 @dataclass(frozen=True)
 class UnexpectedHandle:
-    """A message with an unexpected descriptor."""
+    """A worker's IPC message that carries a file descriptor, which ood doesn't accept."""
 
 
 @dataclass(frozen=True)
 class PreloadUnsupported:
-    """The guard doesn't work with this Node."""
+    """A worker's IPC message that the preload module doesn't work with its Node version."""
 
     why: str
 
@@ -152,7 +155,7 @@ def _cluster(plain: dict[str, Any]) -> Message | None:
 
 
 def decode(line: bytes) -> Message | None:
-    """Decode a message; return None if it needs no answer.
+    """Decode a message from Node's IPC channel; return None if it needs no answer.
 
     :raises ValueError: it isn't JSON.
     """
@@ -188,7 +191,7 @@ def _reply(query: ListenQuery, seq: int, data: Any) -> dict[str, Any]:
 
 
 def listen_reply(query: ListenQuery, seq: int, data: Any) -> bytes:
-    """Answer a TCP server: connections will be handed over one by one."""
+    """Encode the reply to a worker's ``listen()``: connections will be handed over one by one."""
     address = query.address or "::"
     family = "IPv6" if ":" in address else "IPv4"
     sockname = {"address": address, "family": family, "port": query.port}
@@ -196,27 +199,27 @@ def listen_reply(query: ListenQuery, seq: int, data: Any) -> bytes:
 
 
 def shared_handle_reply(query: ListenQuery, seq: int, data: Any) -> bytes:
-    """Answer with a real handle, whose descriptor is sent along."""
+    """Encode the reply to a worker's ``listen()`` that accompanies a real socket."""
     kind = "dgram.Native" if isinstance(query.address_type, str) else "net.Native"
     return _with_handle(kind, _reply(query, seq, data))
 
 
 def error_reply(query: ListenQuery, seq: int, errno: int) -> bytes:
-    """Answer that the server can't listen; ``errno`` is positive, as in Python."""
+    """Encode the reply that fails a worker's ``listen()``; ``errno`` is positive, as in Python."""
     return _line({**_reply(query, seq, None), "errno": -errno})
 
 
 def encode_ack(seq: int) -> bytes:
-    """Return an empty acknowledgement."""
+    """Encode the acknowledgement of a Node cluster worker's message ``seq``."""
     return _line({"cmd": "NODE_CLUSTER", "ack": seq})
 
 
 def encode_new_connection(key: str, seq: int) -> bytes:
-    """Announce a connection for the server ``key``, whose descriptor is sent along."""
+    """Encode the message that accompanies a connection handed to a worker's server ``key``."""
     message = {"cmd": "NODE_CLUSTER", "act": "newconn", "key": key, "seq": seq}
     return _with_handle("net.Native", message)
 
 
 def encode_disconnect(seq: int) -> bytes:
-    """Ask the worker to close its servers and exit."""
+    """Encode the message that asks a Node cluster worker to close its servers and exit."""
     return _line({"cmd": "NODE_CLUSTER", "act": "disconnect", "seq": seq})

@@ -56,7 +56,7 @@ SQLITE_UNOPENED = "SQLITE_CANTOPEN|unable to open database file|Cannot open data
 
 @dataclass(frozen=True)
 class KnownError:
-    """An error that is recognized by its message.
+    """A pattern that recognizes a common error of Node.js apps, with explanation and advice.
 
     :ivar kind: a machine-readable identifier.
     :ivar pattern: searched in ``name code message``; a group matches the subject.
@@ -392,7 +392,7 @@ ERRORS: tuple[KnownError, ...] = (
 
 @dataclass(frozen=True)
 class KnownExit:
-    """The meaning of an exit status."""
+    """The explanation and advice for a well-known exit status of a worker."""
 
     kind: str
     text: str

@@ -56,7 +56,7 @@ class ProcessLoad(NamedTuple):
 
 
 class ConnectionMove(NamedTuple):
-    """Move connections from one process to another, both by index.
+    """A decision to move client connections from one process to another, both given by index.
 
     :ivar share: the fraction of the donor's requests that the connections account for.
     """
@@ -67,7 +67,7 @@ class ConnectionMove(NamedTuple):
 
 
 def plan_moves(loads: Sequence[ProcessLoad], seconds: int = 1) -> list[ConnectionMove]:
-    """Pair the most loaded process with the least loaded, and so on; each pair becomes even.
+    """Plan connection moves that even out load, pairing the busiest processes with the idlest.
 
     :param loads: averages over ``seconds``.
     """
@@ -105,7 +105,7 @@ def _average(loads: Sequence[ProcessLoad]) -> ProcessLoad:
 
 
 class RebalancePolicy:
-    """Watches the load of a fixed set of processes."""
+    """Decides from load samples when to move connections between an app's processes."""
 
     def __init__(self) -> None:
         self._samples: deque[Sequence[ProcessLoad]] = deque(maxlen=SAMPLES_MAX)

@@ -35,7 +35,9 @@ def is_clean_stop(
 
 @dataclass(frozen=True)
 class RestartLimits:
-    """:ivar min_uptime: seconds; a shorter uptime is an early death.
+    """The settings that govern restarts and backoff after a worker's death.
+
+    :ivar min_uptime: seconds; a shorter uptime is an early death.
     :ivar max_restarts: consecutive early deaths after which the worker is ``errored``.
     :ivar first_delay: seconds of the first pause; it doubles.
     :ivar autorestart: whether to restart at all.
@@ -51,7 +53,9 @@ class RestartLimits:
 
 @dataclass(frozen=True)
 class RestartHistory:
-    """:ivar early_deaths: consecutive early deaths.
+    """Counts of a worker slot's recent deaths, for backoff and crash loop detection.
+
+    :ivar early_deaths: consecutive early deaths.
     :ivar short_runs: consecutive later deaths, but within :data:`LOOP_SECONDS`.
     """
 
@@ -61,7 +65,9 @@ class RestartHistory:
 
 @dataclass(frozen=True)
 class WorkerExit:
-    """:ivar started: time of the worker's start, on the monotonic clock.
+    """The facts about a dead worker that decide when it is restarted.
+
+    :ivar started: time of the worker's start, on the monotonic clock.
     :ivar was_online: whether it ever answered.
     """
 
@@ -71,7 +77,9 @@ class WorkerExit:
 
 @dataclass(frozen=True)
 class RestartDecision:
-    """:ivar history: replaces the previous history.
+    """The decision whether, and after what delay, to restart a dead worker.
+
+    :ivar history: replaces the previous history.
     :ivar delay: seconds to wait; None means: leave it stopped.
     :ivar state: the worker's state until then.
     """
@@ -84,7 +92,7 @@ class RestartDecision:
 def decide_restart(
     history: RestartHistory, death: WorkerExit, now: float, limits: RestartLimits, jitter: float
 ) -> RestartDecision:
-    """Decide about a death at ``now``; ``jitter`` is random, from 0 to 1."""
+    """Decide whether and when to restart a dead worker; ``jitter`` is random, from 0 to 1."""
     if not limits.autorestart:
         return RestartDecision(history, None, "stopped")
     uptime = now - death.started

@@ -66,7 +66,7 @@ class AppLoad(NamedTuple):
 
 
 class ScalingDecision(NamedTuple):
-    """A new number of workers."""
+    """The autoscaler's decision to give an app a new number of workers."""
 
     name: str
     workers: int
@@ -74,7 +74,7 @@ class ScalingDecision(NamedTuple):
 
 
 class ScalingPolicy:
-    """Watches the load of all apps, which share processors and memory."""
+    """Decides from load samples when to add or remove workers, within free CPU and memory."""
 
     def __init__(self) -> None:
         self._full: dict[str, int] = {}

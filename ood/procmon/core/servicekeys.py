@@ -15,7 +15,7 @@ _SERVICE_KEY = re.compile(
 
 
 def advise_on_service_keys(facts: AppFacts, _: str) -> str:
-    """Suggest starting without the services whose libraries insist on a key."""
+    """Suggest real or dummy values for the unset API keys that keep an app from starting."""
     names = [name for name in facts.unset if _SERVICE_KEY.match(name)]
     if not names:
         return advise_on_unset_variables(facts) or "the app's README may say where to set the key"

@@ -37,7 +37,7 @@ ignored as well, except .env, .env.local and the like.
 
 
 class IgnoredPaths:
-    """Ignored paths.
+    """The paths whose changes don't restart an app with the ``watch`` setting.
 
     :param globs: the user's patterns, relative to ``cwd``.
     """
@@ -63,7 +63,7 @@ def _hidden(name: str) -> bool:
 
 @dataclass
 class RestartDebouncer:
-    """Collects changes until the restart.
+    """Batches file changes into one restart, and backs off if restarts keep following.
 
     :ivar in_a_row: consecutive restarts with short pauses.
     """

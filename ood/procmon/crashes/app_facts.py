@@ -68,8 +68,10 @@ def collect_app_facts(
     running: bool = False,
     logins: Mapping[str, str] | None = None,
 ) -> AppFacts:
-    """:param output: the worker's last output.
-    :param facts: those of its source code.
+    """Gather the facts about an app that are needed for advice after a worker's death.
+
+    :param output: the worker's last output.
+    :param facts: the results of its source analysis.
     :param node: its version of Node, if known.
     :param running: whether it was alive, and ood ended it.
     :param logins: the values of its databases' placeholders.

@@ -78,12 +78,14 @@ def read_worker_file(path: Path, bytes_max: int, offset: int = 0) -> bytes:
 
 
 def reported_memory(joined: Iterable[JoinedEndpoint]) -> float:
-    """Return the reported memory of processes; several threads report the same."""
+    """Return the total RSS that a worker's processes have reported, counting each process once."""
     return sum({endpoint.pid: endpoint.stats.rss for endpoint in joined}.values())
 
 
 class CrashEvidence:
-    """:ivar hung: whether its event loop is blocked.
+    """Collects a worker's memory samples, crash reports and stack, to explain its death later.
+
+    :ivar hung: whether its event loop is blocked.
     :ivar stack: its stack when it hung, once that is known.
     :ivar requests: its requests when it hung.
     :ivar growth: recent samples of its memory use.
@@ -197,7 +199,7 @@ def _slow(joined: JoinedEndpoint) -> tuple[RequestInFlight, ...]:
 
 
 class MemoryGrowth:
-    """Memory of one worker over the last minutes."""
+    """Tracks a worker's memory use over the last minutes, to detect leaks."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[float, float]] = deque(maxlen=SAMPLES_MAX)

@@ -22,7 +22,7 @@ DEATHS_KEPT = 20
 
 
 def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause:
-    """Explain a death.
+    """Diagnose a worker's death, taking memory limits and sandbox denials into account.
 
     :param current: the app's release; a worker of a newer one belonged to a deployment.
     """
@@ -56,7 +56,10 @@ def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause
 
 
 class CrashHistory:
-    """:param path: the file; read when it is first needed."""
+    """The stored reports of an app's latest worker deaths, for ``ood why``.
+
+    :param path: the file; read when it is first needed.
+    """
 
     def __init__(self, app: str, path: Path) -> None:
         self._app = app

@@ -15,14 +15,14 @@ from ood.procmon.core.ending import Ending
 
 @dataclass(frozen=True)
 class CrashFacts:
-    """Data about a dead worker.
+    """The evidence collected about a dead worker: memory, requests, exception and last output.
 
     :ivar release: its release.
     :ivar cwd: its working directory.
     :ivar memory_bytes: its last measured memory.
     :ivar memory_growth: memory growth in bytes per minute.
     :ivar requests: its requests in flight.
-    :ivar thrown: the exception, if the guard has seen it.
+    :ivar thrown: the exception, if the preload module has seen it.
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
     :ivar hung: whether its event loop was blocked.
     :ivar stack: its stack when it hung.
@@ -50,15 +50,15 @@ NO_EVIDENCE = CrashFacts()
 
 @dataclass(frozen=True)
 class WorkerDeath:
-    """An unexpected end of a worker.
+    """The record of a worker's unexpected exit or failed start.
 
     :ivar reason: human-readable exit status or signal, or why ood ended the worker.
-    :ivar ending: the reason for programs.
+    :ivar ending: the machine-readable kind of failure.
     :ivar other_ports: the ports on which it listened instead of its own.
     :ivar uptime_seconds: how long it ran.
     :ivar code: its exit status, if it exited by itself.
     :ivar signal: the signal that killed it, if one did.
-    :ivar refusal: the last thing that its confinement has refused, if its last lines show one.
+    :ivar refusal: its sandbox's last denial, if its last lines show one.
     :ivar out_of_memory: set if ``memoryLimit`` or ``memoryReserve`` had it killed.
     :ivar spawn_failure: the cause and the remedies, if no process could be started.
     """
@@ -86,6 +86,7 @@ def signal_name(number: int) -> str:
 
 
 def describe_exit(code: int | None, number: int | None) -> str:
+    """Describe how a process ended, given its exit status or the number of the fatal signal."""
     if number is not None:
         return f"was killed by {signal_name(number)}"
     if code is None:  # ood was killed and restarted, and only the parent process gets the status

@@ -1,4 +1,4 @@
-"""The latest things that confinement has refused an app, as its workers' output shows them."""
+"""The latest operations that an app's sandbox has denied, as its workers' output shows them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,10 @@ LINES_MAX = 50
 
 
 class SandboxRefusals:
-    """:param report: called with each new refusal."""
+    """Detects sandbox denials in an app's output, and keeps the latest for ``ood why``.
+
+    :param report: called with each new refusal.
+    """
 
     def __init__(
         self,

@@ -33,7 +33,9 @@ LOOPBACK = "127.0.0.1"
 
 @dataclass(frozen=True)
 class StackCapture:
-    """:ivar stack: innermost call first.
+    """The JavaScript stack and open requests of a hung Node process.
+
+    :ivar stack: innermost call first.
     :ivar requests: the requests in flight.
     """
 
@@ -66,7 +68,10 @@ class _Connection(Protocol):
 
 
 class StackInspector:
-    """:param reactor: connects to inspectors."""
+    """Captures the stack of a hung Node process through its inspector.
+
+    :param reactor: connects to inspectors.
+    """
 
     log = Logger()
 

@@ -26,7 +26,7 @@ Line = tuple[int, str]
 
 
 class OutputTail:
-    """The last lines of a worker."""
+    """Keeps the last lines of a worker's stdout and stderr, for crash reports."""
 
     def __init__(self) -> None:
         self._count = 0

@@ -1,4 +1,4 @@
 """Endpoints: how connections reach an app's processes.
 
-They arrive through the guard in a joined process, Node's cluster channel, or a TCP port.
+They arrive through the preload module in a joined process, Node's cluster channel, or a TCP port.
 """

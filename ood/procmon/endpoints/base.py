@@ -19,38 +19,38 @@ LOG_INTERVAL_SECONDS = 60.0
 
 
 class EndpointOwner(Protocol):
-    """The worker that an endpoint belongs to."""
+    """The callbacks through which a connection endpoint reports events to its worker."""
 
     instance: int
     settings: App
 
     def endpoint_changed(self) -> None:
-        """A server opened or closed, or the endpoint drained."""
+        """Handle a server that opened or closed, or an endpoint that has drained."""
 
     def endpoint_lost(self, endpoint: HandoffEndpoint) -> None:
-        """The process at the other end is gone."""
+        """Handle the exit of the endpoint's process."""
 
     def refused(self, endpoint: HandoffEndpoint, entry: PendingHandoff) -> None:
-        """The process refused a connection, without reading from it."""
+        """Handle a connection that the process refused without reading from it."""
 
     def connection_returned(self, sock: socket.socket, recipient: Backend | None) -> None:
-        """The process returned an idle connection, intended for ``recipient``."""
+        """Handle an idle connection that the process returned, intended for ``recipient``."""
 
     def ready(self) -> None:
-        """The app reported that it is ready."""
+        """Handle the app's report that it is ready."""
 
     def preload_failed(self, why: str) -> None:
-        """The guard doesn't work in this Node."""
+        """Handle the report that the preload module doesn't work in this Node."""
 
     def misbehaved(self, why: str) -> None:
-        """The process broke the protocol."""
+        """Handle a process that broke the protocol."""
 
     def log(self, text: str) -> None:
         """Write a message from ood to the app's log."""
 
 
 class Endpoint(ABC):
-    """An endpoint that accepts connections for an app.
+    """Base class for the ways in which connections reach a worker: hand-off or a TCP port.
 
     :ivar backend: the process as the proxy sees it.
     :ivar settings: those with which its worker was started; None until it is in a pool.
@@ -74,7 +74,7 @@ class Endpoint(ABC):
     @abstractmethod
     def connect(self) -> BackendConnection | None: ...
 
-    def drain(self) -> None:  # noqa: B027 - only the guard can move connections
+    def drain(self) -> None:  # noqa: B027 - only the preload module can drain
         """Ask the process to finish its open requests."""
 
     @property
@@ -95,7 +95,7 @@ class Endpoint(ABC):
 
 
 class HandoffEndpoint(Endpoint):
-    """A process that receives sockets and acknowledges them.
+    """Base class for endpoints that pass client sockets to a process, which acknowledges them.
 
     :ivar handoffs: connections that were handed to it.
     :ivar dropped: number of connections that it had no file descriptor for.

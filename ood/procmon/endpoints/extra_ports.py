@@ -49,6 +49,8 @@ def _listen_everywhere(port: int) -> socket.socket:
 
 
 class ExtraPorts:
+    """Listens on an app's additional ports, and hands their connections to its workers."""
+
     def __init__(
         self,
         reactor: IReactorFDSet,

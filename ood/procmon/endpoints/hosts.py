@@ -25,7 +25,7 @@ def _domains(host: str) -> Iterator[str]:
 
 
 class HostsByApp:
-    """The hosts of all apps in one document.
+    """Derives each app's :class:`RoutingConfig` from the host names of all configured apps.
 
     :param reserved: returns which of an app's requests are for the proxy.
     """

@@ -1,4 +1,4 @@
-"""A process that joined through the guard."""
+"""A process that joined through the preload module."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ RATE_STALE_SECONDS = 2.5
 """Requests per second count as 0 after this time without a report."""
 
 ACK_PREFIXES = (b'{"ood":"ack"', b'{"ood":"nack"')
-"""Prefixes of the guard's messages about connections that it was given."""
+"""Prefixes of the preload module's messages about connections that it was given."""
 
 ChannelCallback = Callable[[socket.socket], None]
 
 
 class JoinedEndpoint(HandoffEndpoint):
-    """A process that joined.
+    """The channel to a process with the preload module: hands it sockets, receives its reports.
 
     :param cost: limits the messages of all processes of its worker.
     :ivar pid: its process id, from the kernel.
@@ -100,8 +100,7 @@ class JoinedEndpoint(HandoffEndpoint):
         self._send(join.WORK)
 
     def request_channel(self, number: int, callback: ChannelCallback) -> None:
-        """Ask the process for another socket, through which a proxy process can hand over
-        connections.
+        """Ask the process for another socket, on which a proxy process can hand off connections.
 
         :param number: unique among all sockets into this app's processes.
         :param callback: called with the socket, unless the process ends first.

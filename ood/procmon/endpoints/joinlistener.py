@@ -34,7 +34,7 @@ NAME_LENGTH_MAX = 48
 BACKLOG = 512
 """Length of the accept queue: all processes of an app may join at once."""
 HELLO_SECONDS = 5.0
-"""Timeout for the first message, which the guard sends at once."""
+"""Timeout for the first message, which the preload module sends at once."""
 JOINING_MAX = 64
 """Maximum number of connected processes that haven't sent their first message."""
 REFUSAL_SECONDS = 10.0
@@ -95,7 +95,7 @@ def _clear(path: Path) -> None:
 
 
 class JoinHandler(Protocol):
-    """The app whose processes join."""
+    """The callbacks for an app's processes that connect to ood's Unix sockets."""
 
     def admit(self, channel: FdChannel, hello: join.Hello, pid: int) -> str:
         """Admit a joining process; return the reason for refusing it, or an empty string."""
@@ -108,7 +108,9 @@ class JoinHandler(Protocol):
 
 
 class JoinListener:
-    """The sockets of one app for one user.
+    """Listens on the Unix sockets where an app's processes register and return requests.
+
+    An app has one listener for each user that it runs as.
 
     :param inherited: the sockets of the previous ood, if it was killed.
     :ivar join_path: socket where processes join.

@@ -1,4 +1,4 @@
-"""Node's IPC channel, and endpoints on it for processes without the guard."""
+"""Node's IPC channel, and endpoints on it for processes without the preload module."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def loopback_pair() -> tuple[socket.socket, socket.socket]:
 
 
 class ClusterEndpoint(HandoffEndpoint):
-    """A worker on the cluster channel."""
+    """Hands connections to a worker by acting as the primary of Node's ``cluster`` module."""
 
     def __init__(
         self,

@@ -16,7 +16,7 @@ _load = attrgetter("handoffs.load")
 
 
 class EndpointPool:
-    """The endpoints of one app.
+    """Tracks the endpoints of an app's workers, and which of them accept connections.
 
     :param obstacle: returns the reason why requests should not wait for a worker, or None.
     :param changed: called after endpoints, or their willingness to take connections, changed.

@@ -45,7 +45,7 @@ def free_port(taken: frozenset[int], rng: random.Random) -> int:
 
 
 class PortEndpoint(Endpoint):
-    """A worker behind a TCP port.
+    """The endpoint of a worker that listens on its own TCP port, to which ood proxies.
 
     :ivar owner: user whose program must listen there; None means any.
     :ivar listening: whether the port has accepted a connection.

@@ -1,4 +1,4 @@
-"""Processes the guard's reports about requests, for metrics and the access log."""
+"""Processes the preload module's reports about requests, for metrics and the access log."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ COUNTS_MAX = 10_000_000
 
 
 class ProcessRequestStats:
-    """Handles the request reports of one process.
+    """Feeds a worker process's request reports into the app's metrics and access log.
 
     :ivar tally: all requests that it has answered.
     """

@@ -17,7 +17,7 @@ MESSAGE_BYTES_MAX = 65_536
 
 
 class Keep(msgspec.Struct, frozen=True, tag=True):
-    """Keep these descriptors, replacing those with the same name.
+    """Tells the descriptor store to keep the attached descriptors, replacing any under ``name``.
 
     The first one is a file that describes them.
 
@@ -30,25 +30,25 @@ class Keep(msgspec.Struct, frozen=True, tag=True):
 
 
 class Forget(msgspec.Struct, frozen=True, tag=True):
-    """Close the descriptors with this name."""
+    """Tells the descriptor store to close the descriptors kept under ``name``."""
 
     name: str
 
 
 class Lead(msgspec.Struct, frozen=True, tag=True):
-    """The accompanying descriptor listens for the next service."""
+    """Gives the descriptor store the socket on which to listen for the next service."""
 
 
 class Stopping(msgspec.Struct, frozen=True, tag=True):
-    """The service is stopping: end any remaining workers once it has exited."""
+    """Tells the descriptor store to end any remaining workers once the service has exited."""
 
 
 class Over(msgspec.Struct, frozen=True, tag=True):
-    """No descriptors are left: others have taken them, or their workers have ended."""
+    """Tells the descriptor store to finish: its descriptors were taken over, or are not needed."""
 
 
 class Kept(msgspec.Struct, frozen=True, tag=True):
-    """The descriptors with this name, for the next service.
+    """The descriptor store's message that returns one entry's descriptors to a new service.
 
     They are followed by one file for each output, with the data read from it.
 
@@ -61,7 +61,9 @@ class Kept(msgspec.Struct, frozen=True, tag=True):
 
 
 class AllKept(msgspec.Struct, frozen=True, tag=True):
-    pass
+    """The descriptor store's message that it has sent all its entries to the new service."""
+
+    pass  # noqa: PIE790
 
 
 Message = Keep | Forget | Lead | Stopping | Over | Kept | AllKept
@@ -71,7 +73,7 @@ _decode = msgspec.msgpack.Decoder(Message).decode
 
 
 def send(sock: socket.socket, message: Message, *descriptors: int) -> None:
-    """Send a message; the sender keeps its descriptors.
+    """Send a descriptor store message with file descriptors, which stay open in the sender.
 
     :raises OSError: there is no receiver.
     """
@@ -79,7 +81,7 @@ def send(sock: socket.socket, message: Message, *descriptors: int) -> None:
 
 
 def receive(sock: socket.socket) -> tuple[Message | None, list[int]]:
-    """Return a message and its descriptors; the message is None at end of file."""
+    """Receive a descriptor store message and its descriptors; it is None at end of file."""
     data, descriptors, _, _ = socket.recv_fds(
         sock, MESSAGE_BYTES_MAX, DESCRIPTORS_MAX, socket.MSG_CMSG_CLOEXEC
     )

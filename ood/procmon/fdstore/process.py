@@ -87,8 +87,9 @@ class _Entry:
 
 
 class FdStoreProcess:
-    """Keeps descriptors, but doesn't parse their descriptions, because proxy processes are forked
-    from this process.
+    """The helper process's store, which keeps workers' descriptors open if ood is killed.
+
+    It doesn't parse their descriptions, because proxy processes are forked from this process.
     """
 
     def __init__(self) -> None:

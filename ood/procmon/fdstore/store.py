@@ -65,7 +65,7 @@ def _name(token: str) -> str:
 
 @implementer(IReadDescriptor)
 class FdStore:
-    """Holds the descriptors that workers need to outlive this service if it is killed.
+    """Client of the helper process that keeps workers' descriptors open if ood is killed.
 
     :param sock: the connection to the store process.
     :ivar pid: the store's process id.
@@ -162,8 +162,9 @@ class FdStore:
         self._previous = socket.socket(fileno=previous)
 
     def recover_after_crash(self, run: Path) -> UpgradeState:
-        """Return what a killed service left behind; :meth:`become_current` takes over from its
-        store.
+        """Return the workers and sockets that a killed service left in its store.
+
+        Call :meth:`become_current` afterwards to take over from that store.
         """
         left, sock = UpgradeState(), socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
         sock.settimeout(ANSWER_SECONDS)

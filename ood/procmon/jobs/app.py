@@ -41,7 +41,7 @@ CUT_OFF = "was stopped because this server lost the cluster's quorum"
 
 @implementer(IApp)
 class JobApp(BaseApp, WorkerOwner):
-    """A job, with at most one run at a time.
+    """Runs a program on a schedule or on demand, at most one run at a time.
 
     :param parent: for a cron job, the launcher of its app.
     :param is_held: whether runs have to wait; call :meth:`changed` when that ends.
@@ -106,7 +106,7 @@ class JobApp(BaseApp, WorkerOwner):
         self._record.forget()
 
     def _reconfigure(self, settings: App, hosts: RoutingConfig) -> None:
-        """Leave the current run alone, unless the job is stopped."""
+        """Apply new settings; the current run continues unless the job is stopped."""
         self._apply(settings, hosts)
         permits = self.context.permits
         if self._run is None:
@@ -191,7 +191,7 @@ class JobApp(BaseApp, WorkerOwner):
             self.context.background.run(f"starting {self.name}", self._claim(permits))
 
     async def _claim(self, permits: StartPermits) -> None:
-        """Start a run once this machine has the right to, unless another one has done it."""
+        """Start a run once this machine has the job's lock, unless another machine has run it."""
         asked = self._wall()
 
         def is_wanted(last: datetime | None) -> bool:

@@ -26,6 +26,8 @@ SHELL = "/bin/sh"
 
 
 class Task(Protocol):
+    """The interface through which an app controls one of its cron jobs or background workers."""
+
     settings: App
 
     @property
@@ -77,7 +79,9 @@ def _code(settings: App) -> tuple[object, ...]:
 
 
 class AppTasks:
-    """:param create: ``create(label, settings, when_gone)`` returns a task that isn't started yet.
+    """Manages the cron jobs and background workers of one app.
+
+    :param create: ``create(label, settings, when_gone)`` returns a task that isn't started yet.
     :ivar by_label: by ``KIND.NAME``, including removed tasks that are being stopped.
     """
 
@@ -95,7 +99,10 @@ class AppTasks:
         return [worker for task in self.by_label.values() for worker in task.workers]
 
     def converge(self, app: App, *, restart: bool = False) -> None:
-        """:param restart: whether to restart background workers whose code is unchanged."""
+        """Start, update and stop tasks to match the app's settings.
+
+        :param restart: whether to restart background workers whose code is unchanged.
+        """
         self._wanted = dict(_task_settings(app))
         known = {label: task.settings for label, task in self.by_label.items()}
         for saved in self._app.context.inherited_workers.workers():

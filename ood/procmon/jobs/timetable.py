@@ -23,7 +23,7 @@ LOCAL_FILE = "/etc/localtime"
 
 
 def next_time(expression: str, after: datetime) -> datetime:
-    """Return the first time after ``after`` that ``expression`` matches, in the same time zone."""
+    """Return the first time after ``after`` that a cron expression matches, in the same zone."""
     # In an hour that the clocks repeat, CronSim yields times of day that have already passed.
     matches: Iterator[datetime] = CronSim(expression, after)
     return next(match for match in matches if _seconds_between(after, match) > 0)
@@ -35,7 +35,7 @@ def _seconds_between(earlier: datetime, later: datetime) -> float:
 
 
 def is_due_between(expression: str, since: datetime, now: datetime) -> bool:
-    """Whether ``expression`` matches a time after ``since`` and not after ``now``."""
+    """Whether a cron expression matches a time after ``since`` and not after ``now``."""
     return _seconds_between(next_time(expression, since), now) >= 0
 
 
@@ -55,7 +55,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Timetable:
-    """The schedule of one job.
+    """Triggers a job on its cron schedule, with one catch-up run after downtime.
 
     :param record: state of the last check.
     :param run: called when a run is due.
@@ -105,9 +105,7 @@ class Timetable:
         self._check()
 
     def stop(self) -> None:
-        """Start no more runs; one that becomes due meanwhile is started when the schedule is
-        applied again.
-        """
+        """Stop scheduling; a run that becomes due meanwhile starts at the next :meth:`converge`."""
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
         self._timer = None

@@ -40,10 +40,10 @@ OBSTACLE_LENGTH_MAX = 200
 
 
 class OverlapTrial(ReplacementWorker):
-    """Owns a second worker of the running version, whose death is not the app's.
+    """Starts a second worker of the running version, to test whether two can run side by side.
 
-    That it dies proves little: it also does if something that the app needs is gone. So
-    ``guard/trial.cjs`` records the last obstacle that it meets.
+    Its death isn't recorded as a crash, and proves little: it also dies if something that the app
+    needs is gone. So ``preload/trial.cjs`` records the last obstacle that it meets.
     """
 
     def __init__(self, launcher: Launcher, old: Worker) -> None:
@@ -63,7 +63,7 @@ class OverlapTrial(ReplacementWorker):
         self.worker, self.death = None, death
 
     def take_obstacle(self) -> str:
-        """Return what of the old worker's was in the way; empty if nothing shows that."""
+        """Return the old worker's resource that blocked the trial; empty if none is known."""
         kind, _, obstacle = take_worker_file(self._file).decode(errors="replace").partition(" ")
         if kind == "rival":
             return "".join(filter(str.isprintable, obstacle[:OBSTACLE_LENGTH_MAX]))
@@ -81,10 +81,12 @@ def _locks_a_file(pids: Collection[int]) -> bool:
 
 
 def died_of_conflict(app: str, death: WorkerDeath) -> bool:
+    """Whether a worker died because its port was in use or its files were locked."""
     return explain_death(app, death).kind in CONFLICTS
 
 
 def is_unexplained_death(app: str, death: WorkerDeath) -> bool:
+    """Whether a worker's death has no specific cause, so the old worker may be to blame."""
     lacks_service = explain_error_page(app, death.evidence.log) is not None
     return (
         death.pid is not None

@@ -45,7 +45,7 @@ EDITS_SECONDS_MAX = 2.0
 
 
 class ProvenSettings:
-    """Remembers proven settings, with which new workers needn't be watched."""
+    """Remembers settings with which an app has run well, so that restarts can skip probation."""
 
     def __init__(self, app: BaseApp, slots: Mapping[int, Slot]) -> None:
         self._app = app
@@ -132,7 +132,7 @@ def _may_have(
     """Whether a file or directory matches; ``unsure`` if they can't all be checked."""
     deadline = clock.seconds() + seconds
     try:
-        # with the owner's rights, because the owner could have placed a link there
+        # with the owner's permissions, because the owner could have placed a link there
         with as_user_of(directory):
             for count, entry in enumerate(_entries(os.path.realpath(directory))):
                 if matches(*entry):

@@ -10,7 +10,7 @@ from ood.procmon.workers.worker import Worker, WorkerOwner
 
 
 class ReplacementWorker(WorkerOwner):
-    """Owns a new worker, which gets no requests until it takes an old one's place.
+    """Starts and holds a new worker, which gets no requests until it takes an old one's place.
 
     :ivar worker: None after its end, or once it was taken.
     :ivar death: how it died, if it did.

@@ -45,12 +45,12 @@ first.
 
 
 def start_timeout_seconds(app: App) -> float:
-    """Return the timeout of a start."""
+    """Return how long to wait for a new worker to listen and pass its health check."""
     return (app.listen_timeout + app.health_timeout) / 1000 + START_SLACK_SECONDS
 
 
 class RollingRestart:
-    """One rolling restart: all workers run ``target`` afterwards, or their previous settings.
+    """Replaces an app's workers with ones that run ``target``, and rolls back on failure.
 
     :param slots: the app's slots, which may change during the restart.
     :param trusted: whether workers have served well with ``target``, and needn't be watched.
@@ -280,7 +280,7 @@ class RollingRestart:
             "if this is a single-instance app, run this and try again",
             f"ood config -a {quote(app.name)} -s overlap false",
         )
-        # Turning confinement on seals the files that the old worker started with.
+        # Turning the sandbox on makes the files that the old worker started with read-only.
         is_changed = old.settings.confine != new.settings.confine or was_edited(old, self._clock)
         if is_changed or not overlap.is_unexplained_death(
             app.name, death

@@ -27,7 +27,7 @@ from ood.system.processes import connected_ports
 
 
 class WorkerVerifier:
-    """Verifies the new workers of one restart."""
+    """Checks during a restart that new workers serve the home page before they get visitors."""
 
     def __init__(self, app: BaseApp, target: App, verification: Verification) -> None:
         self._app, self._target = app, target

@@ -22,7 +22,7 @@ EXCERPT_LENGTH_MAX = 200
 
 
 def needs_verification(app: App) -> bool:
-    """Whether the home page decides if new workers of an app work."""
+    """Whether an app's new workers have to pass the home page check."""
     return app.type == NODE and app.verify and app.health_path is None and app.tls != "passthrough"
 
 
@@ -52,7 +52,7 @@ async def check_home_page(
 
 
 async def serves_home_page(visitor: PageVisitor) -> bool:
-    """Ask workers that have been running for a while, and so need no time to warm up."""
+    """Whether running workers serve the home page now, without time to warm up."""
     return (await visit_home_page(visitor, visitor.app.health_timeout / 1000)).works
 
 

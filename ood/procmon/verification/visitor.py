@@ -1,4 +1,4 @@
-"""Requests a page as a visitor would: a redirect to HTTPS or to a login says nothing yet."""
+"""Requests a page as a browser would, following redirects such as to HTTPS or a login."""
 
 from __future__ import annotations
 
@@ -31,7 +31,10 @@ Connect = Callable[[], BackendConnection | None]
 
 
 class PageAddress(NamedTuple):
-    """:ivar port: 0 for the scheme's default."""
+    """The URL of a page to request from an app: host, path, scheme and port.
+
+    :ivar port: 0 for the scheme's default.
+    """
 
     host: str
     path: str
@@ -53,7 +56,9 @@ class PageAddress(NamedTuple):
 
 
 class PageResponse(NamedTuple):
-    """:ivar status: 0 if it isn't HTTP; None without a response.
+    """An app's HTTP response to a page check.
+
+    :ivar status: 0 if it isn't HTTP; None without a response.
     :ivar cookies: those that it sets, each as ``name=value``.
     :ivar body: as much of it as was read.
     """
@@ -66,7 +71,7 @@ class PageResponse(NamedTuple):
 
 
 def parse_response(data: bytes) -> PageResponse | None:
-    """Return None until the head is complete."""
+    """Parse the beginning of an HTTP response; return None until its head is complete."""
     status, text = read_status(data), data.decode(errors="replace")
     if not status:
         return None if status is None else PageResponse(status)
@@ -84,7 +89,7 @@ def parse_response(data: bytes) -> PageResponse | None:
 
 
 class PageVisit(NamedTuple):
-    """A request, and the redirects that it has followed.
+    """The result of requesting a page: the responses along its chain of redirects.
 
     :ivar path: that of the last request.
     """
@@ -113,7 +118,10 @@ class PageVisit(NamedTuple):
 
 @dataclass(frozen=True)
 class PageVisitor:
-    """Sends all its requests to ``connect``, whatever a redirect names."""
+    """Requests an app's pages as a browser would, following redirects and keeping cookies.
+
+    All requests go to ``connect``, whatever host a redirect names.
+    """
 
     reactor: IReactorFDSet
     clock: IReactorTime

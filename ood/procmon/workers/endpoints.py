@@ -18,7 +18,9 @@ from ood.procmon.upgrade import SavedEndpoint
 
 
 class WorkerEndpoints:
-    """Manages the endpoints of one worker, which are also in the app's pool.
+    """Manages the endpoints through which connections reach one worker's processes.
+
+    They are also in the app's pool.
 
     :param owner: receives their events.
     :param port: port of the server for visitors in processes that joined.

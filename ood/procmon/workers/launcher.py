@@ -43,13 +43,13 @@ from ood.system.process import AdoptedProcess, RootProcess, StandardStreams, sil
 from ood.system.processtree import ProcessTree
 
 LOOPBACK_PRELOAD = "loopback.cjs"
-"""The module beside the guard for workers with a port of their own."""
+"""The additional preload module for workers with a port of their own."""
 NEXTJS_PRELOAD = "nextjs.cjs"
-"""The one that shares the invalidations of Next.js between workers."""
+"""The module that shares the invalidations of Next.js between workers."""
 NODE_HEAP_MB_MIN = 256
 """Node sizes its heap by the limit of its control group, but never below this."""
 ENV = "/usr/bin/env"
-"""Looks an administrator's command up in the app's PATH, with the app's rights."""
+"""Looks an administrator's command up in the app's PATH, with the app's permissions."""
 BLOCKED_PRELOAD, BLOCKED_FILE = "blocked.cjs", "blocked"
 """The module that lists a sandboxed app's blocked programs, and the list beside its sockets."""
 FILES_PRELOAD = "files.cjs"
@@ -63,7 +63,7 @@ TRIAL_PRELOAD, TRIAL_VARIABLE = "trial.cjs", "OOD_TRIAL"
 def connection_mode(app: App, preload_unsupported: bool) -> str:
     """Return how connections get into the workers: ``guard``, ``cluster``, ``port`` or ``none``.
 
-    :param preload_unsupported: whether the guard doesn't work in this app's Node.
+    :param preload_unsupported: whether the preload module doesn't work in this app's Node.
     """
     if not app.serves_http:
         return "none"
@@ -78,9 +78,9 @@ def connection_mode(app: App, preload_unsupported: bool) -> str:
 
 
 def _uses_permission_model(app: App) -> bool:
-    """Whether Node's permission model is enabled, which denies the guard the rights it needs."""
+    """Whether Node's permission model is enabled, under which the preload module can't work."""
     script = ""
-    if app.interpreter == "npm":  # there the guard can't report in time that it is unfit
+    if app.interpreter == "npm":  # there the preload module can't report a failure in time
         scripts = read_manifest(app.cwd).get("scripts")
         script = str(scripts.get(app.script or "start")) if isinstance(scripts, dict) else ""
     options = [*app.node_args, *app.env.get("NODE_OPTIONS", "").split(), *script.split()]
@@ -93,7 +93,7 @@ def _takes_preload(app: App) -> bool:
 
 
 def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
-    """Yield the modules beside the guard that a worker's Node loads first."""
+    """Yield the additional preload modules that a worker's Node loads first."""
     if _uses_permission_model(record.app):
         return
     if record.app.has_workers and not record.task:
@@ -147,7 +147,7 @@ def _with_heap_within(env: Mapping[str, str], limit_bytes: int) -> Mapping[str, 
 
 
 class Launcher:
-    """The workers of one app.
+    """Starts or adopts an app's workers, and admits their processes when they connect to ood.
 
     :param parent: for a task, the launcher of its app.
     :ivar workers: all workers in any state, oldest first.
@@ -284,7 +284,10 @@ class Launcher:
         return self._add(record, root, group, listener.join_path.parent, owner)
 
     def _resolve(self, settings: App, node_directory: str = "") -> ResolvedCommand:
-        """:param node_directory: the Node for a program that isn't Node itself."""
+        """Resolve an app's settings to the command, directory and user of its process.
+
+        :param node_directory: the Node for a program that isn't Node itself.
+        """
         context = self.app.context
         resolved = resolve_command(settings, context.runtime, context.inherited.get("PATH"))
         directory = resolved.program_directory or node_directory
@@ -319,7 +322,7 @@ class Launcher:
         return pid, group
 
     def _sandboxed(self, settings: App, resolved: ResolvedCommand) -> ResolvedCommand:
-        """Add the app's confinement to a command, if it has one."""
+        """Add the app's sandbox to a command, if it has one."""
         if not settings.confine:
             return resolved
         sandbox = self.app.context.sandboxer.for_program(

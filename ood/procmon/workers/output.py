@@ -32,8 +32,9 @@ QUIET_SECONDS = 1.0
 
 
 class WorkerOutput:
-    """Collects the output of one worker. It never stops reading, because a full pipe would block
-    the worker.
+    """Writes a worker's stdout and stderr to the app's log, with a rate limit.
+
+    It never stops reading, because a full pipe would block the worker.
 
     :param watch: called with the lines that are logged.
     :param prefix: begins each line in the log.

@@ -22,7 +22,7 @@ requests.
 DEREGISTER_SECONDS = 2.0
 """Time for the proxy to learn that a worker drains, and to stop sending connections."""
 LEAVE_SECONDS = 1.0
-"""Time for the guard to close servers and send close frames, even on a busy machine."""
+"""Time for the preload module to close servers and send close frames, even on a busy machine."""
 POLL_SECONDS = 0.05
 """Polling interval for conditions without notification, such as proxy connections closing."""
 OUTPUT_FLUSH_SECONDS = 0.25
@@ -71,7 +71,7 @@ async def drain_worker(
 async def serve_sticky_clients(
     app: BaseApp, endpoints: Sequence[Endpoint], exited: Callable[[], bool], deadline: float
 ) -> None:
-    """Serve the remaining sticky clients of ``endpoints``, which get no new clients."""
+    """Let a draining worker serve its sticky-session clients until they are idle or time is up."""
     if app.settings.stickiness() != "cookie":
         return
     clock = app.changes.clock

@@ -263,7 +263,7 @@ class Slot(WorkerOwner):
         self.reason, self.proven = "", worker.settings
 
     def retry_without_preload(self) -> None:
-        """Start another worker, without the guard."""
+        """Start another worker, without the preload module."""
         self.worker = None
         self.fill()
 

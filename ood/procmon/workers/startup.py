@@ -29,7 +29,7 @@ HEALTH_RETRY_SECONDS = 0.25
 
 
 class ReadinessCheck:
-    """Watches the start of one worker.
+    """Waits for a new worker to listen, report readiness and pass its health check.
 
     :param mode: how connections reach it.
     """

@@ -51,21 +51,21 @@ USUAL_START_SECONDS = 10.0
 
 
 class WorkerOwner(ABC):
-    """Owner of a worker: a slot, the spare, a restart or a job."""
+    """Receives a worker's lifecycle events; implemented by slots, spares, restarts and jobs."""
 
     def online(self, worker: Worker) -> None:  # noqa: B027 - most owners check its state instead
-        """The worker can serve."""
+        """Handle a worker that has become ready to serve."""
 
     @abstractmethod
     def failed(self, worker: Worker, death: WorkerDeath) -> None:
-        """The worker died or became unusable: it is being stopped, and has no owner from now on."""
+        """Handle a dead or unusable worker, which is being stopped and no longer has an owner."""
 
-    def retry_without_preload(self) -> None:  # noqa: B027 - jobs have no guard
-        """The worker must be started again without the guard; this one has no owner from now on."""
+    def retry_without_preload(self) -> None:  # noqa: B027 - jobs have no preload module
+        """Start another worker without the preload module; the failed one loses its owner."""
 
 
 class Worker:
-    """A worker of an app.
+    """One process of an app and its descendants, supervised from launch to exit.
 
     :param record: describes the process, which is already running.
     :param group: its control group, if any.
@@ -255,7 +255,7 @@ class Worker:
         self.app.changed()
 
     def endpoint_lost(self, endpoint: HandoffEndpoint) -> None:
-        """The process of an endpoint has exited."""
+        """Remove an endpoint whose process has exited."""
         self.endpoints.remove(endpoint)
         if isinstance(endpoint, JoinedEndpoint):
             self.evidence.gone(endpoint)
@@ -285,7 +285,7 @@ class Worker:
     # -- failures
 
     def preload_failed(self, why: str) -> None:
-        """The guard doesn't work in this Node."""
+        """Retry the start without the preload module, which doesn't work in this Node."""
         owner = self.owner
         if self.state != "launching" or self.mode != "guard" or owner is None:
             return
@@ -313,7 +313,7 @@ class Worker:
         self._on("failed", WorkerFailure(Ending.TERMINATED, why))
 
     def _process_changed(self) -> None:
-        """The root process has exited, or all its output has arrived."""
+        """Handle the exit of the root process, or the end of its output."""
         self.app.changes.notify()
         root = self.root
         if self.state not in ("launching", "online"):
