@@ -1,1 +1,1 @@
-"""Utilities for all parts: time, files, background work."""
+"""Utilities for all subsystems: time, files, background work."""

@@ -23,7 +23,7 @@ RESERVED_BYTES_MAX = 1 << 30
 
 
 def unreserved_bytes(disk: os.statvfs_result) -> float:
-    """Return how much space copies may still use; negative if they exceed the limit."""
+    """Return a disk's free space minus the reserve for apps; negative if that is in use."""
     reserved = min(disk.f_blocks * disk.f_frsize * RESERVED_SHARE, RESERVED_BYTES_MAX)
     return disk.f_bavail * disk.f_frsize - reserved
 

@@ -70,7 +70,7 @@ async def run_shielded(work: Coroutine[Deferred[Any], Any, T], *, final: bool = 
 
 
 async def wait_shielded(work: Deferred[T]) -> T:
-    """Wait for ``work`` even if the caller is cancelled, as for a thread, which can't be."""
+    """Wait for ``work``, such as a thread, and delay any cancellation until it has finished."""
 
     async def result() -> T:
         return await work
@@ -79,7 +79,10 @@ async def wait_shielded(work: Deferred[T]) -> T:
 
 
 def with_plain_cancellation(asked: Deferred[T]) -> Deferred[T]:
-    """Make cancelled work fail with CancelledError, unlike Twisted's HTTP client's errors."""
+    """Wrap a Deferred so that cancelling it always fails with CancelledError.
+
+    Twisted's HTTP client would fail with its own errors instead.
+    """
     cancelled: list[bool] = []
 
     def cancel(_: Deferred[T]) -> None:
@@ -99,7 +102,7 @@ def with_plain_cancellation(asked: Deferred[T]) -> Deferred[T]:
 def with_timeout(
     work: Coroutine[Deferred[Any], Any, T], seconds: float, clock: IReactorTime
 ) -> Deferred[T]:
-    """Run an HTTP request; after ``seconds`` cancel it and fail with Twisted's TimeoutError."""
+    """Run a coroutine; after ``seconds`` cancel it and fail with Twisted's TimeoutError."""
     return with_plain_cancellation(Deferred.fromCoroutine(work)).addTimeout(seconds, clock)
 
 
@@ -125,7 +128,7 @@ class PendingWork:
 
 
 class Background:
-    """The running coroutines of one owner."""
+    """A group of background coroutines that are cancelled together; failures are logged."""
 
     log = Logger()
 
@@ -171,7 +174,7 @@ class Background:
 
 
 ITEMS_PER_TURN = 32
-"""Parts to process per reactor turn, assuming about 0.1 ms each."""
+"""Items to process per reactor turn, assuming about 0.1 ms each."""
 
 
 async def collect_in_slices(
@@ -187,7 +190,7 @@ async def collect_in_slices(
 
 
 class TaskService(Service):
-    """Runs coroutines, which end with the service."""
+    """A service that runs coroutines for its callers, and cancels them when it stops."""
 
     def __init__(self) -> None:
         self._tasks = Background()

@@ -96,7 +96,7 @@ def enter_service_cgroup() -> None:
 
 
 def worker_cgroup(app: str, token: str) -> WorkerCgroup | None:
-    """Return the group of a worker; None if ood can't use groups here.
+    """Return the cgroup of a worker; None if ood can't use cgroups here.
 
     :param token: the worker's secret, which the group's name doesn't reveal.
     """
@@ -106,7 +106,7 @@ def worker_cgroup(app: str, token: str) -> WorkerCgroup | None:
 
 
 def builds_cgroup() -> WorkerCgroup | None:
-    """Return the group of all builds; None if ood can't use groups here."""
+    """Return the cgroup of all builds; None if ood can't use cgroups here."""
     if not (UNIT / SERVICE).exists() or not _delegated():
         return None
     group = WorkerCgroup(UNIT / BUILDS)
@@ -118,7 +118,7 @@ def builds_cgroup() -> WorkerCgroup | None:
 
 
 def has_cpu_controller() -> bool:
-    """Whether the kernel divides the processors among the unit's groups."""
+    """Whether the cgroup CPU controller is enabled for the groups below ood's systemd unit."""
     with suppress(OSError):
         return (
             _delegated() and "cpu" in (UNIT / "cgroup.subtree_control").read_text("ascii").split()
@@ -127,7 +127,7 @@ def has_cpu_controller() -> bool:
 
 
 def stray_processes(known: Collection[WorkerCgroup]) -> Iterator[tuple[str, int]]:
-    """Yield the app and pid of each process in a worker group that isn't in ``known``."""
+    """Yield the app and pid of each process in a worker cgroup that isn't in ``known``."""
     if not _delegated():
         return
     for path in UNIT.glob("*-*/"):
@@ -137,7 +137,7 @@ def stray_processes(known: Collection[WorkerCgroup]) -> Iterator[tuple[str, int]
 
 
 def read_words(file: Path) -> list[str]:
-    """Return the words in a control file; none if it doesn't exist."""
+    """Return the words in a cgroup file; none if it doesn't exist."""
     try:
         return file.read_text("ascii", "replace").split()
     except OSError:
@@ -145,12 +145,12 @@ def read_words(file: Path) -> list[str]:
 
 
 def read_number(file: Path) -> int | None:
-    """Return the number in a control file; None for ``max``, or if it doesn't exist."""
+    """Return the number in a cgroup file; None for ``max``, or if it doesn't exist."""
     return next((int(word) for word in read_words(file) if word.isdigit()), None)
 
 
 def read_counters(file: Path) -> Counter[str]:
-    """Return the values in a control file with a name and a number on each line."""
+    """Return the values in a cgroup file with a name and a number on each line."""
     found = read_words(file)
     return Counter(dict(zip(found[::2], map(int, found[1::2]), strict=False)))
 

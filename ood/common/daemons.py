@@ -36,7 +36,7 @@ ENDED = frozenset("ZXx")
 
 @implementer(IReadDescriptor)
 class RunningProcess:
-    """A process, which may not be a child of this one.
+    """A handle for awaiting or stopping a process by pidfd, even if it isn't ood's child.
 
     :ivar running: whether it exists.
     """

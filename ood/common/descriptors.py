@@ -20,7 +20,7 @@ _log = Logger(namespace="ood")
 
 
 def raise_descriptor_limit() -> int:
-    """Raise the limit as far as this user may, and return it: shells start with 1,024."""
+    """Raise the limit on open files as far as allowed, and return it: shells start with 1,024."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = DESCRIPTORS_MAX if hard == resource.RLIM_INFINITY else hard
     if soft != resource.RLIM_INFINITY and soft < wanted:

@@ -11,7 +11,7 @@ class WriteFirstError(BlockingIOError):
 
 
 class Steppable(Protocol):
-    """Work that is done in steps."""
+    """A connection whose TLS handshake a queue advances one step at a time."""
 
     def step(self) -> None:
         """Execute the next step."""
@@ -21,7 +21,7 @@ class Steppable(Protocol):
 
 
 class Handshake(Protocol):
-    """A handshake on a new connection.
+    """A non-blocking TLS handshake on a new connection.
 
     :ivar begun: whether it was queued before.
     :ivar http2: whether HTTP/2 follows; set before the handshake.

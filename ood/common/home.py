@@ -1,4 +1,4 @@
-"""ood's home: the directory with all its data.
+"""The state directory, which holds all of ood's data.
 
 ========================  ======  ==================================================
 ``config.json``           0600    the document; ``versions/`` has the previous ones
@@ -14,19 +14,19 @@
 ``databases/``            0711    servers of databases that ood runs itself
 ``cluster/``              0700    data about this machine's cluster, and etcd's data
 ``apps/``                 0711    each app's releases, owned by its user; a link to a
-                                  directory outside if the home is hidden
-``copies/``               0700    what apps had before an update or a replacement
+                                  directory outside if this one is hidden
+``copies/``               0700    snapshots from before updates and replacements
 ``backups/``              0700    keys to the backups, and how they went
 ``notify/``               0700    undelivered messages, the last sign of life
 ``nodes/``                0755    versions of Node, each with its npm, for all apps
 ``run/``                  0711    sockets of the running service, its lock; ``deaths/``
                                   (0700) has data about dead workers, ``resizings/``
                                   about changes of the number of workers, ``refusals/``
-                                  about what confinement has refused
+                                  about sandbox denials
 ========================  ======  ==================================================
 
-As root the home itself is 0711: an app's user passes through it to the sockets below ``run/``, and
-can't list anything.
+As root the state directory itself is 0711: an app's user passes through it to the sockets below
+``run/``, and can't list anything.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ from ood.errors import StartupError
 
 
 class StateDirectory:
-    """A home, with the lock that restricts it to one service."""
+    """The directory with all of ood's data, and the lock that restricts it to one service."""
 
     log = Logger()
 
@@ -69,7 +69,7 @@ class StateDirectory:
     def open(self) -> None:
         """Create missing directories, and take the lock.
 
-        :raises StartupError: the home can't be used, or another service uses it.
+        :raises StartupError: the state directory can't be used, or another service uses it.
         """
         mode = 0o711 if os.geteuid() == 0 else 0o700
         self._make(self.path, mode)

@@ -14,14 +14,14 @@ EXECUTE, WRITE_FILE, READ_FILE, READ_DIRECTORY = 1, 2, 4, 8
 MAKE_DEVICES = 1 << 6 | 1 << 11
 REFER, TRUNCATE = 1 << 13, 1 << 14
 ALL_FIRST = (1 << 13) - 1
-"""The rights of the first version."""
+"""The permissions of the first version."""
 
 READ = READ_FILE | READ_DIRECTORY
 RUN = READ | EXECUTE
 WRITE = (ALL_FIRST | REFER | TRUNCATE) & ~(EXECUTE | MAKE_DEVICES)
 """Includes reading."""
 CHANGE = ALL_FIRST & ~RUN
-"""The rights of the first version that change something."""
+"""The permissions of the first version that change something."""
 
 REFER_SINCE, TRUNCATE_SINCE, SCOPES_SINCE = 2, 3, 6
 """Versions of Landlock, which came with Linux 5.19, 6.2 and 6.12."""
@@ -51,7 +51,9 @@ def forbid_new_privileges() -> None:
 
 
 class Ruleset:
-    """The exceptions to a refusal of ``access``, as far as a version of Landlock knows these.
+    """A Landlock ruleset that denies the file operations in ``access``, except where allowed.
+
+    Operations that Landlock version ``abi`` doesn't know stay unrestricted.
 
     :param scoped: whether to refuse other processes' abstract Unix sockets, too.
     :raises OSError: the kernel refused; also from the methods.
@@ -66,7 +68,7 @@ class Ruleset:
         self._descriptor = check_libc_result(created, "landlock_create_ruleset")
 
     def allow(self, descriptor: int, access: int) -> None:
-        """Grant rights on an open file, or on all that is below an open directory."""
+        """Grant permissions on an open file, or on all that is below an open directory."""
         if not stat.S_ISDIR(os.fstat(descriptor).st_mode):
             access &= _OF_FILES
         rule = struct.pack("=Qi", access & self._handled, descriptor)
@@ -84,7 +86,10 @@ class Ruleset:
 
 
 def check_libc_result(result: int, call: str) -> int:
-    """:raises OSError: a function of the C library has failed."""
+    """Return the result of a C library call, or raise its errno if the result is negative.
+
+    :raises OSError: a function of the C library has failed.
+    """
     if result < 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{call}: {os.strerror(number)}")

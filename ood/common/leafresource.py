@@ -11,6 +11,8 @@ from zope.interface import implementer
 
 @implementer(IResource)
 class LeafResource(ABC):
+    """Base class of Twisted web resources that have no children."""
+
     isLeaf = True
 
     @abstractmethod

@@ -8,7 +8,10 @@ class TooLongError(ValueError):
 
 
 class LineSplitter:
-    """:ivar limit_bytes: maximum length of a line."""
+    """Splits a stream of bytes into lines of limited length.
+
+    :ivar limit_bytes: maximum length of a line.
+    """
 
     def __init__(self, limit_bytes: int) -> None:
         self.limit_bytes = limit_bytes

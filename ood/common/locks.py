@@ -1,8 +1,8 @@
-"""Associates running work, at any call depth, with the cluster locks ("rights") it holds.
+"""Associates running work, at any call depth, with the cluster locks it holds.
 
-In a cluster, work that must not happen on two machines at once holds a right that can be lost. Its
-commands end with the right, and :func:`check_locks_held` stops it before each step that counts. A
-standalone machine holds no rights, so nothing here has an effect.
+In a cluster, work that must not happen on two machines at once holds a lock that can be lost. Its
+commands end with the lock, and :func:`check_locks_held` stops it before each step that counts. A
+standalone machine holds no locks, so nothing here has an effect.
 """
 
 from __future__ import annotations
@@ -16,25 +16,25 @@ from ood.errors import UnavailableError
 
 
 class LockLostError(UnavailableError):
-    """Another machine may be about to do the same work."""
+    """This machine has lost a cluster lock, so another may be about to do the same work."""
 
 
 class ClusterLock(Protocol):
-    """An exclusive right of this machine."""
+    """A cluster-wide exclusive lock that this machine holds, and may lose without a quorum."""
 
     @property
     def lost(self) -> bool:
-        """Whether the right was lost before its release; if so, it never returns."""
+        """Whether the lock was lost before its release; if so, it never returns."""
 
     def tie_process(self, pid: int, lost: Callable[[], None]) -> Callable[[], None]:
-        """Tie the session of ``pid`` to the right; return a function to call when it has ended.
+        """Tie the session of ``pid`` to the lock; return a function to call when it has ended.
 
-        :param lost: called when the right is lost, to end the processes. Any that remain are killed
-            before another machine can have the right, even if ood is dead or hangs.
+        :param lost: called when the lock is lost, to end the processes. Any that remain are killed
+            before another machine can have the lock, even if ood is dead or hangs.
         """
 
     def release(self) -> None:
-        """Give the right up."""
+        """Release the lock."""
 
 
 _held: ContextVar[tuple[ClusterLock, ...]] = ContextVar("rights", default=())
@@ -53,7 +53,9 @@ def hold_lock(lock: ClusterLock) -> Iterator[None]:
 
 
 def check_locks_held(locks: Sequence[ClusterLock] | None = None) -> None:
-    """:param locks: by default, those of the calling work.
+    """Check that none of the cluster locks has been lost.
+
+    :param locks: by default, those of the calling work.
     :raises LockLostError: one of them is lost.
     """
     if any(lock.lost for lock in (_held.get() if locks is None else locks)):
@@ -65,8 +67,9 @@ def check_locks_held(locks: Sequence[ClusterLock] | None = None) -> None:
 
 @contextmanager
 def tie_to_locks(pid: int, lost: Callable[[], None]) -> Iterator[Sequence[ClusterLock]]:
-    """Tie a command to the rights of the calling work, and yield them; see
-    :meth:`ClusterLock.guard`.
+    """Tie a command to the caller's cluster locks, so that it ends if one is lost; yield them.
+
+    See :meth:`ClusterLock.tie_process`.
 
     A command that starts after a loss isn't tied: it cleans up.
     """

@@ -43,7 +43,9 @@ class NetlinkError(Exception):
 
 
 class NetlinkMessage(NamedTuple):
-    """:ivar command: the generic command; 0 for messages of netlink itself.
+    """A decoded netlink message from the kernel.
+
+    :ivar command: the generic command; 0 for messages of netlink itself.
     :ivar error: errno of an acknowledgement (0 is success), None for other messages.
     :ivar payload: the attributes, after all headers.
     """
@@ -57,7 +59,7 @@ class NetlinkMessage(NamedTuple):
 
 
 def encode_attribute(kind: int, value: bytes) -> bytes:
-    """Encode an attribute, padded to four bytes."""
+    """Encode a netlink attribute, padded to four bytes."""
     length = len(value) + 4
     return _ATTRIBUTE.pack(length, kind) + value + b"\0" * (-length % 4)
 
@@ -69,6 +71,7 @@ def encode_request(family: int, command: int, flags: int, sequence: int, payload
 
 
 def decode_messages(data: bytes) -> Iterator[NetlinkMessage]:
+    """Yield the netlink messages in a datagram."""
     at, end = 0, len(data)
     while at < end:
         if end - at < HEADER_BYTES:
@@ -94,12 +97,12 @@ def _message(body: bytes, kind: int, flags: int, sequence: int) -> NetlinkMessag
 
 
 def decode_attributes(data: bytes) -> dict[int, bytes]:
-    """Decode attributes by type; the last of duplicates wins."""
+    """Decode netlink attributes by type; the last of duplicates wins."""
     return dict(iter_attributes(data))
 
 
 def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the type and value of each attribute."""
+    """Yield the type and value of each netlink attribute."""
     at, end = 0, len(data)
     unpack = _ATTRIBUTE.unpack_from
     while at + 4 <= end:
@@ -111,12 +114,12 @@ def iter_attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def encode_family_request(name: str, sequence: int) -> bytes:
-    """Encode the request for a generic family's number."""
+    """Encode the request that looks up a generic netlink family's ID by name."""
     wanted = encode_attribute(_FAMILY_NAME, name.encode() + b"\0")
     return encode_request(CONTROL_FAMILY, _GET_FAMILY, 0, sequence, wanted)
 
 
 def decode_family_id(message: NetlinkMessage) -> int:
-    """Decode the answer to :func:`encode_family_request`."""
+    """Return the generic netlink family ID in the reply to :func:`encode_family_request`."""
     number: int = _SHORT.unpack(decode_attributes(message.payload)[_FAMILY_ID])[0]
     return number

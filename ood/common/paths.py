@@ -1,4 +1,4 @@
-"""Names in ood's home, for the service and the command line.
+"""Names in the state directory, for the service and the command line.
 
 This module imports next to nothing, because ``ood`` has to start quickly.
 """
@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 SYSTEM_HOME = Path("/var/lib/ood")
-"""Home of root's service."""
+"""State directory of root's service."""
 
 DOCUMENT_FILE = "config.json"
 """The document; previous ones are in :data:`VERSIONS_DIRECTORY`."""
@@ -29,7 +29,7 @@ UPLOADS_DIRECTORY = "run/uploads"
 LOGS_DIRECTORY = "logs"
 APPS_DIRECTORY = "apps"
 SNAPSHOTS_DIRECTORY = "copies"
-"""Copies of apps' data from before updates and replacements."""
+"""Snapshots of apps' data from before updates and replacements."""
 MOVES_DIRECTORY = "moves"
 """Apps being moved to or from another machine."""
 BUILDS_DIRECTORY = "builds"
@@ -39,9 +39,9 @@ DEPLOYMENTS_FILE = "deployments.json"
 RENAMES_FILE = "renames.json"
 """The renames of apps, including one in progress."""
 ALERTS_DIRECTORY = "signs"
-"""Signs of a break-in, by app."""
+"""Intrusion alerts, by app."""
 AUDITS_DIRECTORY = "audits"
-"""The known holes of each app."""
+"""The known vulnerabilities of each app."""
 NOTIFY_DIRECTORY = "notify"
 """Undelivered notifications, and the service's last sign of life."""
 NODES_DIRECTORY = "nodes"
@@ -64,7 +64,7 @@ MEMBER_FILE = "cluster/member.json"
 CLUSTER_CERTIFICATES_FILE = "cluster/certificates.json"
 """The certificates that all machines had at their last synchronization."""
 KEEPALIVED_DIRECTORY = "cluster/keepalived"
-"""keepalived's files for floating addresses."""
+"""keepalived's files for floating IPs."""
 HISTORY_FILE = "history.sqlite"
 """The apps' statistics over hours and days."""
 FORMER_VALUES_FILE = "former-values.json"
@@ -74,7 +74,7 @@ HOME_PAGES_FILE = "home-pages.json"
 PROBLEMS_FILE = "problems.json"
 """The problems, and what was announced about them."""
 ACTIONS_FILE = "actions.sqlite"
-"""What was done, and by whom."""
+"""The history of actions, and who took them."""
 BACKUPS_DIRECTORY = "backups"
 """Keys and state of backups; see :mod:`ood.backups`."""
 SYSTEM_BACKUPS = Path("/var/backups/ood")
@@ -99,7 +99,7 @@ def short_socket_address(path: Path) -> Iterator[str]:
 
 
 def default_home() -> Path:
-    """Return the default home: OOD_HOME if set, otherwise one that depends on the user."""
+    """Return the default state directory: OOD_HOME if set, else one that depends on the user."""
     named = os.environ.get("OOD_HOME")
     if named:
         return Path(named)
@@ -112,9 +112,10 @@ def default_backup_location(home: Path) -> Path:
 
 
 def recovery_key_path(home: Path, repository: str) -> Path:
-    """Return the file with the recovery key for a place.
+    """Return the file with the recovery key for a backup repository.
 
-    The default place contains its own key, so that backups can be restored after the home is lost.
+    The default repository contains its own key, so that backups can be restored after the state
+    directory is lost.
     """
     if repository == str(default_backup_location(home)):
         return Path(repository) / "recovery.key"

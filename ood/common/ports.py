@@ -11,6 +11,6 @@ BLOCK_PORTS = 1000
 
 
 def first_port_to_try(usual: int) -> int:
-    """Return where the search for a free port begins."""
+    """Return where to start searching for a free port: ``usual``, unless a test sets a range."""
     block = os.environ.get(PORT_BLOCK)
     return int(block) + usual % BLOCK_PORTS if block else usual

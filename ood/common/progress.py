@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 @dataclass(eq=False)
 class ProgressMeter:
-    """How far a task has got. Any thread may set the numbers, as often as it likes.
+    """The progress of a task in bytes and files; any thread may update it at any rate.
 
     :ivar task: what is being done, such as ``copying files``.
     :ivar total_bytes: may be an estimate; 0 if unknown. The same goes for ``total_files``.
@@ -40,7 +40,10 @@ _observer: ContextVar[Observer] = ContextVar("progress", default=nullcontext)
 def track_progress(
     task: str, *, total_bytes: int = 0, total_files: int = 0, poll: Callable[[], int] | None = None
 ) -> Iterator[ProgressMeter]:
-    """Report a task while the block runs. Enter it in the reactor's thread; tasks may overlap."""
+    """Yield a meter through which a block reports its progress to the waiting command.
+
+    Enter it in the reactor's thread; tasks may overlap.
+    """
     meter = ProgressMeter(task, total_bytes, total_files, poll)
     with _observer.get()(meter):
         yield meter
@@ -48,7 +51,7 @@ def track_progress(
 
 @contextmanager
 def observe_progress(observer: Observer) -> Iterator[None]:
-    """Show ``observer`` the tasks of a block, and of the coroutines that it starts."""
+    """Pass ``observer`` the progress meters of a block, and of the coroutines that it starts."""
     before = _observer.get()
     _observer.set(observer)
     try:

@@ -1,4 +1,4 @@
-"""Small files with state that parts of ood keep between runs."""
+"""Small files with state that subsystems keep between runs."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def _write(path: Path, content: object, *, durable: bool) -> None:
 
 
 class RecordFile(Generic[R]):
-    """Stores a record; an unreadable file counts as empty.
+    """Keeps one record in a JSON file; an unreadable file counts as empty.
 
     :param kind: the record's type, with a default for each value.
     """
@@ -69,7 +69,7 @@ class RecordFile(Generic[R]):
 
 
 class RecordList(Generic[R]):
-    """Stores the last ``length`` records, without waiting for the disk; read on first use."""
+    """Keeps the last ``length`` records in a JSON file, read on first use and not synced."""
 
     def __init__(self, path: Path, kind: type[R], length: int) -> None:
         self._path = path

@@ -36,7 +36,7 @@ def log_on_error(failure: str, *others: type[Exception]) -> Iterator[None]:
 
 @contextmanager
 def append_error_to(original: BaseException, failure: str) -> Iterator[None]:
-    """Clean up after ``original``; if the block fails too, append ``failure`` to its message.
+    """Wrap a cleanup block; if it fails, append ``failure`` to the message of ``original``.
 
     The failure is also logged, because a cancelled command has no caller to read the message.
     """

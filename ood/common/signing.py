@@ -28,6 +28,7 @@ CA_KEY_USAGE = x509.KeyUsage(
 
 
 def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+    """Serialize a private key as unencrypted PKCS #8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -44,6 +45,7 @@ def certificate_builder(
     *,
     backdated: timedelta = BACKDATED,
 ) -> x509.CertificateBuilder:
+    """Return an X.509 builder with the names, public key, serial number and validity set."""
     return (
         x509.CertificateBuilder()
         .subject_name(_named(subject))

@@ -1,4 +1,4 @@
-"""Faster time, so that tests needn't sit out the periods for which ood watches something."""
+"""Speeds up monitoring intervals and probation periods in tests."""
 
 from __future__ import annotations
 
@@ -34,11 +34,14 @@ class _FastClock:
 
 
 def monitoring_clock(clock: IReactorTime) -> IReactorTime:
-    """Return the clock for intervals of watching. Timeouts of real work need the real one."""
+    """Return the clock for monitoring intervals, which tests can speed up.
+
+    Timeouts of real work need the real clock.
+    """
     speed = os.environ.get(SPEED)
     return _FastClock(clock, float(speed)) if speed else clock
 
 
 def scaled_wait_seconds(seconds: float) -> float:
-    """Return the real duration of a period for which a command watches an app."""
+    """Return a waiting period, shortened if a test has set ``OOD_WAIT_SPEED``."""
     return seconds / float(os.environ.get(WAIT_SPEED) or 1)

@@ -30,7 +30,9 @@ CACHE_KIB = 256
 
 
 class SqliteFile:
-    """Opened on first use; a file that isn't a database of this version is renamed.
+    """An SQLite database of ood's own, whose transactions run in a thread, one at a time.
+
+    It is opened on first use; a file that isn't a database of this version is renamed.
 
     :param title: what it contains, for messages.
     :param tables: statements that create missing tables.
@@ -48,7 +50,10 @@ class SqliteFile:
         self._failing = False
 
     async def read(self, work: Callable[[sqlite3.Connection], T]) -> T:
-        """:raises UnavailableError: the file can't be read."""
+        """Run ``work`` in a transaction, and return its result.
+
+        :raises UnavailableError: the file can't be read.
+        """
         try:
             found: T = await self._lock.run(self._in_thread, self._transaction, work)
         except (OSError, sqlite3.Error) as error:
@@ -56,7 +61,10 @@ class SqliteFile:
         return found
 
     async def write(self, work: Callable[[sqlite3.Connection], object]) -> bool:
-        """Return whether the transaction was committed; of a run of failures, log the first."""
+        """Run ``work`` in a transaction; return whether it was committed.
+
+        Only the first of consecutive failures is logged.
+        """
         try:
             await self._lock.run(self._in_thread, self._transaction, work)
         except (OSError, sqlite3.Error) as error:

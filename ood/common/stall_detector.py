@@ -18,7 +18,7 @@ a waiting program's housekeeping.
 
 
 class StallDetector:
-    """Watches a program that transfers data, and its helpers, such as ssh.
+    """Detects a stalled transfer from the activity of a program and its helpers, such as ssh.
 
     What the program itself writes doesn't count, because it may keep reporting its state.
 

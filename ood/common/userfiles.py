@@ -8,7 +8,7 @@ access what that user can.
 Linux has a separate identity for each thread, so other threads aren't affected. Operations in a
 ``with`` block must end within it: no ``await`` and no new thread.
 
-If ood doesn't run as root, its own rights apply, and the identity stays the same.
+If ood doesn't run as root, its own permissions apply, and the identity stays the same.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ LINKS_MAX = 40
 NOBODY = 65534
 """Id of a user and group that own nothing, on every Linux."""
 READ_ONLY_MODE = 0o1570
-"""Mode of a sealed release (``ood.system.readonly``). It is root's, but its app has chosen every
+"""Mode of a read-only release (``ood.system.readonly``). It is root's, but its app has chosen every
 name and link in it, so it counts as the app's here. Nobody uses this mode for anything else.
 """
 
@@ -56,7 +56,7 @@ process.
 
 
 class UserIdentity(NamedTuple):
-    """User and groups whose rights apply to file access."""
+    """User and groups whose permissions apply to file access."""
 
     uid: int
     gid: int
@@ -82,7 +82,7 @@ def _identity_of(uid: int, _changed: tuple[int, ...]) -> UserIdentity:
 
 
 def user_of_group(gid: int) -> int:
-    """Return the user who has this primary group, and its name; otherwise nobody."""
+    """Return the ID of the user whose same-named primary group is ``gid``; else nobody's ID."""
     return _user_of_group(gid, _accounts_changed())
 
 
@@ -96,12 +96,12 @@ def _user_of_group(gid: int, _changed: tuple[int, ...]) -> int:
 
 
 def is_read_only_release(status: os.stat_result) -> bool:
-    """Whether this is the directory of a sealed release."""
+    """Whether this is the directory of a read-only release."""
     return status.st_mode == stat.S_IFDIR | READ_ONLY_MODE and status.st_uid == 0 != status.st_gid
 
 
 def effective_owner(status: os.stat_result) -> int:
-    """Return the owner of a file, or the app's user if it is a sealed release."""
+    """Return the owner of a file, or the app's user if it is a read-only release."""
     return user_of_group(status.st_gid) if is_read_only_release(status) else status.st_uid
 
 
@@ -164,8 +164,8 @@ def open_parent(
 ) -> Iterator[tuple[int, str]]:
     """Yield the open directory that really contains ``path``, and the name there.
 
-    Within the block this thread has the rights of the user who can change the path. Use the name
-    with ``dir_fd``, and never follow links: a file may have been replaced by one.
+    Within the block this thread has the permissions of the user who can change the path. Use the
+    name with ``dir_fd``, and never follow links: a file may have been replaced by one.
 
     :param follow: whether to follow ``path`` itself if it is a link.
     :param keys: whether to allow root's own files and links in users' directories, such as a key
@@ -253,11 +253,11 @@ class _Walk:
         except PermissionError:
             if not self.privileges.is_root or self._status.st_uid == 0:
                 raise
-        self.privileges.switch_to(identity_of(self._status.st_uid))  # root has no rights on NFS
+        self.privileges.switch_to(identity_of(self._status.st_uid))  # NFS denies root access
         return os.open(name, PATH_FLAGS, dir_fd=self.directory)
 
     def keeper(self, directory: os.stat_result) -> int:
-        """Return whose directory this is, and remember a sealed release on the way."""
+        """Return whose directory this is, and remember a read-only release on the way."""
         if is_read_only_release(directory):
             self._release_gid = directory.st_gid
         return effective_owner(directory)
@@ -278,7 +278,7 @@ class _Walk:
         self.uid = uid or self.uid
 
     def drop_privileges(self) -> None:
-        """Switch to the rights of the user who can change the found entry."""
+        """Switch to the permissions of the user who can change the found entry."""
         if self.privileges.is_root and self.uid != 0:
             gid = self._release_gid
             is_orphan = gid and self.uid == NOBODY  # as in a backup from another machine
@@ -295,7 +295,7 @@ def _names(path: str) -> list[str]:
 def open_directory(path: str | os.PathLike[str]) -> Iterator[int]:
     """Yield the open directory ``path``.
 
-    Within the block this thread has the rights of the user who can change its content.
+    Within the block this thread has the permissions of the user who can change its content.
 
     :raises OSError: it doesn't exist, or that user can't read it.
     """
@@ -323,7 +323,7 @@ def open_file(
     *,
     keys: bool = False,
 ) -> int:
-    """Open a regular file; return its descriptor.
+    """Open a regular file as the user who controls its path; return the descriptor.
 
     :param keys: as for :func:`open_parent`.
     :raises OSError: the user who can change the path may not open it, or it isn't a regular file.
@@ -340,7 +340,7 @@ def open_file(
 
 
 def read_file(path: str | os.PathLike[str], bytes_max: int) -> bytes:
-    """Return the beginning of a regular file.
+    """Read the beginning of a regular file, as the user who controls its path.
 
     :param bytes_max: maximum size to read; -1 for all.
     :raises OSError: as for :func:`open_file`.
@@ -350,7 +350,7 @@ def read_file(path: str | os.PathLike[str], bytes_max: int) -> bytes:
 
 
 def status(path: str | os.PathLike[str]) -> os.stat_result:
-    """Return the status of ``path``.
+    """Return ``os.stat`` of ``path``, accessed as the user who controls the path.
 
     :raises OSError: it doesn't exist, or the user who can change the path can't access it.
     """
@@ -406,7 +406,7 @@ def owner_of(path: str | os.PathLike[str]) -> int:
 
 @contextmanager
 def as_user_of(path: str | os.PathLike[str]) -> Iterator[None]:
-    """Run the block with the file rights of the user who can change ``path``.
+    """Run the block with the file permissions of the user who can change ``path``.
 
     :raises OSError: the path doesn't exist.
     """

@@ -17,7 +17,7 @@ WAITING_MAX = 1024
 
 
 class UnavailableReason(NamedTuple):
-    """Why requests don't wait for an app.
+    """The reason why an app's requests are refused instead of waiting for a worker.
 
     :ivar retry_seconds: time until ood starts the app again; 0 if it doesn't.
     """
@@ -27,7 +27,7 @@ class UnavailableReason(NamedTuple):
 
 
 class WaitingRequests:
-    """Waiting requests of one app.
+    """A bounded queue of requests that wait, with a timeout, for an app to become available.
 
     :ivar seconds: maximum time for future requests.
     :param refusal: returns the error after a timeout.
@@ -78,7 +78,7 @@ class WaitingRequests:
 
 
 class Waiters:
-    """Callers that wait for a condition."""
+    """A list of Deferreds that wait for one event, and are fired or failed together."""
 
     def __init__(self) -> None:
         self._waiting: list[Deferred[None]] = []
