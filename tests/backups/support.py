@@ -44,8 +44,8 @@ from ood.model.schema import changed_settings
 from ood.model.status import AppStatus
 from ood.snapshots.service import backup_saver
 from ood.store.config_file import FileStore
-from ood.system import file_copier
-from ood.system.file_copier import is_recent_timestamp
+from ood.system import live_copy
+from ood.system.live_copy import is_recent_timestamp
 from tests.backups.quick import KEY, make_repository
 from tests.snapshots.support import Machine as DataMachine
 
@@ -260,7 +260,7 @@ class AppBackupCase(BackupCase):
         """Give ood's home 40 MB, and keep the backups on another disk."""
         if os.geteuid() != 0:
             raise SkipTest("only root can mount a small disk")
-        self.patch(file_copier, "SPACE_CHECK_BYTES", 0)
+        self.patch(live_copy, "SPACE_CHECK_BYTES", 0)
         (home := self.top / "home").mkdir()
         subprocess.run(
             ["mount", "-t", "tmpfs", "-o", "size=40m,mode=711", "tmpfs", home], check=True

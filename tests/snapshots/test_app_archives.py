@@ -36,7 +36,7 @@ from ood.snapshots.restoring.data_replacer import HELD
 from ood.snapshots.restoring.recovery import RETRY_SECONDS
 from ood.snapshots.restoring.restore_checks import DamagedSavedAppError
 from ood.snapshots.saved_app import SavedAppDirectory
-from ood.system import file_copier
+from ood.system import live_copy
 from ood.system.accounts import find_account
 from tests.snapshots.support import NEW, OLD, LineDatabases, LineEngine, Machine
 
@@ -354,8 +354,8 @@ class LoadTests(SiteDataCase):
         """The copy of an SQLite database leaves room on the disk, as that of any other file."""
         data = self.machine.apps / "shop/data"
         self.machine.note(data / "notes.db", "x" * 200_000)
-        self.patch(file_copier, "SPACE_CHECK_BYTES", 0)
-        self.patch(file_copier, "unreserved_bytes", lambda _: 100_000)
+        self.patch(live_copy, "SPACE_CHECK_BYTES", 0)
+        self.patch(live_copy, "unreserved_bytes", lambda _: 100_000)
         self.failureResultOf(Deferred.fromCoroutine(self.keep()), NoRoomError)
 
     def test_no_room_for_dump(self) -> None:

@@ -24,7 +24,7 @@ from ood.snapshots.copying import tree_jobs
 from ood.snapshots.copying.tree_copier import NoRoomError
 from ood.snapshots.saved_app import FORMAT, PLAIN_FORMAT, SavedAppDirectory
 from ood.snapshots.service import snapshot_taker
-from ood.system import file_copier
+from ood.system import live_copy
 from tests.snapshots.support import OLD, LineDatabases, Machine, StagingLineEngine
 from tests.snapshots.test_app_archives import SiteDataCase
 from tests.support.ood import wait_until
@@ -56,7 +56,7 @@ class SnapshotCase(SiteDataCase):
 
 class FileTests(SnapshotCase):
     def check_difference_is_added(self) -> None:
-        self.patch(file_copier, "CHANGING_SECONDS", 0)
+        self.patch(live_copy, "CHANGING_SECONDS", 0)
 
         async def update() -> Path:
             async with self.sites.copying_ahead("shop"):

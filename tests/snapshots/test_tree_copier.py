@@ -33,7 +33,7 @@ from ood.snapshots.copying.tree_copier import (
 )
 from ood.snapshots.copying.unchanged_files import FileIndex, ReusableFiles
 from ood.snapshots.replaceable_directory import open_app_directory
-from ood.system import file_copier
+from ood.system import live_copy
 from tests.support.ood import wait_until
 
 SITE, OTHER = 61_001, 61_002
@@ -267,7 +267,7 @@ class TreeTests(CopyingCase):
 
     def test_later_copy_hard_links_only_unchanged_files(self) -> None:
         """A later copy hard-links only unchanged files, even if an mtime has been reset."""
-        self.patch(file_copier, "CHANGING_SECONDS", 0)
+        self.patch(live_copy, "CHANGING_SECONDS", 0)
         for name in ("kept", "changed"):
             (self.site / name).write_text("1")
             os.utime(self.site / name, (1, 1))
@@ -302,7 +302,7 @@ class DifferenceTests(CopyingCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.patch(file_copier, "CHANGING_SECONDS", 0)
+        self.patch(live_copy, "CHANGING_SECONDS", 0)
 
     def tick(self) -> None:
         """Wait until the kernel's coarse clock gives a change another ctime."""

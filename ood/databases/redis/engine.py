@@ -53,7 +53,7 @@ from ood.databases.server_process import (
 from ood.errors import MissingPackagesError, UnavailableError
 from ood.interfaces.data import IMeasuringEngine, IPasswordRotationEngine, IStagingEngine
 from ood.model.logins import SECRET_FILE, ClientProgram, Login
-from ood.system.file_copier import FileCopier
+from ood.system.live_copy import FileCopier
 
 NAMES = ("redis", "valkey")
 """Names of programs, packages and users, by preference: Valkey can't read Redis 8's data."""

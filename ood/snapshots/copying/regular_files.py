@@ -27,8 +27,8 @@ from ood.snapshots.copying.sqlite import DamagedDatabaseError, UnreadableDatabas
 from ood.snapshots.copying.suspend import suspend_processes
 from ood.snapshots.copying.unchanged_files import FileIndex, ReusableFiles, version_to_record
 from ood.system.elf import is_program
-from ood.system.file_copier import CHANGING_SECONDS, NEW_FILE_FLAGS, FileCopier, seconds_since
 from ood.system.filecopy import link_open_file
+from ood.system.live_copy import CHANGING_SECONDS, NEW_FILE_FLAGS, FileCopier, seconds_since
 from ood.system.readonly import is_read_only_file
 
 Owner = tuple[int, int]

@@ -16,8 +16,8 @@ from pathlib import Path
 from urllib.parse import unquote_to_bytes
 
 from ood.common.atomic import replace_file
-from ood.system.file_copier import is_recent_timestamp
 from ood.system.filecopy import have_same_content, link_open_file
+from ood.system.live_copy import is_recent_timestamp
 
 INDEX = ".index"
 """Suffix of the file beside the copy of a tree that holds its index."""

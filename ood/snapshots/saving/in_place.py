@@ -33,7 +33,7 @@ from ood.snapshots.copying.backed_up_files import (
 )
 from ood.snapshots.copying.tree_copier import DEPTH_MAX, is_multifile_database
 from ood.system.elf import is_program
-from ood.system.file_copier import is_recent_timestamp
+from ood.system.live_copy import is_recent_timestamp
 from ood.system.nofollow import link_to
 
 PAGE_BYTES_MIN = 512
