@@ -1,4 +1,4 @@
-"""Messages, help and the manual use the glossary's terms."""
+"""Code, messages, help and the manual use the glossary's terms."""
 
 from __future__ import annotations
 
@@ -28,6 +28,17 @@ KEPT = re.compile(
 USER_PAGES = (ROOT / "README.md", *ROOT.glob("docs/guides/*.md"), *ROOT.glob("docs/reference/*.md"))
 _NAMES = re.compile(r"`[^`]*`|(?m:^Aliases: .*)")
 """Released names keep their spelling."""
+RETIRED_IN_CODE = {
+    "confiner",
+    "confinement",
+    "guard",
+    "guards",
+    "hole",
+    "holes",
+    "majority",
+    "rights",
+}
+RELEASED_IN_CODE = {"AppConfinement", "ConfinementStatus", "confinement", "get_confinement"}
 
 
 def messages(module: Path) -> Iterator[str]:
@@ -50,6 +61,22 @@ class VocabularyTests(SynchronousTestCase):
             for text in messages(module)
             if RETIRED.search(text) and not KEPT.search(text)
         ]
+        self.assertEqual(found, [])
+
+    def test_modules_classes_and_functions_use_no_retired_term(self) -> None:
+        found = [
+            f"{module.relative_to(ROOT)}: {name}"
+            for module in ROOT.glob("ood/**/*.py")
+            if "raft" not in module.parts
+            for name in (module.stem, *re.findall(r"(?:class|def) (\w+)[(:]", module.read_text()))
+            if RETIRED_IN_CODE.intersection(map(str.lower, re.findall("[A-Z]?[a-z]+", name)))
+            and name not in RELEASED_IN_CODE
+        ]
+        self.assertEqual(found, [])
+
+    def test_docstrings_begin_with_a_summary(self) -> None:
+        field = re.compile(r'""":(param|[ic]var|raises|returns?)\b')
+        found = [module for module in ROOT.glob("ood/**/*.py") if field.search(module.read_text())]
         self.assertEqual(found, [])
 
     def test_manual_and_help_use_no_retired_term(self) -> None:

@@ -38,7 +38,7 @@ class BuildsTests(ApiCase):
     def test_follower_gets_earlier_output_then_live_output(self) -> None:
         """A follower gets earlier output, then live output, then the build's final state."""
         (build,) = self.ask("GET", BUILDS).value["builds"]
-        self.assertEqual(self.api.extras()["builds"], [build])
+        self.assertEqual(json.loads(json.dumps(self.api.extras()))["builds"], [build])
         path = f"{BUILDS}/{build['name']}"
         sent = self.send("GET", path)
         self.treq.flush()

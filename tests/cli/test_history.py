@@ -86,7 +86,8 @@ class FilesCase(CliCase):
     def lines(self, begin: int, end: int, stream: str = "out", worker: int = 0) -> bytes:
         """Return a line for each minute."""
         return b"".join(
-            f"{to_rfc3339(START + timedelta(minutes=number))} {worker} {stream} line {number}\n".encode()
+            f"{to_rfc3339(START + timedelta(minutes=number))} "
+            f"{worker} {stream} line {number}\n".encode()
             for number in range(begin, end)
         )
 

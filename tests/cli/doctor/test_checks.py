@@ -75,7 +75,7 @@ def a_certificate(**values: Any) -> dict[str, Any]:
 def confined(*, landlock: int = 6, fault: str = "", **app: Any) -> dict[str, Any]:
     values = {"name": "shop", "state": "on", "own_user": True, "released": True, "sealed": True}
     shop = AppSandboxStatus(**{**values, **app})
-    return {"confinement": SandboxStatus(landlock=landlock, ports_fault=fault, apps=(shop,))}
+    return {"sandbox": SandboxStatus(landlock=landlock, ports_fault=fault, apps=(shop,))}
 
 
 WITH_POSTFIX = {**confined(), "forwarder": "Postfix"}
