@@ -22,8 +22,8 @@ class SeedTests(CliCase):
 
     def test_every_example_succeeds_and_is_stored(self) -> None:
         """Every example succeeds, and its changes are stored."""
-        self.ood("init", "testapp", "--cwd", "/", "--script", "x.js")
-        self.ood("init", "example.com", "--cwd", "/", "--script", "x.js")
+        self.ood("init", "testapp", "--cwd", "/srv", "--script", "x.js")
+        self.ood("init", "example.com", "--cwd", "/srv", "--script", "x.js")
         for line in (
             "help status",
             "help config",
@@ -56,7 +56,7 @@ class VerbTests(CliCase):
 
     def test_failure_of_one_app_does_not_stop_the_rest(self) -> None:
         """Commands accept several apps or ``all``, and one failure doesn't stop the rest."""
-        self.ood("init", "blog", "--cwd", "/", "--script", "x")
+        self.ood("init", "blog", "--cwd", "/srv", "--script", "x")
         result = self.ood("start", "blog", "lost", "shop.example")
         self.assertEqual((result.status, result.out.count("is online")), (1, 2))
         self.assertIn("1 app failed: lost", result.err)
@@ -77,7 +77,7 @@ class VerbTests(CliCase):
         status = self.controller.status
         advice = Advice(text="only 200 MB are free", key="instances", value="0-1")
         self.controller.status = lambda name: [replace(status(name)[0], advice=(advice,))]
-        said = self.ood("init", "blog", "--cwd", "/", "--script", "x").out
+        said = self.ood("init", "blog", "--cwd", "/srv", "--script", "x").out
         self.assertIn("only 200 MB are free: ood config -a blog -s instances 0-1", said)
 
     def test_scale_shows_advice_with_the_command_that_applies_it(self) -> None:
@@ -108,7 +108,7 @@ class VerbTests(CliCase):
             "config --json",
             "config --json --get httpPort",
             "config --json -s httpPort 81",
-            "init blog --cwd / --script x --json",
+            "init blog --cwd /srv --script x --json",
             "delete blog --json",
         ):
             result = self.ood(*line.split())
@@ -175,7 +175,7 @@ class InitTests(CliCase):
 
     def test_every_option_reaches_the_configuration(self) -> None:
         line = (
-            "init blog --cwd / --script run.sh --interpreter none --instances max"
+            "init blog --cwd /srv --script run.sh --interpreter none --instances max"
             " --domain a.example --domain *.b.example"
             " --user nobody --env A=1 --env B=x=y --port 4000 --default --node system"
         )
@@ -199,7 +199,7 @@ class InitTests(CliCase):
 
     def test_malformed_options_are_usage_errors(self) -> None:
         for line in ("--env A", "--env =x", "--interpreter python3"):
-            self.assertEqual(self.ood("init", "blog", "--cwd", "/", *line.split()).status, 2, line)
+            self.assertEqual(self.ood("init", "blog", "--cwd", "/srv", *line.split()).status, 2, line)
 
     def test_missing_dependencies_suggest_deploy(self) -> None:
         """If dependencies aren't installed, ``init`` suggests ``ood deploy``."""
@@ -214,7 +214,7 @@ class ConfigTests(CliCase):
         for line in (
             "config -a shop.example -s instances 2",
             "config -s accessLog json",
-            "init blog.example --script x.js --cwd /",
+            "init blog.example --script x.js --cwd /srv",
             "start shop.example",
             "scale shop.example 3",
             "maintenance shop.example on",
@@ -373,7 +373,7 @@ class StatusTests(CliCase):
 
     def test_apps_are_listed_in_the_order_of_the_arguments(self) -> None:
         for name in ("blog", "api"):
-            self.ood("init", name, "--cwd", "/", "--script", "x")
+            self.ood("init", name, "--cwd", "/srv", "--script", "x")
         lines = self.ood("status", "shop.example", "api").out.splitlines()
         self.assertEqual([line.split()[0] for line in lines[1:3]], ["shop.example", "api"])
         self.assertNotIn("blog", "".join(lines))

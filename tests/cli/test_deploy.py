@@ -67,9 +67,9 @@ class DeployTests(CliCase):
         settings = ("-s", "script", "job.js", "-s", "ref", "v2", "-s", "directory", "jobs")
         self.ood("init", "report", "https://git.example/report.git", *settings)
         self.assertEqual(orders, [("v2", {"script": "job.js", "directory": "jobs"})])
-        self.ood("init", "blog", "-s", "cwd", "/usr", "-s", "script", "x.js")
+        self.ood("init", "blog", "-s", "cwd", "/srv", "-s", "script", "x.js")
         blog = self.controller.document.apps["blog"]
-        self.assertEqual((blog.cwd, blog.script), ("/usr", "x.js"))
+        self.assertEqual((blog.cwd, blog.script), ("/srv", "x.js"))
 
     def test_failure_has_a_line_for_each_detail_and_remedy(self) -> None:
         error = ReleaseError("npm failed", ("look", Remedy("or list it", "ls -l")))

@@ -27,7 +27,7 @@ from ood.errors import OodError
 output = Output(sys.stdout, sys.stderr)
 run_coroutine(lambda: install_package(output, DebianPackage("ood-slow"), OodError("not here")))
 """
-CONTROL = """DebianPackage: ood-slow
+CONTROL = """Package: ood-slow
 Version: 1
 Architecture: all
 Maintainer: Test <test@example.com>

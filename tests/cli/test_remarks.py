@@ -19,7 +19,7 @@ class RemarkTests(CliCase):
 
     def test_problem_shared_by_many_apps_is_reported_once(self) -> None:
         for number in range(4):
-            self.ood("init", f"app{number}", "--cwd", "/", "--script", "x")
+            self.ood("init", f"app{number}", "--cwd", "/srv", "--script", "x")
         self.controller.trouble = ("the disk is full",)
         found = [line for line in self.ood("status").out.splitlines() if "disk" in line]
         self.assertEqual(found, ["app0, app1, app2 and 2 more: the disk is full"])

@@ -132,7 +132,7 @@ GET /1 was being served.
     def test_latest_deaths_of_all_apps_are_shown_without_an_app_name(self) -> None:
         self.assertEqual(self.ood("why").out, "No worker has crashed.\n")
         self.controller.dead = DeathList(deaths=(DEATH,))
-        self.ood("init", "blog", "--cwd", "/", "--script", "x")
+        self.ood("init", "blog", "--cwd", "/srv", "--script", "x")
         found = self.ood("why", "--json").value["deaths"]
         self.assertEqual([one["app"] for one in found], ["shop.example", "blog"])
         self.assertEqual(self.ood("why", "-n", "1").out.count("exited with status 1"), 1)
