@@ -95,6 +95,13 @@ class MovesTests(SynchronousTestCase):
             [ConnectionMove(0, 1, 0.5), ConnectionMove(2, 3, 1 / 3)], plan_moves(loads)
         )
 
+    def test_moves_go_on_after_one_whose_last_sample_was_even(self) -> None:
+        policy = RebalancePolicy()
+        uneven, even = [ProcessLoad(2000), ProcessLoad(0)], [ProcessLoad(500)] * 2
+        samples = [*[uneven] * 4, even, *[uneven] * 5]
+        moved = [index for index, loads in enumerate(samples) if policy.observe(loads)]
+        self.assertEqual(moved, [4, 9])
+
     def test_nothing_to_do(self) -> None:
         """Small differences and low request rates are treated as noise."""
         for requests in ([], [0, 0], [1000], [1000, 1200], [12, 2], [100, 60]):

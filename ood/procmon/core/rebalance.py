@@ -143,7 +143,7 @@ class RebalancePolicy:
         """Reset the samples, and back off while moves have no effect."""
         requests = [load.requests for load in loads]
         difference = (max(requests) - min(requests)) / max(sum(requests), 1)
-        ineffective = SAME < difference / self._difference < 1 / SAME
+        ineffective = SAME * self._difference < difference < self._difference / SAME
         self._pause = min(2 * self._pause, PAUSE_SAMPLES_MAX) if ineffective else UNEVEN_SAMPLES
         self._difference = difference
         self._samples.clear()
