@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from shlex import quote
@@ -24,8 +23,6 @@ UNSAVED_SECONDS = 60.0
 """Time in which a full disk is found, which is the usual cause."""
 DATABASE_SECONDS = 60.0
 """Time in which a database server that is down becomes a problem."""
-_FAILED_APP = re.compile(r"(?:^|; )([^:;]+): ")
-"""The error of a backup names each app that wasn't saved."""
 UNASKED_BACKUP_SECONDS = 5 * 3600.0
 """Backups that ood makes unasked are a problem once all of a night's attempts have failed."""
 CERTIFICATES_PER_SECOND = 8
@@ -111,8 +108,9 @@ def backup_troubles(
     what = "are overdue" if status.state == LATE else f"have failed: {status.error}{hint}"
     cause = f"{with_full_stop(f'Backups {what}')} {_last_good(status)}"
     is_test = status.state != LATE and status.good and status.good == status.tried
-    apps = () if status.state == LATE else tuple(_FAILED_APP.findall(status.error))
-    behind = apps if all(map(has_database, apps)) else ()
+    # A failure of the whole backup, as of its repository, is every app's error too.
+    apps = tuple(name for name, app in status.apps.items() if app.error not in {"", status.error})
+    behind = apps if not is_test and all(map(has_database, apps)) else ()
     seconds = DATABASE_SECONDS if behind else 0.0
     yield Trouble(
         kind="backup",

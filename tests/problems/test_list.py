@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import NotFoundError
 from ood.events.bus import Event, EventBus
-from ood.model.data.backups import BackupStatus
+from ood.model.data.backups import AppBackup, BackupStatus
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems import state_sources
 from ood.problems.probe import PeriodicProbe
@@ -210,15 +210,16 @@ class FoldingTests(ListCase):
         self.assertEqual(self.told(), ["errors began", "crash began"])
 
     def test_database_stands_for_a_backup_that_fails_only_for_its_sites(self) -> None:
-        def backup(error: str) -> Trouble:
-            status = BackupStatus(state="failed", place="/b", wanted=True, error=error)
+        def backup(*names: str) -> Trouble:
+            apps = dict.fromkeys(names, AppBackup(state="failed", error="can't connect"))
+            status = BackupStatus(state="failed", place="/b", wanted=True, error="-", apps=apps)
             return next(
                 state_sources.backup_troubles(status, lambda name: name in ("shop", "wiki"))
             )
 
-        self.have(HOUR, DATABASE, backup("shop: can't connect: refused; 2 others are saved"))
+        self.have(HOUR, DATABASE, backup("shop"))
         self.assertEqual(self.told(), ["database began"])
-        self.have(HOUR, DATABASE, backup("shop: can't connect; wiki: a table is damaged"))
+        self.have(HOUR, DATABASE, backup("shop", "wiki"))
         self.assertEqual(self.told(), ["database began", "backup began"])
 
     def test_symptoms_of_an_app_are_one_problem(self) -> None:
