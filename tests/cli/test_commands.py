@@ -199,7 +199,9 @@ class InitTests(CliCase):
 
     def test_malformed_options_are_usage_errors(self) -> None:
         for line in ("--env A", "--env =x", "--interpreter python3"):
-            self.assertEqual(self.ood("init", "blog", "--cwd", "/srv", *line.split()).status, 2, line)
+            self.assertEqual(
+                self.ood("init", "blog", "--cwd", "/srv", *line.split()).status, 2, line
+            )
 
     def test_missing_dependencies_suggest_deploy(self) -> None:
         """If dependencies aren't installed, ``init`` suggests ``ood deploy``."""

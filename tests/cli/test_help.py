@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 from collections import Counter
 from collections.abc import Iterator
@@ -29,6 +30,16 @@ def every_command(group: click.Group | None = None) -> Iterator[click.Command]:
 
 
 class HelpTests(CliCase):
+    def test_each_function_accepts_the_options_of_its_command(self) -> None:
+        """click passes them by name, which mypy can't check."""
+        for command in every_command():
+            if not isinstance(command, click.Group):
+                names = [option.name for option in command.params if option.expose_value]
+                try:
+                    inspect.signature(command.callback).bind("context", **dict.fromkeys(names))
+                except TypeError as error:
+                    self.fail(f"{command.name}: {error}")
+
     def test_each_command_is_listed_in_exactly_one_section(self) -> None:
         _ = [*every_command()]  # commands are loaded lazily
         listed = Counter(name for names in SECTIONS.values() for name in names)

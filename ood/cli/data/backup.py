@@ -44,7 +44,9 @@ TO = click.option(
     metavar="REPOSITORY",
     help="Store backups here from now on: a directory, sftp://USER@HOST/PATH, s3:… or rclone:…",
 )
-FROM = click.option("--from", "place", metavar="REPOSITORY", help="Backup repository to read from.")
+FROM = click.option(
+    "--from", "repository", metavar="REPOSITORY", help="Backup repository to read from."
+)
 
 backup = group(
     "backup",
@@ -204,7 +206,7 @@ async def restore(
     session: CommandContext,
     *,
     sites: Sequence[str],
-    place: str | None,
+    repository: str | None,
     key_file: str | None,
     at: str | None,
     machine: str | None,
@@ -224,14 +226,14 @@ async def restore(
     if path and (files or len(sites) != 1 or len(path) != 1 or not path[0]):
         raise click.UsageError("--path takes one APP and one PATH, without --files")
     order = {
-        "place": absolute_source(place) or "",
+        "place": absolute_source(repository) or "",
         "key": read_key_file(key_file),
         "sites": sites,
         "at": at or "",
         "machine": machine or "",
         "directory": os.path.abspath(files) if files else "",
     }
-    await install_restic(session, place or "")
+    await install_restic(session, repository or "")
     restoration = RestoreRunner(session, order)
     if path:
         await restoration.restore_path(path[0], yes=yes)
