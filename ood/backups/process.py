@@ -129,7 +129,7 @@ class ResticRunner:
 def _ssh(repository: str) -> str:
     """Return the command for SFTP, which exits when the server no longer responds."""
     found = _SFTP.fullmatch(repository)
-    assert found is not None, "checked by PLACE"
+    assert found is not None, "checked by REPOSITORY"
     user, host, port = found.groups()
     login = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
     alive = f"ServerAliveInterval={ALIVE_SECONDS}"

@@ -37,7 +37,7 @@ class ClusterLock(Protocol):
         """Release the lock."""
 
 
-_held: ContextVar[tuple[ClusterLock, ...]] = ContextVar("rights", default=())
+_held: ContextVar[tuple[ClusterLock, ...]] = ContextVar("locks", default=())
 
 
 @contextmanager

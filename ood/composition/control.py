@@ -16,7 +16,7 @@ from ood.composition.network import NetworkSubsystem
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
-from ood.control.dependencies import Dependencies as ControlSubsystems
+from ood.control.dependencies import Dependencies as ControlDependencies
 from ood.control.incidents.secret_rotation import interrupted_rotation_findings
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.verification.first_start import FirstStartCheck
@@ -63,7 +63,7 @@ class ControlSubsystem:
             home / DEPLOYMENTS_FILE, store, state.archives.list_snapshots, records.problems.refresh
         )
         self.controller = Controller(
-            ControlSubsystems(
+            ControlDependencies(
                 store=store,
                 apps=state.apps,
                 logs=records.logs,

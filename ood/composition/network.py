@@ -25,7 +25,7 @@ from ood.proxy.tls.upstream import UpstreamTlsContexts
 from ood.proxysupervisor.counts import TrafficAggregator
 from ood.proxysupervisor.helper import ForkServer
 from ood.proxysupervisor.supervisor import ProxySupervisor
-from ood.proxysupervisor.supervisor import SupervisorDependencies as ProxySubsystems
+from ood.proxysupervisor.supervisor import SupervisorDependencies as ProxyDependencies
 from ood.snapshots.app_secrets import AppSecrets
 
 
@@ -67,7 +67,7 @@ class NetworkSubsystem:
             preview=lambda *event: preview_queue().add(*event),
         )
         self.loops = RedirectLoopSource(store, records.traffic, records.problems)
-        deps = ProxySubsystems(
+        deps = ProxyDependencies(
             endpoints=monitor.endpoints,
             certificates=self.certificates,
             counts=TrafficAggregator(records.traffic, records.access),

@@ -297,14 +297,14 @@ def _connect(
     first: list[Callable[[], Awaitable[None]]],
 ) -> None:
     """Connect the subsystems to their counterparts on other machines."""
-    from ood.cluster.features import dependencies as cluster_subsystems  # noqa: PLC0415 - only members load it
+    from ood.cluster.features import dependencies as cluster_dependencies  # noqa: PLC0415 - only members load it
 
     def withdraw(is_out: bool) -> None:
         if is_out != subsystems.runtime.effective.is_out:
             subsystems.runtime.effective.withdraw(is_out=is_out)
             _converge(subsystems, subsystems.store.document)
 
-    deps = cluster_subsystems.FeatureDependencies(
+    deps = cluster_dependencies.FeatureDependencies(
         reactor=subsystems.reactor,
         clock=subsystems.clock,
         home=subsystems.base.home,

@@ -49,7 +49,7 @@ class AssetIndex:
     """An index of all apps' content-hashed assets, and of the apps whose assets are cached.
 
     :ivar by_app: the apps that have hashed files.
-    :ivar cached_apps: the apps whose assets are kept in memory. An app with ``cache`` has its own
+    :ivar memory_apps: the apps whose assets are kept in memory. An app with ``cache`` has its own
         rules.
     :ivar restricted: the apps that have access rules.
     :ivar fetching: number of assets that are being fetched.
@@ -57,13 +57,13 @@ class AssetIndex:
 
     def __init__(self) -> None:
         self.by_app: dict[str, AppAssetIndex] = {}
-        self.cached_apps: Set[str] = frozenset()
+        self.memory_apps: Set[str] = frozenset()
         self.restricted: Set[str] = frozenset()
         self.fetching = 0
 
     def converge(self, document: Document) -> None:
         apps = document.apps.items()
-        self.cached_apps = {
+        self.memory_apps = {
             name
             for name, app in apps
             if app.running and app.type in (NODE, STATIC) and not app.cache

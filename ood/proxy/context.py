@@ -144,11 +144,11 @@ class ProxyContext:
             for name in self.any_worker
             if not (document.proxied_because(name) or apps[name].redirects)
         }
-        cached, held = set(self.cached_apps.default_lifetimes), self.assets.cached_apps
+        cached, held = set(self.cached_apps.default_lifetimes), self.assets.memory_apps
         self.cached_apps.converge(document)
         self.assets.converge(document)
         for name in (cached - set(self.cached_apps.default_lifetimes)) | (
-            held - self.assets.cached_apps
+            held - self.assets.memory_apps
         ):
             self.cache.clear(name, b"", self.clock.seconds())
         self.errors.converge(document)

@@ -6,7 +6,7 @@ What                                       Owner            The app can
 code, packages and programs                root             read them
 directories with such files                root, sticky     add files, and change its own
 directories of packages                    root             read them
-anything else                              the app         do what it likes
+anything else                              the app          do what it likes
 =========================================  ===============  ====================================
 
 A file is never made read-only by a change of its owner: somebody may have it open, or have another

@@ -161,8 +161,8 @@ class ProvidingTests(ReleasesCase):
         self.app = structs.replace(self.app, cwd="")
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
-        self.assertIn("ood found no environment variable from which the app reads", error.message)
-        self.assertIn("--env NAME='{postgres.url}'", error.message)
+        self.assertIn("ood found no environment variable from which the app reads", error.hint)
+        self.assertIn("--env NAME='{postgres.url}'", error.hint)
 
     @run
     async def test_variable_of_the_sites_own_file_is_not_called_unset(self) -> None:
@@ -181,8 +181,8 @@ class ProvidingTests(ReleasesCase):
         self.app = structs.replace(self.app, cwd="")
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
-        self.assertIn("(ood.json) point DATABASE_URL at a database other", error.message)
-        self.assertIn("change that value to {postgres.url}", error.message)
+        self.assertIn("(ood.json) point DATABASE_URL at a database other", error.hint)
+        self.assertIn("change that value to {postgres.url}", error.hint)
 
     @run
     async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:

@@ -48,7 +48,7 @@ def make_context(
         "runtime": runtime or NodeRuntime(),
         "memory": OomKiller(clock),
         "events": EventBus(),
-        "confiner": Sandboxer(Path(os.devnull)),
+        "sandboxer": Sandboxer(Path(os.devnull)),
         "inherited_workers": InheritedWorkers(),
         "logins": lambda _: {},
         "analyzer": NoAnalysis(),

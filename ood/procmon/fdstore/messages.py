@@ -63,8 +63,6 @@ class Kept(msgspec.Struct, frozen=True, tag=True):
 class AllKept(msgspec.Struct, frozen=True, tag=True):
     """The descriptor store's message that it has sent all its entries to the new service."""
 
-    pass  # noqa: PIE790
-
 
 Message = Keep | Forget | Lead | Stopping | Over | Kept | AllKept
 

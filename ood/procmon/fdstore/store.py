@@ -107,7 +107,7 @@ class FdStore:
             os.close(file)
 
     def _not_kept(self, error: OSError) -> None:
-        self.log.error("a worker won't survive a crash of the service: {}", why=error)
+        self.log.error("a worker won't survive a crash of the service: {why}", why=error)
 
     def keep_listening(self, sockets: Sequence[int]) -> None:
         self._keep(m.Keep(VISITORS), b"", sockets)
@@ -195,7 +195,7 @@ class FdStore:
                 self._send(m.Lead(), listener.fileno())
             new.rename(self._path)
         except OSError as error:
-            self.log.error("workers won't survive a crash of the service: {}", why=error)
+            self.log.error("workers won't survive a crash of the service: {why}", why=error)
         if self._previous is not None:
             with suppress(OSError):
                 m.send(self._previous, m.Over())

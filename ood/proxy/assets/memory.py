@@ -62,7 +62,7 @@ def may_be_asset(context: ProxyContext, app: str, request: Request) -> bool:
 def _is_eligible(context: ProxyContext, app: str, request: Request) -> bool:
     return (
         names.ASSET_TARGET.match(request.target) is not None
-        and app in context.assets.cached_apps
+        and app in context.assets.memory_apps
         and request.method in READ_METHODS
         and not (request.length or request.upgrade or request.binds)
         and context.cache.size_max > 0

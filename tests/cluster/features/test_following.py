@@ -24,7 +24,7 @@ class Others:
     def names(self) -> list[str]:
         return ["server2"]
 
-    def answers(self, _name: str) -> bool:
+    def is_responding(self, _name: str) -> bool:
         return self.there
 
     def receive(self, *_: object) -> Deferred[None]:
