@@ -7,8 +7,8 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.building.backends import api_url_defaults
-from ood.detect.building.examples import misplaced_manifest, missing_settings, required_settings
-from ood.detect.building.frontends import missing_static_directory, unserved_pages
+from ood.detect.building.examples import misplaced_manifest, missing_config_files, missing_settings
+from ood.detect.building.frontends import missing_static_directory, unserved_frontend_directory
 from ood.detect.core.plan import BuildPlan, Question, Result, Server
 from ood.detect.core.project import Project
 from ood.detect.detection import detect_serving, detectors, plan_build
@@ -558,7 +558,9 @@ class WorkspaceTests(SynchronousTestCase):
             _, found = served(files, {"dist/index.html": ""})
             tree = Tree({**files, "dist/index.html": ""})
             self.assertEqual(found.serving.command(), "node api.js")
-            self.assertEqual(unserved_pages(Project(tree), found.serving, detectors()), pages)
+            self.assertEqual(
+                unserved_frontend_directory(Project(tree), found.serving, detectors()), pages
+            )
 
     def test_root_that_starts_all_packages_is_not_offered_as_a_site(self) -> None:
         files = {
@@ -704,7 +706,7 @@ class ExampleTests(SynchronousTestCase):
                 "lib/config.js": "",
                 "lib/reader.js": "readFileSync('config.json')",
             }
-            found = [*required_settings(Project(Tree(files)), "server.js")]
+            found = [*missing_config_files(Project(Tree(files)), "server.js")]
             self.assertEqual(bool(found), required, code)
 
     def test_nested_package_counts_for_the_root_only_if_its_main_is_there(self) -> None:

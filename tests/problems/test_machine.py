@@ -36,7 +36,7 @@ class MachineTests(SynchronousTestCase):
             (machine, "processor_ticks", ticks),
             (machine, "cores", lambda: 2),
             (os, "cpu_count", lambda: 2),
-            (sources, "shared_paths", list),
+            (sources, "shared_machine_paths", list),
             (sources, "_usage", lambda _: self.usage.items()),
         ):
             self.patch(owner, name, value)

@@ -41,7 +41,7 @@ def missing_settings(project: Project) -> Iterator[tuple[str, str]]:
                 yield path, real
 
 
-def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]]:
+def missing_config_files(project: Project, script: str) -> Iterator[tuple[str, str]]:
     """Yield ``(example, path)`` for each missing configuration file that ``script`` needs."""
     index = index_of(project)
     for example, real in missing_settings(project):

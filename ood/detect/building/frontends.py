@@ -174,7 +174,9 @@ def _has_pages(server: Project, detectors: Sequence[IDetector]) -> bool:
     return names_page and (built or any(map(server.has, candidates)))
 
 
-def unserved_pages(project: Project, server: Server, detectors: Sequence[IDetector]) -> str:
+def unserved_frontend_directory(
+    project: Project, server: Server, detectors: Sequence[IDetector]
+) -> str:
     """Return the directory of built pages in a server's own package that it doesn't send.
 
     :return: relative to the root; empty if there is none.

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from ood.detect import detection
 from ood.detect.building import frontends, serving
 from ood.detect.building.commands import literal_node_server, with_exec
-from ood.detect.building.examples import missing_settings, required_settings
+from ood.detect.building.examples import missing_config_files, missing_settings
 from ood.detect.building.facts import (
     BUILD_COMMAND,
     COMMAND_FILE,
@@ -97,7 +97,7 @@ def _described(project: Project, found: Result | Question | None) -> ServingFact
     )
     if isinstance(server := found.serving, Site):
         return replace(facts, site=server)
-    required = [*required_settings(project, server.script)]
+    required = [*missing_config_files(project, server.script)]
     examples = (
         ExampleFile(example=example, path=path, is_required=(example, path) in required)
         for example, path in missing_settings(project)
@@ -119,5 +119,5 @@ def _with_pages(
     if source and f"{EDIT}:pages" not in request.skipped:
         target, sends_all = frontends.missing_static_directory(project, server)
         pages, handed = "" if sends_all else pages, Copy(source, target) if target else None
-    pages = pages or frontends.unserved_pages(project, server, detection.detectors())
+    pages = pages or frontends.unserved_frontend_directory(project, server, detection.detectors())
     return replace(facts, pages=pages, handed_pages=handed)
