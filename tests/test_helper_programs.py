@@ -225,7 +225,7 @@ class OtherUserTests(PrivatePythonCase):
             UnpackRequest: (UnpackRequest(str(target)), zipped, "^None"),
             NodeRequest: (node, b"", "refused"),
             PostgresJob: (PostgresJob(restore="", digest=True), SQL.encode(), "^Answer"),
-            MariadbRequest: (MariadbRequest(Inspect()), SQL.encode(), "^Outcome"),
+            MariadbRequest: (MariadbRequest(Inspect()), SQL.encode(), "^DumpJobResult"),
             MongodbJob: (mongodb, b"", "^MongoDB: "),
             tuple[Action, MongodbJob]: (("check", mongodb), b"", "^MongoDB: "),
         }

@@ -111,10 +111,10 @@ class FileTests(SnapshotCase):
 
 PARENT = """
 import threading
-from ood.common.progress import Meter
+from ood.common.progress import ProgressMeter
 from ood.system.programs.child import run_in_child
 from tests.snapshots.sleeper import run_sleep
-run_in_child(run_sleep, threading.Event(), Meter(""))
+run_in_child(run_sleep, threading.Event(), ProgressMeter(""))
 """
 
 

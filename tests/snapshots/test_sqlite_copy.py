@@ -57,23 +57,25 @@ class CopyTests(SynchronousTestCase):
             self.assertTrue([*copy.iterdump()] == [*self.app.iterdump()], "the rows differ")
 
     def test_app_writes_while_the_bulk_is_copied(self):
-        writes = self.around(sqlite_pages, "clone", after="INSERT INTO notes SELECT * FROM notes")
+        writes = self.around(
+            sqlite_pages, "copy_content", after="INSERT INTO notes SELECT * FROM notes"
+        )
         locks = self.around(PageCopier, "_copy_differences", after="BEGIN EXCLUSIVE; COMMIT")
         self.assert_copied()
         self.assertEqual({*writes, *locks}, {True})
 
     def test_app_that_never_pauses_waits_only_for_the_last_pass(self):
-        self.around(sqlite_pages, "clone", after=CHANGE)
+        self.around(sqlite_pages, "copy_content", after=CHANGE)
         writes = self.around(PageCopier, "_copy_differences", after=CHANGE)
         self.assert_copied()
         self.assertEqual(writes.index(False), len(writes) - 1)
 
     def test_pages_of_a_transaction_that_is_rolled_back_are_not_kept(self):
-        self.around(sqlite_pages, "clone", before=("BEGIN", CHANGE), after="ROLLBACK")
+        self.around(sqlite_pages, "copy_content", before=("BEGIN", CHANGE), after="ROLLBACK")
         self.assert_copied()
 
     def test_copy_shrinks_with_the_database(self):
-        self.around(sqlite_pages, "clone", after="DELETE FROM notes WHERE id > 9; VACUUM")
+        self.around(sqlite_pages, "copy_content", after="DELETE FROM notes WHERE id > 9; VACUUM")
         self.assert_copied()
         self.assertEqual(Path(self.target).stat().st_size, Path(self.path).stat().st_size)
 
@@ -81,7 +83,7 @@ class CopyTests(SynchronousTestCase):
         self.patch(
             sqlite_pages, "copy_content", lambda *_: Path(self.target).write_bytes(bytes(9000))
         )
-        self.around(sqlite_pages, "clone", after=f"PRAGMA journal_mode = WAL; {CHANGE}")
+        self.around(sqlite_pages, "copy_content", after=f"PRAGMA journal_mode = WAL; {CHANGE}")
         self.assert_copied()
 
     def test_full_disk_is_not_taken_for_damage(self):

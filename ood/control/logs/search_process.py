@@ -10,7 +10,6 @@ import os
 import re
 import resource
 import signal
-from collections.abc import Mapping, Sequence
 from itertools import islice
 from pathlib import Path
 from typing import Any
@@ -71,7 +70,7 @@ PROGRAM = HelperProgram(
 )
 
 
-def main(request: SearchRequest) -> Sequence[Mapping[str, Any]]:
+def main(request: SearchRequest) -> list[dict[str, Any]]:
     """Search an app's log within time and memory limits; return lines in the API's format."""
     from ood.cli.status.log_filter import LogFilter, all_matching_lines, last_matching_lines  # noqa: PLC0415
 
@@ -87,7 +86,6 @@ def main(request: SearchRequest) -> Sequence[Mapping[str, Any]]:
         wanted.since, wanted.until, wanted.stream, wanted.worker, pattern, wanted.invert
     )
     if wanted.first:
-        return [
-            line for _, line in islice(all_matching_lines(home, [app], conditions), wanted.lines)
-        ]
-    return last_matching_lines(home, app, conditions, wanted.lines)
+        first = islice(all_matching_lines(home, [app], conditions), wanted.lines)
+        return [dict(line) for _, line in first]
+    return [dict(line) for line in last_matching_lines(home, app, conditions, wanted.lines)]
