@@ -42,9 +42,9 @@ from ood.system.runner import Runner
 class Controller:
     """The entry point for all commands that read or change apps and settings.
 
-    It creates the objects that execute them, and binds their methods to :class:`IController`.
-
-    The API uses only that interface. The rest of the service also uses the objects themselves.
+    It creates the objects that execute the commands, and exposes their methods as
+    :class:`IController`. The API uses only that interface. The rest of the service also uses the
+    objects themselves.
 
     :ivar locked: excludes deployments of an app during a block.
     """

@@ -46,8 +46,10 @@ class Dependencies:
 
     No field has a default, which could turn a safeguard off.
 
+    :ivar apps: looks up the apps on this machine.
     :ivar access_logs: the access logs.
     :ivar nodes: provides versions of Node.
+    :ivar data: manages apps' persistent files and system users.
     :ivar clock: measures the duration of deployments.
     :ivar overrides: the service's options, which replace stored settings.
     :ivar port_is_free: whether a port of this server is free.
@@ -56,20 +58,22 @@ class Dependencies:
     :ivar events: receives the results of deployments.
     :ivar first_start: watches apps that were started.
     :ivar certificate: returns an app's HTTPS state.
-    :ivar caches: apps' stored responses.
+    :ivar caches: the proxy's response caches.
     :ivar push_secret: returns the secrets of an app's webhook.
     :ivar upgrade: replaces the service by the installed version of ood.
     :ivar sandbox_status: returns the sandbox features in effect.
-    :ivar isolation_fault: returns why this server can't refuse outgoing connections.
+    :ivar isolation_fault: returns why this server can't isolate clones; empty if it can.
     :ivar snapshots: takes and restores snapshots.
+    :ivar commands: the one-off commands and shells that are running as apps.
     :ivar store_evidence: returns why several workers of an app would lose data.
-    :ivar overlap_objection: returns why an app's use of files makes restarts stop it first.
+    :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
+    :ivar audits: scans apps for vulnerable packages.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar problems: returns the problems that affect an app.
     :ivar facts: returns the result of an app's source analysis.
-    :ivar watch_tables: begins to watch an app's tables; with exact counts if its flag is set.
+    :ivar watch_tables: ``watch_tables(name, app, exact)`` counts an app's rows, to detect losses.
     :ivar interruptions: records deployments while they run.
-    :ivar building: surrounds an app's build, and notes the executables that stay among its data.
+    :ivar building: wraps an app's build, and notes the executables that remain among its data.
     """
 
     store: IStore

@@ -43,7 +43,10 @@ class ListeningSockets:
 
 
 def bind_ports(settings: Settings, systemd: SystemdNotifier) -> ListeningSockets:
-    """Bind every port of ``settings``.
+    """Bind the service's listening sockets for HTTP, HTTPS and the API.
+
+    If another user holds the API's port, a free port is used instead. A failure to bind ``apiTls``
+    is only recorded in the result.
 
     :param systemd: keeps the public sockets during a restart.
     :raises StartupError: a port can't be used; all sockets are closed.

@@ -24,11 +24,11 @@ T = TypeVar("T")
 
 
 def keeps_node_version(app: App) -> bool:
-    """Whether an app runs a release on the Node that ood downloaded for it.
+    """Whether an app stays on the Node.js version that ood downloaded for its release.
 
-    Choosing again would change the major version under its native modules on the day that support
-    ends. For other apps the setting, the files or the machine's Node may have changed, or a failed
-    download may work now.
+    Choosing again could change the major version when its support ends, and break native modules.
+    Other apps get a new choice: their ``node`` setting, their files or the machine's Node.js may
+    have changed, or a failed download may work now.
     """
     choice = app.node_choice
     downloaded = choice is not None and choice.version != SYSTEM and not choice.lacking

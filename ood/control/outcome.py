@@ -25,7 +25,7 @@ from ood.procmon.verification.visitor import UNAVAILABLE, PageVisit
 class ReadinessVerdict(NamedTuple):
     """The result of checking whether an app is ready to serve visitors.
 
-    :ivar causes: why an app is not ready.
+    :ivar causes: why the app is not ready; empty if it is ready.
     """
 
     causes: list[str]
@@ -46,7 +46,8 @@ class SwitchMode(Enum):
 async def required_verification(deps: Dependencies, name: str) -> Verification:
     """Return how strictly to check the home page of an app's next release.
 
-    It is required to work if the current release's does.
+    If the current release's home page works, the next one's must, too. This sends a request to find
+    out, unless the app is stopped or scaled to zero.
     """
     app, checks = deps.store.document.app(name), deps.first_start
     if not (app.running and needs_verification(app)):
@@ -68,7 +69,11 @@ async def home_page_fails(deps: Dependencies, name: str) -> bool:
 
 
 async def check_after_switch(deps: Dependencies, name: str, switch: SwitchMode) -> ReadinessVerdict:
-    """Check an app's home page and background workers after its workers were replaced."""
+    """Check an app's home page and background workers after its workers were replaced.
+
+    :param switch: how the workers went live. After a rollback they get time to warm up, and after a
+        forced switch a failing home page is only a warning.
+    """
     verdict = await _home_page(deps, name, switch)
     verdict.warnings.extend(
         await background_worker_warnings(deps.clock, name, deps.apps.find(name))

@@ -59,8 +59,9 @@ class PushHooks(Service):
 
     :param secret_of: returns the secrets of an app's webhook.
     :param remark: writes to an app's log.
+    :param actions: the history in which deployments are recorded.
     :param preview: queues an event for an app's previews; returns whether there was room.
-    :ivar others: None if there is only this machine.
+    :ivar others: reaches the cluster's other machines; None without a cluster.
     """
 
     others: ClusterWebhooks | None = None
@@ -231,10 +232,10 @@ def _accepted(app: str) -> tuple[int, str]:
 
 
 def webhook_config(secret: PushSecret, name: str, app: App, urls: Sequence[str]) -> PushHook:
-    """Return the configuration for the webhook of an app's repository.
+    """Return the URL, secret and branch to enter at a git host, so that pushes deploy an app.
 
     :param urls: the app's addresses.
-    :raises ConflictError: it has no repository, or no forge could reach it.
+    :raises ConflictError: the app's source isn't a git repository, or the app has no public URL.
     """
     if app.source is None or not may_be_git(app.source, app.ref):
         where = f"comes from {app.source}" if app.source else "has no source"

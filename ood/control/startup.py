@@ -49,6 +49,7 @@ def start_with_document(
 ) -> StartupResult[T]:
     """Load the configuration and bind its ports, falling back to the last one that worked.
 
+    :param home: the state directory.
     :param overrides: command line options that replace settings, by their key.
     :param listen: binds every port of the settings, or raises and keeps none.
     :raises OodError: neither the file's document nor an earlier one works.

@@ -38,10 +38,11 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 
 class NewAppTarget:
-    """The app-side steps of a first deployment, which ends by adding the app.
+    """Carries out the steps that are specific to a first deployment, and adds the new app.
 
     Implements :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
 
+    :param order: what to deploy: source, git ref and options.
     :param free_port: whether ood chose the port, which another app may take during the build.
     """
 

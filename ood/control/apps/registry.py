@@ -17,7 +17,7 @@ from ood.model.values.names import unknown_app
 class AppSource(Protocol):
     """A subsystem that runs the apps of certain types, such as the process monitor.
 
-    :ivar apps: by name; may include others that are being stopped.
+    :ivar apps: its apps by name, possibly including removed ones that are still stopping.
     """
 
     @property

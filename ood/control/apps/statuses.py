@@ -162,7 +162,7 @@ def unprotected_tool_advice(name: str, app: App) -> tuple[Advice, ...]:
 def nextjs_cache_advice(name: str, app: App) -> tuple[Advice, ...]:
     """Return a warning if ood's cache keeps pages that Next.js may invalidate.
 
-    :param app: with its real working directory.
+    :param app: the settings, with ``cwd`` resolved to the current release.
     """
     if not app.cache or not app.is_program or not depends_on(app.cwd, "next"):
         return ()

@@ -34,7 +34,7 @@ from ood.system.redaction import (
 class ConversionResult:
     """The passwords and addresses found while converting a saved app into a clone.
 
-    :ivar redacted: the files that had a password, apart from env files.
+    :ivar redacted: the files in which a password was overwritten, apart from env files.
     :ivar has_traces: whether the release's files have the original's addresses or passwords.
     """
 
@@ -47,6 +47,11 @@ def convert_to_clone(
 ) -> ConversionResult:
     """Rewrite a saved app in place, so that restoring it creates the clone.
 
+    This replaces its name and settings, removes its certificates and ood's secrets for it, and
+    overwrites the variables and passwords that the clone must not get.
+
+    :param saved: a temporary export of the original app's files and databases.
+    :param blueprint: provides the clone's name and settings.
     :param record: the record of the saved release.
     """
     for name in (CERTIFICATES, app_secrets.DIRECTORY, referenced_files.DIRECTORY):

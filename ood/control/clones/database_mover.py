@@ -37,6 +37,10 @@ DELAYS_SECONDS = (0.0, 15.0, 60.0, 300.0, 3600.0)
 class DatabaseMover(BackgroundService):
     """Moves misplaced databases to the right database server: production's or a clone's.
 
+    Clones use separate database servers from production. An app is paused while its database is
+    copied, and rebuilt if its build contains the old credentials.
+
+    :param unfinished: the clones to leave alone, because they are incomplete or temporary.
     :param notice: writes to an app's log.
     """
 

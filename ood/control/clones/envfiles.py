@@ -24,6 +24,7 @@ def keep_env_files(saved: SavedAppDirectory, home: Path, clone: App) -> set[str]
 
     An env file stays only if it is in the release and nobody has changed it in the clone.
 
+    :param saved: a temporary export of the original app, about to be restored over the clone.
     :param home: the directory with the clone's files.
     :return: the names of the variables in the removed files.
     """

@@ -31,7 +31,11 @@ USER = "staging"
 
 
 class CloneLifecycle:
-    """Creates, refreshes and removes the clone of an app and its components."""
+    """Creates, refreshes and removes the clone of an app and its components.
+
+    :param unfinished: records incomplete clones, so that they are removed even after a crash.
+    :param retries: repeats a removal that has failed.
+    """
 
     log = Logger()
 

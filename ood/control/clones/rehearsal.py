@@ -34,7 +34,10 @@ LOG_LINES = 30
 
 @dataclass(frozen=True)
 class RehearsalRunner:
-    """Tries an update on a temporary clone, and reports its effect on pages and data."""
+    """Tries an update on a temporary clone, and reports its effect on pages and data.
+
+    :ivar visitor: creates the HTTP client that requests the clone's pages.
+    """
 
     controller: IController
     lifecycle: CloneLifecycle

@@ -27,7 +27,9 @@ def add_connection_advice(error: WorkerError) -> None:
 async def database_activity(databases: IDatabases, names: Mapping[str, str]) -> dict[str, int]:
     """Return the activity counter of each clone's database, keyed by a description.
 
-    :param names: the clones by their originals.
+    A counter rises when the app uses the database. Engines without one are left out.
+
+    :param names: maps each original app's name to its clone's.
     """
     counters = {}
     for original, clone in names.items():
@@ -44,12 +46,15 @@ def unused_databases(
     migrated: Mapping[str, int] | None,
     after: Mapping[str, int],
 ) -> list[str]:
-    """Describe the databases that a rehearsal never used, and so didn't test.
+    """Describe the databases that a trial update on a clone never used, and so didn't test.
 
     The mappings are results of :func:`database_activity`.
 
-    :param migrated: None if no release command ran.
-    :raises InconclusiveRehearsalError: it used none of them.
+    :param name: the original app.
+    :param before: the activity counters before the update.
+    :param migrated: the counters after the release command; None if none ran.
+    :param after: the counters after the new release has served requests.
+    :raises InconclusiveRehearsalError: the clone has databases, but used none of them.
     """
     unused = [title for title in before if after[title] <= before[title]]
     if before and len(unused) == len(before):
@@ -71,7 +76,10 @@ def unused_databases(
 
 
 def unstarted_tasks(document: Document, names: Mapping[str, str]) -> Iterator[str]:
-    """Yield the background workers and cron jobs, old or new, that a rehearsal doesn't run."""
+    """Describe each background worker and cron job, since an update's rehearsal runs none.
+
+    :param names: maps each original app's name to its clone's; the main app comes first.
+    """
     parent = next(iter(names))
     for original, clone in names.items():
         app, owner = document.app(clone), "" if original == parent else f" of {original}"

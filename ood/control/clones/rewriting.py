@@ -67,7 +67,11 @@ def _replace(text: str, before: str, words: Mapping[str, str]) -> str:
 def rewrite_database_variables(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
     """Return a clone's values for the variables that hard-code database credentials or hosts.
 
-    :param logins: the databases that are cloned. Others get the host :data:`NOWHERE`.
+    The new values are placeholders, such as ``{postgres.url}``, for the clone's own databases.
+
+    :param env: the original app's environment variables.
+    :param logins: the credentials of the databases that are cloned. Any other database gets a host
+        name that never resolves.
     """
     changes: dict[str, str] = {}
     for login in logins:

@@ -37,7 +37,10 @@ T = TypeVar("T")
 
 @implementer(IClones)
 class CloneService(TaskService):
-    """Runs the commands that create, refresh and remove clones, and rehearse updates."""
+    """Runs the commands that create, refresh and remove clones, and rehearse updates.
+
+    :param visitor: creates the HTTP client that requests a clone's pages during a rehearsal.
+    """
 
     def __init__(
         self,

@@ -48,11 +48,14 @@ def source_digest(app: App) -> str:
 class CloneBlueprint:
     """Derives a clone's settings, variables and release record from the original app's.
 
+    :ivar original: the name of the app that is cloned.
     :ivar app: the original's settings.
-    :ivar names: the clones by their originals, for the app and its components.
+    :ivar order: the options of the clone command.
+    :ivar names: maps the names of the app and its components to those of their clones.
+    :ivar addresses: replaces the original's host names, ports and paths with the clone's.
     :ivar from_files: the variables in the original's env files.
-    :ivar logins: the original's databases.
-    :ivar password_hashes: password hashes by user.
+    :ivar logins: the credentials of the original's databases.
+    :ivar password_hashes: the clone's own logins for HTTP basic authentication, by user name.
     """
 
     original: str

@@ -23,6 +23,7 @@ DIRECTORY = "clones"
 class UnfinishedClones:
     """An on-disk set of incomplete or temporary clones, to be removed even after a crash.
 
+    :param home: the state directory.
     :ivar names: the names of these clones, which raise no alerts.
     """
 

@@ -104,7 +104,10 @@ async def unusable_database_warnings(deps: Dependencies, name: str) -> list[str]
 
 
 async def empty_database_warnings(deps: Dependencies, name: str) -> list[str]:
-    """Warn of a database without tables: a package of the app may need some that ood can't see."""
+    """Return a warning if an app's SQL database has no tables yet.
+
+    The app may need tables even if the source analysis found none.
+    """
     if await _has_tables(deps, name):
         return []
     return [

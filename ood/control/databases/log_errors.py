@@ -33,7 +33,9 @@ async def logged_error_warnings(
 ) -> list[str]:
     """Return a warning if an app's current workers have logged a database error.
 
-    :param with_any: whether to return their last error otherwise, whatever it is.
+    An error about a missing table or column is ignored if that exists by now.
+
+    :param with_any: if there is no database error, report the last error of any kind.
     """
     placed, first_start = _running(deps, name), deps.first_start
     if placed is None:
@@ -50,7 +52,7 @@ async def logged_error_warnings(
 async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> list[str]:
     """Describe the database error in an app's log, if its cause still exists.
 
-    :param since: the time to read from; if empty, the start of the app's youngest worker.
+    :param since: the RFC 3339 time to read from; if empty, the start of the app's newest worker.
     """
     placed, first_start = _running(deps, name), deps.first_start
     if placed is None:

@@ -61,8 +61,9 @@ class DatabaseAdmin:
 
     :param machines: the machines that run apps.
     :param facts: returns the result of an app's source analysis.
-    :param configure: changes keys of an app.
+    :param configure: changes an app's settings.
     :param locked: excludes deployments of an app during a block.
+    :param clients: runs the databases' command-line clients.
     """
 
     def __init__(

@@ -114,7 +114,7 @@ class ReleaseAccessRules:
 
 
 def same_source_components(document: Document, name: str) -> list[str]:
-    """Return the components of an app that are deployed with it."""
+    """Return the components that share an app's source, and so are deployed with the app."""
     source = document.app(name).source
     components = document.components(name) if source is not None else ()
     return [component for component in components if document.apps[component].source == source]

@@ -60,7 +60,10 @@ from ood.model.schema import changed_app, check_settable
 
 
 class Deployments:
-    """Creates and activates releases, one at a time for each app."""
+    """Deploys apps and rolls them back, one operation at a time for each app.
+
+    :ivar rehearse: tries an update on a temporary clone before its migration.
+    """
 
     rehearse: Rehearse | None = None
 

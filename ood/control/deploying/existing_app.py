@@ -45,10 +45,14 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 @dataclass(kw_only=True)
 class ExistingAppTarget:
-    """The app-side steps of an update: snapshot, watch for data loss, switch workers.
+    """Carries out the steps specific to an update: snapshot, loss detection and the switch.
 
     Implements :class:`~ood.control.deploying.pipeline.DeploymentTarget`.
 
+    :ivar app: only the user's settings, without those that the current release supplied.
+    :ivar order: what to deploy: source, git ref and options.
+    :ivar policy: takes the update's snapshot when it is due.
+    :ivar startup: judges whether starting the new release may lose data.
     :ivar in_use: returns the releases that must stay, although they aren't current.
     """
 

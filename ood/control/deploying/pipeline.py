@@ -25,7 +25,8 @@ from ood.snapshots.loss_detection.detector import LossWatch
 class DeploymentTarget(Protocol):
     """The app being deployed, with the hooks that the pipeline calls at each stage.
 
-    :ivar app: with only the administrator's settings.
+    :ivar app: only the user's settings, without those that a release supplied.
+    :ivar order: what to deploy: source, git ref and options.
     """
 
     name: str
@@ -133,6 +134,6 @@ def _risk(is_pending: bool) -> DataRisk:
 
 
 async def dry_run(draft: IReleaseDraft) -> Plan:
-    """Fetch a draft release's source and return its deployment plan, changing nothing."""
+    """Fetch the source for a new release and return its deployment plan, without building it."""
     await draft.fetch()
     return await draft.plan()

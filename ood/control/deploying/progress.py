@@ -73,7 +73,7 @@ class DeploymentProgress:
 class PlanReporter:
     """Reports how a deployment's plan differs from the previous one, without repeats.
 
-    :param known: the plan of its current release.
+    :param known: the plan of the app's current release.
     """
 
     def __init__(self, progress: DeploymentProgress, known: Plan) -> None:

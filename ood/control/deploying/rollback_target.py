@@ -20,10 +20,11 @@ from ood.model.document import App
 def choose_rollback_release(
     name: str, app: App, names: list[str], wanted: str | None
 ) -> str | None:
-    """Return the release for a rollback.
+    """Return the release to roll back to; None stands for the app's own directory.
 
     :param names: the app's releases, newest first.
-    :raises OodError: there is none, or it is already active.
+    :param wanted: the release that the user named, or ``cwd``; None selects the previous release.
+    :raises OodError: there is no such release, or it is already active.
     """
     current = app.release
     if wanted is None:
@@ -60,7 +61,11 @@ def _before(name: str, current: str | None, names: list[str], *, has_directory: 
 
 
 def release_hint(name: str, names: list[str]) -> str:
-    """Return an error hint that lists an app's releases, or says how to create one."""
+    """Return an error hint that lists an app's releases, or says how to create one.
+
+    :param name: the app.
+    :param names: its releases.
+    """
     if not names:
         return f"create one with: ood deploy {quote(name)}"
     return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"
@@ -73,6 +78,9 @@ def matching_component_release(
 
     Each update deploys the components first. Between updates, a component may have been built again
     by itself, as for a security fix. Both lists begin with the newest release.
+
+    :param parent: the releases of the main app.
+    :param component: the releases of an app that is deployed with it, such as its API.
     """
     current = next((release for release in parent if release.current), None)
     first = next(

@@ -17,7 +17,11 @@ NO_SNAPSHOT = "no snapshot has the previous data; a backup may have it: ood back
 
 
 def list_snapshots(deps: Dependencies, app: str) -> list[Snapshot]:
-    """Return the snapshots of an app and its components, newest first, marking the default."""
+    """Return the snapshots of an app and its components, newest first.
+
+    Those that were taken together are merged into one. The snapshot that a rollback restores by
+    default has ``previous`` set.
+    """
     document, by_name = deps.store.document, _by_name(deps, app)
     release = document.app(app).release or ""
     merged = [_merged(app, release, name, by_app) for name, by_app in by_name.items()]
@@ -38,6 +42,7 @@ def list_snapshots(deps: Dependencies, app: str) -> list[Snapshot]:
 def apps_in_snapshot(deps: Dependencies, app: str, name: str) -> list[tuple[str, str]]:
     """Return the app and components that a snapshot covers, each with its own snapshot's name.
 
+    :param name: the snapshot's name.
     :raises NotFoundError: there is no such snapshot.
     """
     by_app = _by_name(deps, app).get(name)
@@ -55,8 +60,11 @@ async def take_snapshot(
     *,
     wait: bool = True,
 ) -> None:
-    """Take a snapshot, and say what it lacks; :func:`conclude_snapshot` must follow.
+    """Take a snapshot of an app's data; the caller must then call :func:`conclude_snapshot`.
 
+    :param occasion: the snapshot's name, kind and reason.
+    :param note: called with a message for each item that the snapshot lacks.
+    :param wait: if false, database dumps may finish in the background.
     :raises OodError: the snapshot failed.
     """
     snapshot = await deps.snapshots.take(app, occasion, whole=False, wait=wait)
@@ -73,7 +81,11 @@ async def conclude_snapshot(
     *,
     is_needed: bool = True,
 ) -> None:
-    """Give a snapshot its final label, or remove it if unneeded. A failure only causes a note."""
+    """Finalize a snapshot after the operation that it protects, or remove it if unneeded.
+
+    :param occasion: the snapshot's name, with its final kind and reason.
+    :param note: called with a warning if this fails; the error isn't raised.
+    """
     with warn_on_error(f"can't clean up the snapshots of {app}", note):
         if is_needed:
             await deps.snapshots.conclude(app, occasion)

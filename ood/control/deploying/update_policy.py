@@ -48,11 +48,12 @@ class UpdateSnapshotPolicy:
     :param apps: the app, then its components.
     :param note: called with messages for the user.
     :param record: records the update's progress, in case it is interrupted.
-    :ivar digests: those of the fetched sources, by app.
+    :param rehearse: tries the update on a temporary clone first, if a setting asks for that.
+    :ivar digests: the digest of each app's fetched source.
     :ivar migration_seconds: the duration of each stage that may have migrated.
     :ivar has_losses: whether a stage has lost data.
     :ivar is_applied: whether a pending migration has run to its end.
-    :ivar watches: the first one of each app, which knows the tables of its old release.
+    :ivar watches: each app's first check for lost data, which knows the old release's tables.
     """
 
     def __init__(

@@ -63,6 +63,7 @@ class StorageReports(BackgroundService):
     """Measures each app's disk usage on demand, and caches the results.
 
     :param is_locked: whether a command is working on an app's files and databases.
+    :param backups: returns the status of backups, which the reports include.
     """
 
     def __init__(

@@ -64,6 +64,9 @@ class _Progress:
 class SecretRotation:
     """Replaces an app's webhook secret, database passwords and generated variables.
 
+    It then restarts the running apps that used the old values.
+
+    :param files: stores webhook secrets, previous values and the mark of an unfinished rotation.
     :param variables: returns each program's variables, with those in its ``.env`` files.
     :param push_rotated: tells other machines of a webhook's new secret.
     """

@@ -77,7 +77,7 @@ def parse_search(request: WebRequest) -> LogQuery:
 
     The pattern isn't compiled here, because that can take seconds.
 
-    :raises InvalidError: they are invalid.
+    :raises InvalidError: a parameter is invalid.
     """
     _, _, query = request.uri.partition(b"?")
     try:

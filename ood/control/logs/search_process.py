@@ -32,8 +32,12 @@ class LogQuery(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar lines: number of matching lines to return, counted from the end.
     :ivar first: whether to count them from the beginning instead.
-    :ivar since: earliest time, in the format of log lines; the others, too, are as in
-        :class:`~ood.cli.status.log_filter.LogFilter`.
+    :ivar since: earliest time, in the format of log lines; empty for no limit.
+    :ivar until: latest time, likewise.
+    :ivar stream: selects one stream, such as ``out`` or ``err``.
+    :ivar worker: selects one worker, by its number.
+    :ivar grep: a regular expression to search each line for.
+    :ivar invert: select the lines that don't match ``grep`` instead.
     :ivar seconds: timeout.
     """
 

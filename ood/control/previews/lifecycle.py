@@ -48,7 +48,8 @@ class PreviewLifecycle:
 
     In all methods, ``name`` is the app that the previews belong to.
 
-    :ivar pass_on: in a cluster, ``pass_on(machine, name, event)`` queues an event there.
+    :ivar storage: measures previews for their size limit.
+    :ivar pass_on: ``pass_on(machine, name, event)`` forwards a branch event within a cluster.
     """
 
     deps: Dependencies

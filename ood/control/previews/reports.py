@@ -24,7 +24,11 @@ RETRY_SECONDS = (2.0, 10.0)
 
 @dataclass(frozen=True)
 class PreviewReporter:
-    """Reports on branch previews in the action history, the app's log and commit statuses."""
+    """Reports on branch previews in the action history, the app's log and commit statuses.
+
+    :ivar sender: posts commit statuses to the git host.
+    :ivar notice: ``notice(app, text)`` writes to an app's log.
+    """
 
     store: IStore
     clock: IReactorTime

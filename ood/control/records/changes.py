@@ -16,7 +16,7 @@ IN_MAINTENANCE = {True: "is in maintenance", False: "is no longer in maintenance
 
 
 def changed_keys(before: msgspec.Struct, now: msgspec.Struct) -> tuple[str, ...]:
-    """Return the keys whose values differ."""
+    """Return the names of the settings that differ between two versions of a struct."""
     if before is now:
         return ()
     names = names_by_key(type(now))

@@ -31,13 +31,14 @@ BEFORE_START = "the start"
 class UnfinishedDeployment(msgspec.Struct, frozen=True):
     """The stored progress of a running or interrupted deployment of an app and its components.
 
-    :ivar command: repeats it.
-    :ivar release: the release with the code from before it; empty for the app's own directory.
-    :ivar security: whether it keeps the sources of the current release.
-    :ivar copied: whether there is a snapshot of the data from before it.
+    :ivar time: when the deployment began, in RFC 3339 format.
+    :ivar command: the command line that repeats the deployment.
+    :ivar release: the release with the old code; empty for the app's own directory.
+    :ivar security: whether this is a security update, which keeps the current source code.
+    :ivar copied: whether a snapshot of the old data was taken.
     :ivar migrated: whether a release command has begun.
     :ivar started: whether a new release has been started.
-    :ivar gone: the tables and columns that it had removed when it failed.
+    :ivar gone: the tables and columns that the deployment had removed when it failed.
     """
 
     time: str

@@ -14,7 +14,11 @@ from ood.model.http.rules import Maintenance
 
 
 class UnfinishedRename(msgspec.Struct, frozen=True):
-    """An app rename in progress, with the state to restore afterwards."""
+    """An app rename in progress, with the state to restore afterwards.
+
+    :ivar running: whether the app was running before the rename paused it.
+    :ivar maintenance: the app's maintenance mode before the rename.
+    """
 
     rename: Rename
     running: bool

@@ -50,6 +50,8 @@ from ood.traffic.history import TrafficHistory
 class RenameService(TaskService):
     """Renames an app with its files, databases and user, completely or not at all.
 
+    :ivar journal: records the rename, so that it is finished or undone after a crash.
+    :ivar is_member: whether this machine is in a cluster, where renames are refused.
     :ivar is_cloning: returns whether a clone is being created.
     """
 

@@ -30,7 +30,10 @@ SCRIPT_INTERPRETERS = ("node",)
 
 
 def normalize_new_app(app: App) -> App:
-    """Normalize a new app: drop an unnecessary port and enable its schedule."""
+    """Return a new app with its initial port and running state.
+
+    Only an app that serves HTTP keeps its port, and only one with a schedule is marked as running.
+    """
     port = app.port if app.serves_http else 0
     return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
 
@@ -68,9 +71,9 @@ def check_job_can_run(name: str, app: App, job: str) -> None:
 
 
 def check_has_workers(name: str, app: App) -> None:
-    """Check that ood itself runs the app.
+    """Check that an app is of a type that has long-running worker processes.
 
-    :raises ConflictError: it is static, or its servers are elsewhere.
+    :raises ConflictError: the app is a static site, a job or a proxy to upstream servers.
     """
     if not app.has_workers:
         reason = f"{name} is of type {app.type} and has no workers"
@@ -78,9 +81,9 @@ def check_has_workers(name: str, app: App) -> None:
 
 
 def check_has_files(name: str, app: App) -> None:
-    """Check that the app has files on this machine.
+    """Check that an app is of a type that has files to deploy.
 
-    :raises ConflictError: its servers are elsewhere.
+    :raises ConflictError: the app only forwards requests to upstream servers.
     """
     if app.type == PROXY:
         reason = f"{name} is of type {app.type}: ood doesn't run its upstream servers"
@@ -138,10 +141,11 @@ def _shell_quoted(value: Any) -> str:
 
 
 def check_index_page(before: App, after: App) -> None:
-    """Check that a new release has a front page if the previous one has.
+    """Check that a static site's new release has an index page if the previous one did.
 
-    :param before: with its real working directory, as is ``after``.
-    :raises InvalidError: it has none, so visitors would get an error.
+    :param before: the settings, with ``cwd`` resolved to the previous release.
+    :param after: the same for the new release.
+    :raises InvalidError: the page is missing, so visitors would get an error.
     """
     if before.type == after.type == STATIC and _has_index(before) and not _has_index(after):
         names = sorted(userfiles.names_in(after.cwd))[:FILES_NAMED_MAX]
@@ -155,10 +159,10 @@ def _has_index(app: App) -> bool:
 
 
 def check_files(app: App) -> None:
-    """Check that the app's files exist.
+    """Check that an app's working directory and its Node.js start script exist.
 
-    :param app: with its real working directory.
-    :raises InvalidError: with all errors.
+    :param app: the settings, with ``cwd`` resolved to the release.
+    :raises InvalidError: either is missing.
     """
     if app.type == PROXY:
         return
@@ -185,6 +189,7 @@ def check_files(app: App) -> None:
 def check_can_scale(name: str, after: App, store_evidence: str) -> None:
     """Check that an app can safely run more than one worker.
 
+    :param after: the app's settings with the requested number of workers.
     :param store_evidence: why several workers would lose data; empty if they wouldn't.
     :raises ConflictError: the app is single-instance.
     """
@@ -201,7 +206,11 @@ def check_can_scale(name: str, after: App, store_evidence: str) -> None:
 def scaling_advice(
     name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
 ) -> tuple[Advice, ...]:
-    """Return advice for an app that goes from one worker to several."""
+    """Return advice for an app that goes from one worker to several.
+
+    :param after: the app's settings with the new number of workers.
+    :param facts: the source analysis's findings, such as packages that keep state in memory.
+    """
     found = scaling_limits(facts.packages)
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
     if after.serves_http and after.overlap is False and not losses:

@@ -40,7 +40,7 @@ _OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.
 
 
 class LooseningKey(str):
-    """The name of a release's setting that was overruled because it would loosen the user's."""
+    """The name of a release's setting that was overruled because it would weaken access rules."""
 
     __slots__ = ()
 
@@ -64,7 +64,7 @@ def _is_kept(app: App, key: str) -> bool:
 
 
 def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str, ...]]:
-    """Return ``app`` with the settings of ``release``, and the keys that a user overrides.
+    """Return ``app`` with a release's settings merged in, and the names of the overruled ones.
 
     :raises InvalidError: the values conflict.
     """
@@ -99,9 +99,10 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
 
 
 def tighten_access_rules(document: Document) -> Document:
-    """Return a document in which no release loosens a user's access rules.
+    """Return ``document`` without the release settings that weaken a user's access rules.
 
-    An earlier ood allowed that, and a user may add access rules by editing the document's file.
+    An earlier ood accepted such settings, and a user may add access rules by editing the document's
+    file.
     """
     for name, app in document.apps.items():
         supplied = (key for key, origin in app.origins.items() if origin != BY_HAND)
@@ -143,6 +144,7 @@ def with_coming_access_rules(name: str, app: App, coming: App) -> App:
     The workers of both releases answer during a switch. The additions count as the release's
     settings, so that they end with it.
 
+    :param coming: the app's settings under the next release.
     :raises InvalidError: they conflict with the settings of the present release.
     """
     plain, wanted, origins = to_plain(app), to_plain(coming), dict(app.origins)
@@ -192,9 +194,10 @@ def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
 def without_unset_variables(before: App, app: App, changes: Mapping[str, Any]) -> App:
     """Permanently remove the auto-detected environment variables that ``changes`` unset.
 
-    Unsetting all of ``env``, or a user's own value, restores a detected one unless it may be a
-    switch.
+    Unsetting all of ``env``, or a user's own value, restores the detected value, unless that looks
+    like a feature flag.
 
+    :param before: the app before the changes.
     :param app: the result of the changes, with the settings of its release.
     """
     removed = {}
@@ -293,7 +296,7 @@ def _attributed(fault: Fault, origins: Mapping[str, str]) -> Fault:
 
 
 def complete_order(app: App, order: DeployOrder) -> DeployOrder:
-    """Fill in a deployment order's source, ref and answers from the app's settings."""
+    """Fill in a deployment request's source, git ref and prompt answers from the app's settings."""
     if app.source is None:
         return order
     answers = {**app.answers, **order.answers}
@@ -307,10 +310,11 @@ def complete_order(app: App, order: DeployOrder) -> DeployOrder:
 def configure_for_release(
     name: str, app: App, release: Release | None, order: DeployOrder | None = None
 ) -> tuple[App, tuple[str, ...]]:
-    """Return ``app`` configured for ``release``, and the keys that a user overrides.
+    """Return ``app`` switched to ``release``, and the release's settings that a user overrules.
 
     :param release: None means the app's own directory.
-    :param order: the release's order, which an app with a source stores.
+    :param order: the deployment request, whose source, ref and answers, or else script, are stored
+        in the app's settings.
     :raises InvalidError: the release's settings conflict.
     """
     changes: dict[str, object] = {"release": None if release is None else release.name}
@@ -330,7 +334,10 @@ def configure_for_release(
 def describe_release_settings(
     name: str, release: Release, overruled: tuple[str, ...]
 ) -> Iterator[str]:
-    """Yield notes on a release's settings, including those that the user's own overrule."""
+    """Yield notes on a release's settings, including those that the user's own overrule.
+
+    :param overruled: the names of the release's settings that don't take effect.
+    """
     yield from release.notes
     if release.config:
         yield f"settings from {release.config_file}: {', '.join(release.config)}"

@@ -21,7 +21,10 @@ NEW = "new"
 
 
 async def choose_user(data: IAppData, name: str, app: App) -> str | None:
-    """Return the user of an app: by default the owner of its directory, but never root.
+    """Return the system user for an app: by default its directory's owner, unless that is root.
+
+    An explicit ``user`` setting is kept. A new system user is created if the setting is ``new``, or
+    if root owns a program's directory. None leaves the setting unset, as when ood isn't root.
 
     :raises InvalidError: only root can create users, or the new one couldn't access the app.
     """

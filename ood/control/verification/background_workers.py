@@ -21,7 +21,7 @@ EXITS_MIN = 2
 
 
 async def background_worker_warnings(clock: IReactorTime, name: str, app: IApp) -> list[str]:
-    """Wait until an app's background workers stay up; describe those that don't."""
+    """Watch an app's background workers briefly; return a warning for each that doesn't stay up."""
     deadline = clock.seconds() + WATCHED_SECONDS_MAX
     while True:
         started = (task for task in app.status().tasks if task.kind == WORKER and task.running)

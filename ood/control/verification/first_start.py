@@ -95,9 +95,10 @@ def _missing_frontend(name: str, directory: str) -> list[str]:
 class FirstStartCheck:
     """Checks that a newly started app stays up and that its home page works.
 
-    :param events: reports deaths.
+    :param events: reports the crashes of workers.
     :param logs: the apps' logs.
-    :param logins: returns the values for placeholders of an app's databases.
+    :param visitor: creates the HTTP client that requests an app's pages.
+    :param logins: returns an app's database credentials, by placeholder.
     :param latest_facts: returns the result of an app's last source analysis, if there is one.
     """
 

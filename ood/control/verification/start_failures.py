@@ -14,11 +14,11 @@ from ood.model.plan import START, Plan
 
 @contextmanager
 def start_command_hint(name: str, plan: Plan, *, is_new: bool = False) -> Iterator[None]:
-    """Add a remedy for changing the start command to a failed start's error in the block.
+    """If the block fails to start an app, add advice on changing its start command to the error.
 
     This applies to a crash or a missing script, and says where the command came from.
 
-    :param is_new: whether the failure leaves no app to configure.
+    :param is_new: whether this is a first deployment, whose failure leaves no app to configure.
     """
     try:
         yield
