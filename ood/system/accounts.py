@@ -82,13 +82,23 @@ def find_account(user: str | None, group: str | None) -> SystemUser:
 
 
 def owner_of(directory: os.stat_result) -> SystemUser:
-    """Return the ids of the app that a directory belongs to, whose user may be gone."""
+    """Return a nameless account with the user and group IDs of the app that owns a directory.
+
+    The user needn't exist any more.
+    """
     uid, gid = effective_owner(directory), directory.st_gid
     return SystemUser("", "", uid, gid, frozenset({gid}), other=True)
 
 
 def name_of(user: str | None, group: str | None) -> str:
-    """Return the user name for an app's ``user`` and ``group``, even if they are invalid."""
+    """Return the name of the system user that an app runs as, for display.
+
+    If the account doesn't exist or ood can't switch to it, return ``user`` as given, or an empty
+    string.
+
+    :param user: the app's ``user`` setting: a name, a numeric ID, or None for ood's own user.
+    :param group: the app's ``group`` setting, which is only checked.
+    """
     try:
         return find_account(user, group).name
     except WorkerError:
@@ -96,10 +106,11 @@ def name_of(user: str | None, group: str | None) -> str:
 
 
 def temporary_user(*directories: str | os.PathLike[str]) -> SystemUser:
-    """Return an unprivileged user who owns only ``directories``, or ood's user if not root.
+    """Give ``directories`` to a random user ID that has no account, and return that user.
 
-    Programs that read from the network run as this user. Its id is used only once, so that nobody
-    can change its files after its processes have ended.
+    Programs that read from the network run as this user. Each call picks a new ID, so that nobody
+    can change the files after those programs have ended. If ood isn't root, this changes nothing
+    and returns ood's own user.
     """
     if os.geteuid() != 0:
         return find_account(None, None)
@@ -152,9 +163,10 @@ def _allows(account: SystemUser, path: Path, bit: int) -> bool:
 
 
 def blocking_path(account: SystemUser, path: Path, bit: int) -> Path | None:
-    """Return the path that denies ``account`` the permission ``bit`` on ``path``: a parent or
-    itself.
+    """Return the parent directory or file whose mode keeps ``account`` from using ``path``.
 
+    :param bit: the access to check: ``os.R_OK``, ``os.W_OK`` or ``os.X_OK``.
+    :return: None if nothing does. A file with an ACL is assumed to allow the access.
     :raises OSError: the path doesn't exist.
     """
     return retry_as(account, lambda: _obstacle(account, path, bit))

@@ -15,6 +15,8 @@ LIBRARIES = (".node", ".so")
 def is_program(name: str, directory: int, mode: int | None = None) -> bool:
     """Whether a file in an open directory is an ELF program or library.
 
+    Only files with an execute bit or a library's suffix are examined.
+
     :param mode: the file's mode, if that is known already.
     """
     try:

@@ -25,7 +25,9 @@ def default_variables(
 ) -> dict[str, str]:
     """Return a worker's default environment, which the app's ``env`` may override.
 
-    :param inherited: the service's own environment.
+    :param inherited: the service's environment; only path, locale, certificate and proxy variables
+        are passed on.
+    :param instance: the worker's number within the app.
     :param port: the port to listen on; 0 means none.
     """
     return {
@@ -55,10 +57,11 @@ def with_arguments(options: str, arguments: Iterable[str]) -> str:
 
 
 def with_preload(options: str, preload: str, *, debugged: bool) -> str:
-    """Append the options that load the preload module to the value of ``NODE_OPTIONS``.
+    """Extend a ``NODE_OPTIONS`` value so that Node.js loads ood's preload module.
 
     :param preload: path of the preload module's entry file.
-    :param debugged: whether the app's ``nodeArgs`` open the inspector.
+    :param debugged: whether the app's ``nodeArgs`` open the inspector. Unless they or ``options``
+        do, a further option hides the inspector's address from other users.
     """
     require = f"--require {_quote(preload)}"
     if not debugged and "--inspect" not in options:

@@ -21,7 +21,7 @@ _NOT_STARTED = re.compile(r"\.(?:node|so(?:\.\d+)*)$|(?:^|/)hooks/[\w-]+\.sample
 class Executable:
     """A binary or script found among an app's files.
 
-    :ivar fingerprint: stays the same when the file is moved, copied or restored.
+    :ivar fingerprint: the size and a hash of the first 64 KiB, which survive a move or restore.
     """
 
     fingerprint: str
@@ -36,7 +36,9 @@ def has_execute_bit(status: os.stat_result) -> bool:
 def identify_executable(tree: UserTree, path: str) -> Executable | None:
     """Fingerprint the binary or script at ``path``; return None for any other file.
 
-    The mode alone says little: pictures from archives and Windows disks often have it.
+    The file needs an execute bit, and an ELF header, a shebang or the suffix ``.sh``: pictures from
+    archives and Windows disks often have the bit, too. Shared libraries and git's sample hooks
+    don't count.
 
     :raises OSError: it can't be read.
     """

@@ -24,7 +24,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def copy_content(source: int, copy: int, size: int) -> None:
-    """Copy the content of a file into an empty one."""
+    """Copy the open file ``source`` into the empty file ``copy``, as a reflink if possible."""
     if not reflink(source, copy):
         copy_bytes(source, copy, size)
 
@@ -41,7 +41,7 @@ def reflink(source: int, copy: int) -> bool:
 def copy_bytes(
     source: int, copy: int, size: int, reached: Callable[[int], None] = lambda _: None
 ) -> None:
-    """Write the content of a file into an empty one, and preserve holes.
+    """Copy ``size`` bytes from ``source`` to the empty file ``copy``, keeping sparse holes.
 
     :param reached: called with the offset of each piece; may raise to interrupt the copy.
     """
@@ -101,9 +101,10 @@ def sync_disk(directory: int) -> None:
 class SyncBatch:
     """Collects the paths written below ``top``, to sync them to disk together.
 
-    Only ood can write below ``top``.
+    A few paths are synced one by one, which avoids waiting for other programs' writes. With many,
+    the whole file system is synced.
 
-    A few are synced one by one, which doesn't wait for what other programs have written.
+    :param top: a directory in which only ood can write.
     """
 
     def __init__(self, top: Path) -> None:

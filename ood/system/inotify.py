@@ -46,6 +46,7 @@ class InotifyEvent:
     """A change to the file ``name`` in a watched directory.
 
     :ivar watch: the directory's watch descriptor; -1 if events were lost.
+    :ivar mask: the kind of change, as inotify's ``IN_*`` bits.
     """
 
     watch: int

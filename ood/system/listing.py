@@ -51,7 +51,10 @@ def file_version(directory: int, name: str, status: os.stat_result) -> FileVersi
 class FileListing:
     """A recursive listing of an open directory's files, links and empty directories.
 
-    See :meth:`ood.system.usertree.UserTree.files`.
+    :param top: the directory's descriptor.
+    :param closed: directories to list as if they were empty: names, or paths that end in a slash.
+    :param on_executable: called with the path of each file that has an execute bit.
+    :ivar files: each entry's modification time and size, by relative path.
     """
 
     def __init__(
@@ -95,9 +98,12 @@ class FileListing:
 def scan(
     parent: int, closed: Collection[str], name: str = ".", prefix: str = ""
 ) -> Iterator[tuple[str, os.DirEntry[str]]]:
-    """Yield every entry below an open directory with its path, not entering ``closed``.
+    """Yield every entry below a directory with its relative path, following no links.
 
-    See :meth:`ood.system.usertree.UserTree.scan`.
+    :param parent: a descriptor of the directory that contains ``name``.
+    :param closed: the names of directories not to enter.
+    :param name: the directory to scan.
+    :param prefix: prepended to each path.
     """
     with _entered(parent, name) as handle:
         if handle is None:
@@ -110,7 +116,10 @@ def scan(
 
 
 def first_link(directory: int, path: str) -> str | None:
-    """Return the shortest prefix of ``path`` that is a symbolic link, or None."""
+    """Return the shortest prefix of ``path`` that is a symbolic link, or None.
+
+    :param directory: a descriptor of the directory to which ``path`` is relative.
+    """
     name, _, rest = path.partition("/")
     try:
         if stat.S_ISLNK(os.lstat(name, dir_fd=directory).st_mode):

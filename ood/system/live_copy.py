@@ -33,10 +33,10 @@ class FileCopier:
     """Copies files one after the other, and leaves enough space on the disk for apps.
 
     :param interrupt: set to interrupt copying.
-    :param changing: whether programs may write to the originals.
+    :param changing: whether to copy a file again if a program writes to it during the copy.
     :param reached: called with the offset that the copy of a file has reached.
     :ivar retries: remaining attempts to recopy files that changed.
-    :ivar spared: further bytes to leave free.
+    :ivar spared: bytes to leave free in addition to the usual reserve.
     """
 
     def __init__(

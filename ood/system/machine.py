@@ -45,8 +45,8 @@ class FreeResources:
 class Headroom:
     """Limits on the temporary extra workers that a rolling restart may run.
 
-    :ivar starting: workers that don't answer yet.
-    :ivar extra: all, including old ones that are being stopped.
+    :ivar starting: the maximum number of workers that are starting at once.
+    :ivar extra: the maximum number of surplus workers, including old ones that are being stopped.
     """
 
     starting: int

@@ -20,8 +20,11 @@ from ood.common.userfiles import LINKS_MAX
 def link_to(directory: str, link: Path) -> bool:
     """Create a link to a directory, beyond which no symlink is followed; return whether it works.
 
+    This builds a chain of hidden links that uses up the kernel's limit of 40 for one path, so that
+    any further symlink fails with ELOOP.
+
     :param directory: an absolute path without symlinks.
-    :param link: in a directory that only this user can change, and that gets more links.
+    :param link: the path to create, in a directory that only this user can change.
     """
     parent = link.parent.resolve()
     names = [link.name, *(f".{link.name}{number}" for number in range(1, LINKS_MAX))]

@@ -38,8 +38,8 @@ ADD_MEMORY = "add memory or swap, see: ood help memory"
 class MemoryConsumer:
     """A worker, job run or command whose processes ood may kill to free memory.
 
-    :ivar limit_bytes: its ``memoryLimit``.
-    :ivar killed: why :class:`OomKiller` has killed it, if it has.
+    :ivar limit_bytes: the app's ``memoryLimit`` setting.
+    :ivar killed: the reason, once ood has killed the processes.
     """
 
     app: str
@@ -63,7 +63,7 @@ class OomKiller(PeriodicCall):
 
     :param available: returns the available memory and swap, in bytes.
     :param total: returns the server's memory, in bytes.
-    :ivar consumers: all that may be killed; their owners add and remove them.
+    :ivar consumers: the workers, jobs and builds that may be killed; callers add and remove them.
     :ivar setting: the value of ``memoryReserve``.
     """
 

@@ -44,9 +44,9 @@ NOT_STARTED = 126
 class RootProcess(ProcessProtocol):
     """The protocol that receives the output and exit status of a worker's first process.
 
-    :param clock: limits how much is read of its output.
-    :ivar output: called with its output.
-    :ivar changed: called when it has exited, and when it has ended.
+    :param clock: if given, a flood of output is read at a limited rate.
+    :ivar output: called with the stream, ``out`` or ``err``, and each chunk of data.
+    :ivar changed: called when ``exited`` or ``ended`` becomes true.
     :ivar exited: whether the process has exited.
     :ivar ended: whether all its output has arrived, too.
     :ivar code: its exit status; None if a signal killed it, or if it is unknown.
@@ -131,11 +131,11 @@ def silent_input(account: SystemUser) -> Iterator[int]:
 class AdoptedProcess(Process):
     """A process transport for a running process that a previous ood service started.
 
-    After an update it is a child of this process. If the earlier ood was killed, it has another
-    parent now: its exit can be detected, but not its exit status.
+    After an upgrade of ood, the process is still our child. If the earlier ood was killed, it has
+    another parent now: its exit can be detected, but not its exit status.
 
-    :param outputs: the pipes from its standard streams, by their descriptors in the process.
-    :param began: its start, as in :class:`~ood.system.processes.Process`; 0 if unknown.
+    :param outputs: maps the process's stdout and stderr numbers to our ends of their pipes.
+    :param began: the process's start in ticks since boot, to detect a reused ID; 0 if unknown.
     """
 
     def __init__(
@@ -251,7 +251,7 @@ async def kill_remaining(clock: IReactorTime, children: Iterable[RootProcess]) -
 class StandardStreams:
     """Descriptors for all standard streams of a process.
 
-    :ivar terminal: whether ``stdin`` becomes its controlling terminal.
+    :ivar terminal: whether ``stdin`` becomes the process's controlling terminal.
     """
 
     stdin: int
@@ -272,12 +272,12 @@ def spawn(
     streams: StandardStreams | None = None,
     pass_fds: Iterable[int] = (),
 ) -> int:
-    """Start ``command``; return its process id.
+    """Start ``command`` in a new session, with its user, sandbox and cgroup; return the PID.
 
-    :param ipc: descriptor for the worker's end of Node's channel.
+    :param ipc: descriptor for the child's end of Node's IPC channel, if it has one.
     :param stdin: descriptor for its input; None means no input.
     :param stdout: descriptor for its output; None passes the output to ``protocol``.
-    :param streams: pipes or a terminal for all three, which become the account's.
+    :param streams: replaces all three standard streams; the command's user becomes their owner.
     :param pass_fds: further descriptors, which keep their numbers.
     :raises WorkerError: it can't be started.
     """

@@ -25,7 +25,7 @@ DEPTH_MAX = 64
 class Process(msgspec.Struct, frozen=True):
     """The state of one process, as read from ``/proc/PID/stat``.
 
-    :ivar started: ticks since boot, which distinguish it from a later process with the same id.
+    :ivar started: the start time in ticks since boot, which reveals a reused process ID.
     :ivar name: name of its program, or the one it has chosen; the kernel keeps 15 characters.
     """
 

@@ -32,15 +32,13 @@ LAUNCHERS = SHELLS | PACKAGE_MANAGERS
 class ProcessTree:
     """Tracks, signals and stops all processes of one worker.
 
-    These are its session, the processes that joined to get sockets, and their descendants.
-
-    A headless browser, for example, has its own session and survives its parent. It is still in the
-    worker's control group or, without one, has the worker's token in its environment.
+    These are the members of its session, the processes that have registered with ood to receive
+    connections, and their descendants. A detached process, such as a headless browser, is found by
+    the worker's control group or, without one, by the token in its environment.
 
     :param root: the worker's first process, which leads its session.
-    :param began: its start, as in :class:`~ood.system.processes.Process`; required if it
-        may have exited, and its id may have been reused.
-    :param token: the worker's ``OOD_TOKEN``.
+    :param began: the root's start in ticks since boot; required if its ID may have been reused.
+    :param token: the value of the environment variable ``OOD_TOKEN``, unique to the worker.
     :param group: the worker's control group, if it has one.
     :ivar began: the root's start time; 0 if it exited immediately.
     :ivar sent: signals that were sent; SIGKILL only if the root got it.
@@ -198,7 +196,10 @@ def signal_targets(processes: Iterable[Process], root: int) -> list[Process]:
     """Return the processes that get the stop signal: the app's own, and shells above it.
 
     A package manager gets none: it would forward the signal, and an app that gets two may cut its
-    clean-up short. A launcher that started several programs gets the signal itself.
+    clean-up short. A shell or package manager with several children gets the signal itself.
+
+    :param processes: all processes of one worker.
+    :param root: the ID of the worker's first process.
     """
     by_pid = {process.pid: process for process in processes}
     found: list[Process] = []

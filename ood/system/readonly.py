@@ -76,6 +76,8 @@ def is_read_only_file(status: os.stat_result, gid: int = -1) -> bool:
 def check_free_space(directory: str | Path, size: int) -> None:
     """Check that the disk of ``directory`` has room for a file.
 
+    Files below 1 MiB aren't checked.
+
     :raises OSError: a file of ``size`` bytes would take space that apps need.
     """
     if size >= SPACE_CHECK_BYTES and unreserved_bytes(os.statvfs(directory)) < size:
@@ -85,7 +87,11 @@ def check_free_space(directory: str | Path, size: int) -> None:
 def copy_open_file(
     source: int, status: os.stat_result, target: str, owner: Owner, mode: int
 ) -> None:
-    """Copy an open file, with its times, to a new one in a directory that only ood can enter."""
+    """Copy an open file, with its times, to a new one in a directory that only ood can enter.
+
+    :param status: the original's status, for its size and times.
+    :param owner: the copy's owner; ignored unless ood is root.
+    """
     copy = os.open(target, _CREATE, 0o600)
     try:
         copy_content(source, copy, status.st_size)
@@ -100,7 +106,8 @@ def copy_open_file(
 class ReadOnlyCopier:
     """Makes read-only copies of files, which only ood's user can change.
 
-    :param like: trees whose read-only files are linked instead, if they are equal at the same path.
+    :param like: other trees; an identical read-only file at the same path in one of them is
+        hard-linked instead of making a copy.
     :param gid: the group that may read the files that aren't readable by everybody.
     :param keep_times: whether files are equal only if their times are, too.
     """
@@ -211,14 +218,15 @@ def make_read_only(
 ) -> None:
     """Make a release's code read-only for its app, by giving it to root.
 
-    Its workers may be running; then a full disk changes nothing.
+    Each file is replaced by a copy that root owns, and the release's executables are recorded for
+    the sandbox. Workers may be running; then a full disk changes nothing.
 
     :param code: paths to make read-only, as :meth:`UserTree.files` names them.
     :param others: paths to make read-only if they are programs.
-    :param like: trees with read-only files to share.
-    :param is_new: whether nothing relies on its files yet: they may get the times of those that
-        they are shared with, and the caller writes them to the disk.
-    :raises HeldOpenError: nothing was changed.
+    :param like: other trees, whose identical read-only files are hard-linked to save space.
+    :param is_new: whether the release is still unused. Its files may then get the timestamps of the
+        linked ones, and the caller has to sync them to disk.
+    :raises HeldOpenError: the app has one of the files open for writing; nothing was changed.
     """
     owner, copier = release.owner, ReadOnlyCopier(like, release.owner.gid, keep_times=not is_new)
     read_only, changing = {path.rstrip("/") for path in code}, set()
@@ -255,9 +263,11 @@ def make_read_only(
 
 
 def record_programs(release: UserTree, executables: Collection[str] | None = None) -> None:
-    """Record a read-only release's programs, so that a worker's start needn't search.
+    """Save the list of a release's read-only executables, which the sandbox lets the app run.
 
-    :param executables: its files with an execute bit, if they are known.
+    This spares each worker's start a search.
+
+    :param executables: the release's files with an execute bit, if they are known.
     """
     if executables is None:
         executables = [entry.path for entry in _entries(release) if _is_executable(entry.status)]
@@ -274,7 +284,7 @@ def record_programs(release: UserTree, executables: Collection[str] | None = Non
 
 
 def recorded_programs(release: Path) -> list[str] | None:
-    """Return the paths of a release's own programs; None if it isn't read-only."""
+    """Return the saved list of a release's executables; None if the release isn't read-only."""
     try:
         if not has_read_only_files(release.stat()):
             return None
@@ -305,8 +315,8 @@ def make_writable(release: UserTree, path: str = "", *, public: bool = True) -> 
 
     A full disk changes nothing.
 
-    :param public: whether to include the files that everybody can read. They take long, and are
-        the same for any user.
+    :param public: whether to include world-readable files. Copying them is slow, and unnecessary if
+        only the app's user changes.
     """
     top, owner = release.top_status(), Owner(release.owner.uid, release.owner.gid)
     if not has_read_only_files(top):

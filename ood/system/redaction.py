@@ -30,6 +30,7 @@ _ENV_FILE = re.compile(
 
 
 def is_env_file(path: str) -> bool:
+    """Whether a file is named like ``.env`` or ``.env.local``, and isn't an example or code."""
     return _ENV_FILE.fullmatch(os.path.basename(path)) is not None
 
 
@@ -50,7 +51,10 @@ def without_variables(names: Collection[str] | None, content: bytes) -> bytes:
 
 
 def blank_env_file(top: Path, path: Path) -> None:
-    """Overwrite an env file below ``top``. A link that leads outside becomes an empty file."""
+    """Erase an env file's content by overwriting its lines with ``#``.
+
+    A link that leads outside the directory ``top`` is replaced by an empty file instead.
+    """
     target = Path(os.path.realpath(path))
     if not target.is_relative_to(top.resolve()):
         path.unlink()
@@ -60,7 +64,11 @@ def blank_env_file(top: Path, path: Path) -> None:
 
 
 def redact_passwords(content: bytes, passwords: Collection[str]) -> bytes:
-    """Return ``content`` with each password overwritten by ``x``, keeping its length."""
+    """Return ``content`` with each password overwritten by ``x``, keeping its length.
+
+    A password of fewer than 12 bytes may be an ordinary word, so it is overwritten only in a URL,
+    or after a word such as "password".
+    """
     for password in (text.encode() for text in passwords if text):
         filler = b"x" * len(password)
         if len(password) >= UNIQUE_LENGTH_MIN:
@@ -79,7 +87,12 @@ def source_paths(top: Path) -> Iterator[Path]:
 
 
 def edit_text(path: Path, edit: Callable[[bytes], bytes]) -> bool:
-    """Edit a text file, but not its other hard links; return whether it has changed."""
+    """Replace a text file's content with ``edit(content)``; return whether it has changed.
+
+    Binary files, files over 32 MiB and anything but regular files are silently skipped. The result
+    is a new file with the same mode, times and, for root, owner; other hard links keep the old
+    content.
+    """
     status = path.lstat()
     if not stat.S_ISREG(status.st_mode) or status.st_size > TEXT_BYTES_MAX:
         return False

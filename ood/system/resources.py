@@ -41,7 +41,7 @@ class _Sample:
 class ResourceSampler:
     """Measures the CPU and memory use of all workers at once, on demand.
 
-    :ivar roots: the workers' root processes.
+    :ivar roots: the ID of each worker's first process; callers add and remove them.
     """
 
     def __init__(self, clock: IReactorTime) -> None:

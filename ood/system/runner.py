@@ -73,7 +73,10 @@ class _LineSplitter:
 
 
 class Runner:
-    """Runs external commands with a timeout, each in its own session."""
+    """Runs external commands with a timeout, each in its own session.
+
+    Commands run at a low priority, and any processes that they leave behind are ended.
+    """
 
     def __init__(self, reactor: IReactorProcess, clock: IReactorTime) -> None:
         self._reactor = reactor

@@ -15,6 +15,8 @@ TOTAL_SECONDS_MAX = 900.0
 class StallTimer:
     """A timeout that starts over whenever a process has used CPU time.
 
+    It expires after 30 seconds without any CPU use, or after 15 minutes in all.
+
     :param pid: the process; without one, this is a plain timeout.
     :param now: returns monotonic seconds.
     """

@@ -49,7 +49,11 @@ class Owner(NamedTuple):
 
 
 def chown_tree(top: Path, before: Owner, after: Owner) -> None:
-    """Change the owner and group of everything in ``top``, except other users' files."""
+    """Recursively replace the user and group ``before`` with ``after`` on the files in ``top``.
+
+    Other IDs stay as they are. Symbolic links aren't followed, and other users' hard-linked files
+    are skipped.
+    """
     handle = os.open(top, userfiles.DIRECTORY_FLAGS)
     try:
         # The top comes last, because its owner tells whether anything is left to do.
@@ -93,7 +97,8 @@ def change_owner(directory: Path, uid: int, gid: int | None = None) -> int:
 class TreeEntry(NamedTuple):
     """A file, link or directory in a :class:`UserTree`, with its status when it was found.
 
-    :ivar directory: the open directory in which it has its ``name``.
+    :ivar path: relative to the top of the tree.
+    :ivar directory: a descriptor of the parent directory, in which the entry is called ``name``.
     """
 
     path: str
@@ -146,8 +151,8 @@ class UserTree:
     """Safe access to a directory tree that an app can change: no link is ever followed.
 
     :param top: root of the tree; only ood's user can change this path.
-    :param below: the directory, relative to ``top``.
     :param owner: owner of everything created here.
+    :param below: the subdirectory of ``top`` to work in; by default ``top`` itself.
     :param mode: mode of the directories that are created.
     :ivar path: path of the directory.
     """
@@ -485,7 +490,10 @@ def _entry(path: str, handle: int, name: str) -> TreeEntry | None:
 
 
 def exchange(first: int, first_name: str, second: int, second_name: str) -> bool:
-    """Swap two directory entries atomically; return False if the system can't."""
+    """Swap two directory entries atomically; return False if the system can't.
+
+    ``first`` and ``second`` are descriptors of the directories that contain the names.
+    """
     rename = getattr(_libc, "renameat2", None)
     names = os.fsencode(first_name), os.fsencode(second_name)
     return rename is not None and rename(first, names[0], second, names[1], _RENAME_EXCHANGE) == 0

@@ -1,6 +1,6 @@
 """The caller's side of a helper program: its command line, its request and its reply.
 
-:func:`call_blocking`, ``Runner.call`` and ``Clients.call`` differ only in how they wait.
+:func:`call_blocking`, ``Runner.call`` and ``ClientRunner.call`` differ only in how they wait.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ class ProgramCrashError(HelperProgramError):
     """A helper program has died, timed out, or given no valid reply.
 
     :ivar summary: the message without any of the program's output.
+    :ivar ended: the program's exit status and last output.
     """
 
     def __init__(self, summary: str, ended: CommandResult) -> None:
@@ -55,7 +56,8 @@ def program_argv(
 ) -> tuple[str, ...]:
     """Return the command line that runs a helper program as ``account``.
 
-    Root starts it, because ``account`` may have no access to Python.
+    The program starts as root and then switches user, because ``account`` may have no access to
+    Python.
 
     :param fds: the descriptors of the request and, optionally, of the reply.
     """
@@ -103,7 +105,7 @@ def open_call(
 ) -> Iterator[ProgramCall[ResultT]]:
     """Prepare the command line and the request and reply files of a helper program.
 
-    :param request: None makes the program wait for it on its standard input.
+    :param request: the program's argument; if None, the program reads it from standard input.
     """
     with memory_file(msgspec.json.encode(request)) as request_fd, memory_file() as reply_fd:
         argv = program_argv(program, account, STDIN_FD if request is None else request_fd, reply_fd)
@@ -119,6 +121,7 @@ def call_blocking(
 ) -> ResultT:
     """Run a helper program as ``account`` and return its result, for threads and the CLI.
 
+    :param seconds: the timeout.
     :raises HelperProgramError: it failed.
     :raises OSError: it can't be started.
     """

@@ -49,6 +49,9 @@ def run_in_child(
 ) -> T:
     """Run ``work`` in a child process, wait, and return its result or raise its error.
 
+    :param work: a picklable function, called with an event and a progress meter.
+    :param interrupt: setting it ends the child, and raises :class:`UnavailableError` here.
+    :param meter: updated with the child's progress.
     :param fds: the descriptors that ``work`` uses.
     """
     with (

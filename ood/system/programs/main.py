@@ -18,8 +18,10 @@ from ood.system.programs.user import drop_root
 def main(module_name: str, function: str, user: str, request_fd: str, reply_fd: str = "") -> int:
     """Run a helper program's function on its request; return the exit status.
 
-    :param user: ``UID:GID:GROUP,GROUP``; empty to keep the caller's.
-    :param reply_fd: without it, an error's message and hint are two lines of error output.
+    :param user: the user to switch to first, as ``UID:GID:GROUP,GROUP``; empty for no change.
+    :param request_fd: the descriptor from which to read the JSON request.
+    :param reply_fd: the descriptor for the JSON reply. If empty, the result is dropped, and an
+        error's message and hint go to stderr.
     """
     gc.disable()  # imports leave no garbage, and looking for some would take much of a short run
     module = importlib.import_module(module_name)

@@ -55,7 +55,7 @@ class HelperProgramError(Exception):
 
 
 class Reply(msgspec.Struct, frozen=True, kw_only=True):
-    """A helper program's reply: its encoded result, or the arguments of its error."""
+    """A helper program's reply: its result as JSON, or its error's message, hint and code."""
 
     result: msgspec.Raw = msgspec.Raw(b"null")
     error: tuple[str, str, int] | None = None

@@ -15,7 +15,11 @@ PR_SET_PDEATHSIG = 1
 
 
 def drop_root(user: str) -> None:
-    """Switch this process permanently to a user, given as ``UID:GID:GROUP,GROUP``."""
+    """Switch this process permanently to a user, given as ``UID:GID:GROUP,GROUP``.
+
+    Imports keep working even if that user can't reach Python's directories. From then on, the
+    process is killed when its parent exits.
+    """
     uid, gid, groups = user.split(":")
     parent = os.getppid()
     with _keeping_imports():

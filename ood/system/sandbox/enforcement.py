@@ -17,7 +17,9 @@ from ood.system.sandbox.policy import Sandbox, is_within
 
 
 def mount(sandbox: Sandbox, account: SystemUser) -> None:
-    """Set up the mounts of ``sandbox``, while the process is still root's.
+    """Give this process the mounts that ``sandbox`` needs: a private /tmp, a clone's overlay root.
+
+    Call it after the fork, while the process is still root. It also drops the capability to mount.
 
     :raises OSError: the kernel refused.
     """
@@ -32,8 +34,8 @@ def mount(sandbox: Sandbox, account: SystemUser) -> None:
 def enter(sandbox: Sandbox, *, own_links: bool) -> None:
     """Restrict this process permanently to ``sandbox``, as far as the kernel supports it.
 
-    :param own_links: whether to follow this user's symbolic links to the granted paths. An app
-        could otherwise replace such a path with a link, and gain its permissions anywhere.
+    :param own_links: whether to follow this user's own symbolic links in the granted paths. That is
+        unsafe for an app's user, who could replace such a path with a link to anywhere.
     :raises OSError: the kernel refused something that it supports.
     """
     if sandbox.umask is not None:

@@ -79,7 +79,10 @@ def port(offset: int, register: int = FIRST) -> bytes:
 
 
 def lookup(name: str, *, inverted: bool = False) -> bytes:
-    """Encode an nftables match that looks up the loaded key in the set ``name``."""
+    """Encode an nftables match that looks up the loaded key in the set ``name``.
+
+    :param inverted: match if the key is not in the set.
+    """
     return _expression("lookup", text(1, name), number(2, FIRST), number(5, inverted))
 
 

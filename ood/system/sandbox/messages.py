@@ -50,6 +50,7 @@ _ATTEMPTS = {
 class FailedAttempt(NamedTuple):
     """An operation that an app's output reports as failed, perhaps due to the sandbox.
 
+    :ivar action: the kind of operation, such as ``read``, ``write``, ``run`` or ``connect``.
     :ivar target: a path as the program has named it, or a port.
     """
 
@@ -80,7 +81,9 @@ def describe_refusal(action: str, target: str) -> str:
 def setting_advice(app: str, key: str, values: Sequence[str], then: str = "restart") -> str:
     """Return advice with the ``ood`` command that sets a sandbox setting to ``values``.
 
-    :param then: the command that makes it take effect, if any; :data:`INIT` for a new app.
+    :param key: the setting's name, such as ``allowWrite``.
+    :param then: the ``ood`` subcommand that applies the setting; empty if none is needed. With
+        ``init``, the advice is to repeat the app's creation with ``--set``.
     """
     plain = not any(re.search(r"[\s,]", value) for value in values)
     value = ",".join(values) if plain else msgspec.json.encode(values).decode()

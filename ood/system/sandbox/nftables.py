@@ -48,8 +48,8 @@ class NftTable(ABC, Generic[Rules]):
 
     The table outlives this process, as workers do.
 
-    :cvar priority: the position of :data:`OUTPUT` among the kernel's hooks.
-    :cvar static_sets: the sets whose elements ood writes.
+    :cvar static_sets: the names of the sets that ood fills itself, and checks for outside changes.
+    :cvar priority: the netfilter priority of the table's output chain.
     :ivar applied: the rules that were last written; None if that failed.
     """
 

@@ -35,7 +35,8 @@ Rules = TypeVar("Rules")
 def with_marker_group(account: SystemUser, group: int) -> SystemUser:
     """Return ``account`` with a primary group for which the firewall allows more traffic.
 
-    :param group: :data:`DOWNLOADS`, :data:`BUILDS` or :data:`INSTALLS`.
+    :param group: the reserved group ID that marks a command as a download, build or package
+        installation: :data:`DOWNLOADS`, :data:`BUILDS` or :data:`INSTALLS`.
     """
     return replace(account, gid=group, groups=account.groups | {group})
 
@@ -44,10 +45,11 @@ def with_marker_group(account: SystemUser, group: int) -> SystemUser:
 class OutgoingPolicy:
     """The network destinations to which an app's system user may connect.
 
-    :ivar values: its ``allowOutgoing``; empty for anywhere.
-    :ivar local: the ports of its apps and their databases.
-    :ivar inherited: the ``allowOutgoing`` of a clone's original, which the clone may have copied.
-    :ivar registries: further ports for a clone's package managers.
+    :ivar values: the entries of the app's ``allowOutgoing`` setting; empty for no restriction.
+    :ivar local: local ports that are always allowed: of the app, linked apps and its databases.
+    :ivar inherited: for a clone, the original's ``allowOutgoing``. These entries never give access
+        to production's databases.
+    :ivar registries: the ports of the package registries from which a clone is installing.
     """
 
     values: set[str] = field(default_factory=set)
@@ -122,7 +124,8 @@ def database_servers(login: Login) -> set[PacketMatch]:
 class OutgoingLimits:
     """Maintains the nftables rules that limit outgoing connections of apps and clones.
 
-    :param wanted: returns the limit of each user that has one.
+    :param prefix: the beginning of the tables' names.
+    :param wanted: returns the policy of each restricted user, by user ID.
     :param production: returns the databases that are closed to clones.
     """
 

@@ -36,7 +36,7 @@ _ROOT, _EMPTY = f"{_SCRATCH}/root", f"{_SCRATCH}/empty"
 
 @cache
 def unavailable_reason() -> str:
-    """Return why this service can't keep clones from Unix sockets; empty if it can."""
+    """Return why overlay mounts can't block clones from Unix sockets here; empty if they can."""
     if os.geteuid() != 0:
         return NOT_ROOT
     if not namespaces.works_in_namespace(lambda: None):

@@ -15,19 +15,20 @@ class Sandbox:
     A permission on a directory covers its contents. File modes still apply: nothing here gives a
     user access that it wouldn't have otherwise.
 
-    :ivar system: may be read and executed, except for ``hidden`` and ``write`` below them.
+    :ivar system: system directories that may be read and executed, except for the ``hidden`` and
+        ``write`` paths below them.
     :ivar hidden: the directories of ood and of other apps.
-    :ivar read: may be read.
-    :ivar write: may be read and changed.
-    :ivar run: may be read and executed.
+    :ivar read: paths that may be read.
+    :ivar write: paths that may be read and changed.
+    :ivar run: paths that may be read and executed.
     :ivar programs: files that may be executed if they are root's.
     :ivar create: directories that are created first, because a permission needs an existing path.
-    :ivar private: the app's own directories, by the shared ones that they replace, such as /tmp.
+    :ivar private: maps shared directories, such as /tmp, to the app's own that replace them.
     :ivar sockets: the host's sockets to link into ``private``; they may appear later.
     :ivar own_sockets: if set, Unix sockets are refused outside these directories and ``write``.
-    :ivar tasks: limit on the processes and threads of its user; None for no limit.
+    :ivar tasks: limit on the user's processes and threads; None for no limit.
     :ivar umask: None keeps the service's.
-    :ivar env: variables that lead programs to the places that they may use.
+    :ivar env: variables, such as ``TMPDIR``, that point programs to directories they may use.
     :ivar preloads: modules that each Node process loads first.
     """
 
@@ -79,7 +80,10 @@ def overlaps(directory: str, paths: Iterable[str]) -> bool:
 
 
 def host_path(path: str, private: Mapping[str, str]) -> str:
-    """Translate a path in a sandbox's private directories, such as /tmp, to the host's."""
+    """Translate a path in a sandbox's private directories, such as /tmp, to the host's.
+
+    :param private: maps each directory as the app sees it to its location on the host.
+    """
     for shared, own in private.items():
         if is_within(path, (shared,)):
             return own + path.removeprefix(shared)

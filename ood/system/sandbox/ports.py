@@ -31,12 +31,13 @@ _DEBUGGER_ADDRESS = re.compile(r"--inspect(?:-brk|-wait|-port)?=(?:.*:)?([0-9]{1
 class FirewallSubject:
     """A running worker or build, with the facts that its firewall rules depend on.
 
-    :ivar user: its user id; None if that isn't an app's own, so that a rule would affect others.
-    :ivar port: the port that ood has assigned to it, if any.
-    :ivar friends: the apps that it may connect to, if the document doesn't have its app yet.
-    :ivar debugger: the port of its inspector, which runs any code, so no app may connect to it.
-    :ivar outgoing: its ``allowOutgoing``, which holds while the document doesn't have its app.
-    :ivar clone_of: its original, likewise.
+    :ivar user: the process's user ID; None if the app shares its user, so rules would hit others.
+    :ivar port: the port that ood has assigned to the worker, if any.
+    :ivar friends: the apps that the process may connect to. Like ``outgoing`` and ``clone_of``,
+        this applies while the app isn't in the configuration, as during its first build.
+    :ivar debugger: the port of Node's inspector, which runs any code and is closed to all apps.
+    :ivar outgoing: the app's ``allowOutgoing`` setting.
+    :ivar clone_of: for a clone, the name of the original app.
     :ivar registries: the ports of the registries and proxies that a clone is installing from.
     """
 
@@ -83,8 +84,8 @@ class AppFirewall:
     An app is restricted once a sandboxed process of it starts. So turning ``confine`` on leaves the
     old workers alone, and the restart shows whether the app works without its neighbours.
 
-    :param home: tells this ood's table from that of another one on the machine.
-    :param user_of: returns the user id of an app, as in :class:`FirewallSubject`.
+    :param home: the state directory, whose hash makes the table's name unique on the machine.
+    :param user_of: returns an app's user ID; None unless the app has a user of its own.
     :ivar fault: why the rules aren't in force; empty if they are.
     :ivar databases_of: returns the local ports of the databases that ood runs for an app.
     :ivar logins_of: returns all databases of an app, with each of their addresses.

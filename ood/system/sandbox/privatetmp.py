@@ -70,7 +70,7 @@ def may_be_socket(path: str) -> bool:
 
 
 def host_sockets(sandbox: Sandbox) -> Iterator[tuple[Path, Path]]:
-    """Yield other users' sockets that a private /tmp hides, each with a path for a link."""
+    """Yield each host socket that a private /tmp hides, and where to link it for the app."""
     for (shared, own), path in product(sandbox.private.items(), sandbox.sockets):
         if is_within(path, (shared,)):
             name = os.path.relpath(path, shared)
@@ -87,6 +87,8 @@ def link(socket: Path, path: Path) -> None:
     """Create a symbolic link at ``path`` to one of the host's Unix sockets.
 
     A bind mount would go stale when the socket's server restarts.
+
+    Nothing happens if ``path`` exists or can't be created.
     """
     with suppress(OSError):  # the app has a file in the way
         if not path.exists():

@@ -29,10 +29,10 @@ class RefusalExaminer:
 
     :ivar app: the settings; ``cwd`` is the process's working directory.
     :ivar data: the app's data directory.
-    :ivar code: the directory of its release.
-    :ivar neighbour_at: returns the app whose port is closed to it.
+    :ivar code: the directory of the app's release.
+    :ivar neighbour_at: returns the other app that owns a port, if this app is blocked from it.
+    :ivar then: the ``ood`` subcommand to suggest for applying a changed setting.
     :ivar is_production_port: whether a port is that of a database which is closed to a clone.
-    :ivar then: the command after which a setting takes effect.
     """
 
     name: str

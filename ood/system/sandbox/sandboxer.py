@@ -80,8 +80,8 @@ class BuildSandboxes:
     :ivar fetching: for ood's commands that copy the sources, which may be anywhere.
     :ivar installing: for package managers, and so for the install scripts of dependencies.
     :ivar building: for the project's own commands, which may use its data.
-    :ivar env: variables that keep commands from the settings in the app's home, with which an
-        app that was broken into could put its code into the next release.
+    :ivar env: variables that make commands ignore the configuration files in the app's home,
+        through which a compromised app could put its code into the next release.
     :ivar examiner: explains the errors of the project's own commands.
     :ivar open_ports: lets a clone's package managers connect to further ports within a block.
     """
@@ -97,7 +97,9 @@ class BuildSandboxes:
 def allowed_paths(apps: str, name: str, app: App, paths: Iterable[str]) -> tuple[str, ...]:
     """Return the absolute paths for the values of a setting such as ``allowRun``.
 
-    :param app: with its real working directory.
+    :param apps: the directory with all apps' files.
+    :param app: the settings, with ``cwd`` resolved to the release.
+    :param paths: absolute, relative to ``cwd``, or with the placeholder for the data directory.
     """
     data = data_directory(apps, name)
     filled = (path.replace(DATA, data, 1) for path in paths)

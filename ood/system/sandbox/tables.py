@@ -30,7 +30,9 @@ _SYNS, _ANSWERS = "local_syn", "local_syn_ack"
 class PortRules:
     """Firewall rules that block system users from local ports.
 
-    ``users`` can't connect to the ports ``closed``, except for the pairs ``allowed``.
+    :ivar users: the restricted user IDs.
+    :ivar closed: the ports to which those users can't connect.
+    :ivar allowed: the exceptions, as pairs of user ID and port.
     """
 
     users: frozenset[int] = frozenset()
@@ -55,9 +57,10 @@ class PortRules:
 class PacketMatch:
     """A firewall condition on outgoing packets; a field that is None matches all.
 
-    :ivar ports: the first and last of a range.
-    :ivar group: the primary group of the process.
-    :ivar is_local: whether it holds only within this machine.
+    :ivar network: the destination network.
+    :ivar ports: the first and last destination port.
+    :ivar group: the primary group ID of the sending process.
+    :ivar is_local: whether to match only packets on the loopback interface.
     """
 
     network: Network | None = None
@@ -80,7 +83,10 @@ class PacketMatch:
 class CloneRules:
     """Firewall rules for a clone's TCP connections; the first field that matches decides.
 
-    :ivar own: a range of local ports that need a listener of the same user.
+    :ivar exempt: always accepted, such as DNS and the clone's own databases.
+    :ivar closed: refused: production's databases.
+    :ivar allowed: accepted because of ``allowOutgoing``, or for downloads.
+    :ivar own: a range of local ports, accepted only if the clone's own user listens there.
     """
 
     exempt: frozenset[PacketMatch] = frozenset()

@@ -41,6 +41,8 @@ def reserve_id(ids: range, record: Path = RECORD) -> int | None:
 
     Return None if no unused ID is found.
 
+    :param ids: the range from which to pick at random.
+    :param record: the file that lists every ID ever given to an app.
     :raises OSError: the record can't be written.
     """
     taken = recorded_ids(record) | _running_ids()
@@ -63,7 +65,10 @@ def recorded_ids(record: Path = RECORD) -> set[int]:
 
 
 def usable_ids(*, busybox: bool) -> range:
-    """Return the range for new user IDs that this machine's tools and namespace allow."""
+    """Return the range for new user IDs that this machine's tools and namespace allow.
+
+    :param busybox: whether users are created with BusyBox, which refuses large IDs.
+    """
     wide = not busybox and all(_is_mapped(WIDE_IDS, kind) for kind in ("uid", "gid"))
     return WIDE_IDS if wide else NARROW_IDS
 

@@ -19,7 +19,8 @@ _HASH_LENGTH = 6
 def candidate_usernames(app: str, home: str) -> Iterator[str]:
     """Yield names for the user of ``app``, the best one first.
 
-    The last one is unique for this home: several services on a machine may have such an app.
+    The last name contains a hash of the user's ``home``, because several ood services on one
+    machine may have apps with the same name.
     """
     labels = app.removeprefix("www.").split(".")
     whole = re.sub(r"[^a-z0-9_-]+", "-", "-".join(labels))
@@ -36,7 +37,7 @@ def candidate_usernames(app: str, home: str) -> Iterator[str]:
 def choose_username(app: str, home: str, home_of: Callable[[str], str | None]) -> tuple[str, bool]:
     """Return the name of the user of ``app``, and whether it exists already.
 
-    :param home: its unique home: a user with that home was created for this app.
+    :param home: the app's data directory; a user with that home was created for this app.
     :param home_of: returns a user's home; None if there is no such user.
     """
     names = list(candidate_usernames(app, home))
@@ -49,7 +50,11 @@ def choose_username(app: str, home: str, home_of: Callable[[str], str | None]) -
 def create_commands(
     name: str, number: int, home: str, shell: str, comment: str, *, busybox: bool
 ) -> tuple[tuple[str, ...], ...]:
-    """Return the commands that create a group and a user with the ID ``number``, but no home."""
+    """Return the commands that create a system user and its group, both with the ID ``number``.
+
+    The home directory isn't created. Except with BusyBox, the account is also expired, to block
+    logins.
+    """
     given = str(number)
     if busybox:
         options = ("-S", "-D", "-H", "-u", given, "-h", home, "-s", shell, "-g", comment)
