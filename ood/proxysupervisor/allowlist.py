@@ -45,7 +45,9 @@ def _needed(document: Document) -> Iterator[tuple[OpenKind, str]]:
 class AllowedFiles:
     """Maintains the list of files and sockets that the helper may open for proxy processes.
 
-    :param allow: called with the new set.
+    A removed entry stays allowed for a few seconds, for requests that are in progress.
+
+    :param allow: sends each new list to the privileged helper process.
     """
 
     def __init__(self, clock: IReactorTime, allow: Callable[[Allowlist], None]) -> None:

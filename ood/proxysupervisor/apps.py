@@ -74,7 +74,10 @@ class _AppWithoutProgram:
 
 @implementer(IApp)
 class UpstreamApp(_AppWithoutProgram):
-    """An app that forwards to upstream servers; proxy processes report its status."""
+    """An app that forwards to upstream servers; proxy processes report its status.
+
+    :param settled: ``settled(name)`` fires once one of the app's upstream servers has answered.
+    """
 
     def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
         super().__init__(name, document, traffic)
@@ -125,6 +128,7 @@ def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
 class UpstreamApps:
     """The service's registry of the apps that forward to upstream servers.
 
+    :param settled: ``settled(name)`` fires once one of that app's upstream servers has answered.
     :ivar apps: by name.
     """
 

@@ -59,9 +59,12 @@ _decode_openable = msgspec.msgpack.Decoder(Allowlist).decode
 
 
 def start_helper() -> tuple[ForkServer, FdStore]:
-    """Start the helper; return clients for its fork server and descriptor store.
+    """Fork the helper process, which starts proxy processes and holds workers' descriptors.
 
-    Call it before importing the reactor.
+    Call this before importing the reactor. It first imports the proxy's optional modules and
+    freezes the garbage collector's objects, so that the processes share that memory.
+
+    :return: clients for the helper's fork server and descriptor store.
     """
     for module in PRELOADED:
         with suppress(ImportError):

@@ -47,14 +47,14 @@ class ProxyProcess:
     """The service's handle on one proxy process.
 
     :ivar number: unique number, also among earlier proxy processes.
-    :ivar send: sends it a message.
-    :ivar kill: kills it.
+    :ivar kill: kills the process.
+    :ivar send: sends the process a message.
     :ivar started: when it was started.
     :ivar missed_checks: hang checks since its last message.
-    :ivar up: whether it has sent a message.
+    :ivar up: whether the process has sent its first message.
     :ivar draining: whether it was asked to end.
-    :ivar served: whether it has served visitors on every port.
-    :ivar probe_error: ports that didn't respond to the last probe.
+    :ivar served: whether the process has ever passed a probe of all public ports.
+    :ivar probe_error: why the last probe failed; empty if it passed.
     :ivar ended: fires when it has exited.
     """
 
@@ -117,7 +117,9 @@ class ProxyProcessOwner(Protocol):
 class ProxyProcesses:
     """Keeps the desired number of proxy processes running, replacing any that exit or hang.
 
-    :ivar begin: initial message to each proxy process, except its number.
+    :param launch: forks a proxy process.
+    :param owner: notified of each process's start, messages and exit.
+    :ivar begin: the startup parameters for each process; its number is filled in.
     """
 
     log = Logger()
@@ -321,7 +323,7 @@ def _connect_peers(one: ProxyProcess, other: ProxyProcess) -> None:
 
 
 def default_process_count() -> int:
-    """Return the default number of proxy processes for this machine."""
+    """Return the default number of proxy processes: one per CPU up to 4, or 1 below 1 GB of RAM."""
     if psutil.virtual_memory().total < SMALL_MACHINE_BYTES:
         return 1
     return min(len(os.sched_getaffinity(0)), DEFAULT_COUNT_MAX)

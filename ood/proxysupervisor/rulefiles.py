@@ -45,6 +45,9 @@ class RuleFilePaths(msgspec.Struct, frozen=True):
 class LoadedRuleFiles(msgspec.Struct, frozen=True):
     """The result of reading an app's error pages, redirects file and client CA.
 
+    :ivar named: the paths that were read.
+    :ivar stamps: each file's ctime, size and inode, to detect changes; None if it is missing.
+    :ivar files: the contents.
     :ivar errors: files that can't be used, with reasons.
     :ivar complete: whether every file could be read.
     """
@@ -67,7 +70,11 @@ def _stamp(path: str) -> _Stamp:
 def read_rule_files(
     wanted: Mapping[str, RuleFilePaths], known: Mapping[str, LoadedRuleFiles]
 ) -> dict[str, LoadedRuleFiles]:
-    """Read every app's error pages, redirects file and client CA, reusing unchanged results."""
+    """Read every app's error pages, redirects file and client CA, reusing unchanged results.
+
+    :param wanted: the paths to read, by app.
+    :param known: the result of the previous call.
+    """
     found = {}
     for name, named in wanted.items():
         before, stamps = known.get(name), named.stamps()
@@ -191,10 +198,12 @@ def read_error_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, byte
 
 
 def read_world_readable(path: str, limit: int) -> bytes:
-    """Return the content of a file of up to ``limit`` bytes.
+    """Return the content of a file, provided that every user may read it.
 
     This process may be root, while the directory may belong to the app's user. So the file, and
     every directory to which links lead, has to be accessible to everybody.
+
+    :raises OSError: the file isn't world-readable, or is longer than ``limit`` bytes.
     """
     descriptor = userfiles.open_file(path)
     with os.fdopen(descriptor, "rb") as file:

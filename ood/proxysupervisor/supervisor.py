@@ -58,11 +58,13 @@ class SupervisorDependencies(msgspec.Struct, frozen=True):
     :ivar endpoints: returns the endpoints of an app's workers; None if it has no program.
     :ivar remark: ``remark(app, text)`` writes to an app's log.
     :ivar publish: ``publish(kind, text, app)`` publishes an event.
-    :ivar pushes: returns the paths of forges' webhooks; ``push`` handles their requests.
-    :ivar reserved_changed: called when certificates may have changed what ``reserved`` returns.
-    :ivar wake: called with a sleeping app for which a request waits.
-    :ivar surveys: the directory for what is known about releases' assets.
-    :ivar looped: called with the values of a :class:`~ood.proxy.ipc.messages.RedirectLoop`.
+    :ivar pushes: returns the URL paths of git push webhooks, by app.
+    :ivar push: ``push(app, headers, body)`` handles a webhook, and returns HTTP status and text.
+    :ivar reserved_changed: called when certificates or assets may have changed which requests
+        workers must leave to the proxy.
+    :ivar wake: starts an app that is scaled to zero, because a request is waiting.
+    :ivar surveys: the directory that records which assets each release serves publicly.
+    :ivar looped: ``looped(app, address)`` reports a redirect loop caused by a proxy before ood.
     """
 
     endpoints: Callable[[str], EndpointPool | None]
@@ -81,16 +83,18 @@ class SupervisorDependencies(msgspec.Struct, frozen=True):
 
 @implementer(IProxy)
 class ProxySupervisor(Service):
-    """Manages all proxy processes.
+    """Runs the proxy processes, sends them configuration and sockets, and handles their reports.
 
     :param launch: starts a proxy process.
-    :param http: listening sockets for HTTP; like those for HTTPS, they are closed at the end.
-    :param begin: initial message to every proxy process, except its number.
+    :param http: the listening sockets for HTTP. The supervisor closes these and ``https``.
+    :param begin: the startup parameters for each proxy process; its number is filled in.
+    :ivar kept: sockets held across an upgrade of ood. Those that workers return after
+        :meth:`retire` are collected here, and the next service passes them to its proxy processes.
+        Each descriptor maps to an app's name if it carries requests that this app received for
+        other hosts, or to "" if it is an idle client connection.
     :ivar totals: returns the counts of all proxy processes since the start.
     :ivar caches: the apps' responses that proxy processes have stored.
     :ivar assets: the hashed files of the apps' releases.
-    :ivar kept: connections that workers return while there is no proxy process, by descriptor; with
-        the app that sent misrouted requests, or nothing for a client's idle connection.
     """
 
     name = "edges"
@@ -421,7 +425,11 @@ class ProxySupervisor(Service):
 
 
 def certificate_sections(service: CertificateService) -> dict[str, dict[str, Any]]:
-    """Return the ``certificates`` and ``names`` of the proxy state, each certificate once."""
+    """Return the served TLS certificates in the form in which proxy processes receive them.
+
+    ``certificates`` maps fingerprints to certificates. ``names`` maps host names to fingerprints,
+    which are empty for local names whose certificates are signed on demand.
+    """
     served, local = service.served()
     names = {name: one.fingerprint for name, one in served.items()}
     return {

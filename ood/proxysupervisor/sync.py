@@ -15,7 +15,7 @@ from ood.proxy.ipc.state import ListeningPort, ProxyState, Update, diff_states
 class StateReceiver(Protocol):
     """The interface through which the service sends state updates to a proxy process.
 
-    :ivar number: unique, and never reused.
+    :ivar number: identifies the proxy process, and is never reused.
     """
 
     number: int
@@ -24,10 +24,10 @@ class StateReceiver(Protocol):
 
 
 class ProxyStateSync:
-    """Keeps proxy processes in the same state.
+    """Holds the state that all proxy processes share, and sends them each change to it.
 
     :param receivers: returns the proxy processes.
-    :ivar state: state that all proxy processes share; each has its own peers in addition.
+    :ivar state: the shared state, without each process's links to the other proxy processes.
     """
 
     def __init__(self, receivers: Callable[[], Iterable[StateReceiver]]) -> None:

@@ -54,7 +54,11 @@ class NodeClusterPort:
 
 
 class AnnouncedWorker:
-    """A worker that the proxy processes were told about, and the load that they put on it."""
+    """A worker that the proxy processes were told about, and the load that they put on it.
+
+    :param endpoint: the service's means of connecting to the worker.
+    :param port: the relay port of a worker on Node's cluster channel; None for other workers.
+    """
 
     def __init__(self, endpoint: Endpoint, port: NodeClusterPort | None) -> None:
         self.endpoint = endpoint

@@ -40,7 +40,7 @@ _BASE = re.compile(r"(?:/[\w.~-]+)*", re.ASCII)
 class AssetTree(NamedTuple):
     """The content-hashed assets found in one directory tree, with their sizes.
 
-    :ivar sizes: of each file, in bytes, by its name.
+    :ivar sizes: each file's size in bytes, by its path within the tree.
     """
 
     files: HashedFiles
@@ -59,6 +59,8 @@ class _NextSettings(msgspec.Struct):
 def find_static_assets(root: str, release: str) -> list[AssetTree]:
     """Find the content-hashed assets below a static site's ``root``.
 
+    The search skips hidden directories and ``node_modules``, and stops early in a huge tree.
+
     :param release: the release's directory, which contains ``root``.
     """
     sizes = _files(root, lambda _, name: not name.startswith(".") and name != "node_modules")
@@ -66,7 +68,11 @@ def find_static_assets(root: str, release: str) -> list[AssetTree]:
 
 
 def find_program_assets(cwd: str) -> list[AssetTree]:
-    """Find the content-hashed assets in an app's build output, which it may or may not serve."""
+    """Find the content-hashed assets in an app's build output, which it may or may not serve.
+
+    Only usual output directories count, such as ``dist``, ``public`` and Next.js's. The search
+    stops early in a huge tree.
+    """
     trees: defaultdict[tuple[str, str], dict[str, int]] = defaultdict(dict)
     sizes = _files(cwd, _is_searched)
     builds = [posixpath.dirname(path) for path in sizes if path.endswith(f"/{NEXT_SETTINGS}")]

@@ -40,7 +40,7 @@ NO_ASSETS = AppAssets()
 class SurveyRecord(msgspec.Struct, frozen=True):
     """The stored record of which assets each of an app's releases serves publicly.
 
-    :ivar releases: by name, in the order in which they ran.
+    :ivar releases: the findings by release name, in the order in which the releases ran.
     """
 
     releases: dict[str, AssetSurvey] = {}
@@ -80,7 +80,7 @@ class _AppState:
 class AssetTracker:
     """Tracks each release's public hashed assets, so that they stay available after an update.
 
-    :param directory: has a file with the surveys of each app.
+    :param directory: where the findings are stored, in one file for each app.
     :param endpoints: returns the endpoints of an app's workers.
     :param changed: called with an app whose assets have changed.
     """

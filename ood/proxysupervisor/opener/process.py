@@ -23,7 +23,11 @@ from ood.proxy.static.files import DocumentRoot
 
 
 def serve(sock: socket.socket) -> None:
-    """Open the files and sockets requested on ``sock``, and send back descriptors, until EOF."""
+    """Open the files and sockets requested on ``sock``, and send back descriptors, until EOF.
+
+    The process first gives up the ability to write files. The sender must already have checked each
+    request against the allowlist.
+    """
     drop_privileges(None)  # needs privileges to read and connect, not to write
     while data := sock.recv(REQUEST_BYTES_MAX):
         request = decode_request(data)
