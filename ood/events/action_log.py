@@ -72,8 +72,9 @@ Confirm = Callable[[str | None, Callable[[str], None]], None]
 class ActionLog(Service):
     """The history of actions, stored in SQLite: what was done, by whom, and the outcome.
 
-    :ivar revision: changes whenever a line does.
-    :ivar confirm: replaced in a cluster.
+    :ivar revision: a number that rises whenever an entry is added, changed or removed.
+    :ivar confirm: ``confirm(app, report)`` reports which cluster members a change hasn't reached;
+        by default none.
     """
 
     def __init__(
@@ -264,12 +265,15 @@ class ActionLog(Service):
 
 
 def outcome_of(error: BaseException) -> tuple[str, str]:
-    """Return outcome and detail of an action that raised ``error``."""
+    """Return the outcome and message to record in the history for an action that raised.
+
+    An :class:`OodError` counts as a failure, and any other exception as an interruption.
+    """
     return (FAILED, error.message) if isinstance(error, OodError) else (INTERRUPTED, "")
 
 
 def describe_gaps(gaps: Sequence[DataGap]) -> str:
-    """Summarize missing data in one line for the action history; empty if there is none."""
+    """Summarize what a backup or restore lacks, in one line for the history; empty if nothing."""
     lacking = "; ".join(f"{gap.app}: {gap.text}" if gap.app else gap.text for gap in gaps)
     return lacking and f"not complete: {lacking}"
 
