@@ -86,14 +86,15 @@ class FileOperations:
 class FileStore:
     """Stores the configuration in ``config.json`` atomically, and notifies subscribers.
 
-    :ivar document: the current document.
-    :ivar unsaved: whether it couldn't be written yet, because the disk is full.
     :param in_thread: runs a blocking function elsewhere, such as
         :func:`~twisted.internet.threads.deferToThread`.
-    :param instead: used while the file is invalid.
-    :param before: the previous document, at a start; None: the same as the file's.
+    :param instead: a document to start with in place of the file's, if that is unusable.
+    :param before: the document of the service's previous run, passed to ``complete`` at startup;
+        None skips that call.
     :param complete: called with the previous and the new document; returns the new one with the
         values that only the service can choose. The additions are written with the next change.
+    :ivar document: the current document.
+    :ivar unsaved: whether the current document isn't in the file yet, as when the disk is full.
     :raises StoreError: the file can't be read; it is left unchanged.
     """
 
@@ -317,9 +318,9 @@ AT_START_FIELDS = fields_where(Settings, lambda key: key.needs_restart)
 
 
 class LastGoodDocument:
-    """A known-good copy of the current document, stored beside the previous versions.
+    """A copy of the last working configuration, used if ood can't start with ``config.json``.
 
-    :param home: the directory of the document.
+    :param home: the state directory.
     """
 
     log = Logger()

@@ -50,7 +50,7 @@ def add_follower(followers: list[Follower], callback: Follower) -> Callable[[], 
 
 
 def compress(path: Path) -> None:
-    """Compress ``path``; called in a thread. If it fails, the file is left as it is."""
+    """Replace a rotated log file with a gzipped one; on failure, silently keep it. Blocks."""
     target = path.with_name(path.name + ".gz")
     temporary = path.with_name(path.name + ".gz.new")
     try:
@@ -93,7 +93,7 @@ def rotated_files(directory: Path) -> list[Path]:
 
 
 class LogFile:
-    """The log of one app.
+    """An app's log file, rotated by size; only the newest rotated files are kept.
 
     :param compress: called with a rotated file.
     """
@@ -210,9 +210,9 @@ def _all_backwards(
 
 
 def lines_backwards(path: Path, mark: bytes = b"") -> Iterator[bytes]:
-    """Return the lines of ``path`` in reverse order.
+    """Yield the lines of a log file, which may be gzipped, in reverse order.
 
-    :param mark: lines without it may be omitted.
+    :param mark: bytes that the caller is looking for; blocks without them are skipped for speed.
     """
     if path.suffix == ".gz":
         with gzip.open(path, "rb") as file:
