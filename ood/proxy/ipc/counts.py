@@ -27,8 +27,8 @@ Send = Callable[[m.FromProxy], None]
 class AccessLogBuffer:
     """Lines of an app's access log that haven't been sent to the service yet.
 
-    :param due: the buffer adds itself to it with its first line.
-    :ivar lost: lines that were dropped.
+    :param due: the shared list of buffers to flush, which this one joins when it gets a line.
+    :ivar lost: the number of lines dropped because the buffer was full.
     """
 
     def __init__(self, app: str, due: list[AccessLogBuffer]) -> None:

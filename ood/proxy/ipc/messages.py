@@ -30,7 +30,7 @@ class Begin(_Order, frozen=True):
     """The service's first message to a new proxy process, with its startup parameters.
 
     :ivar number: the proxy process's number, starting at 1.
-    :ivar secret: key for sticky cookies and loop marks.
+    :ivar secret: the key for sticky-session cookies, and for the header that detects proxy loops.
     :ivar ports: for HTTP and for HTTPS; 0 where nothing listens.
     :ivar open_files: how many descriptors the proxy process may have.
     """
@@ -42,20 +42,29 @@ class Begin(_Order, frozen=True):
 
 
 class Allow(_Message, frozen=True):
-    """Tells the fork server which files proxy processes may open; the descriptor holds the list."""
+    """Tells the privileged helper which files and sockets it may open for proxy processes.
+
+    The list is in a file whose descriptor accompanies the message.
+    """
 
 
 class Adopt(_Order, frozen=True):
     """Gives a proxy process an idle client connection that a worker has returned.
 
-    :ivar preferred_worker: the number of the worker that should get it; 0: any may.
+    :ivar preferred_worker: the ID of the worker that should get the connection next; 0 for any.
     """
 
     preferred_worker: int
 
 
 class MisroutedRequests(_Order, frozen=True):
-    """Gives a proxy process a stream of requests that a worker received for other hosts."""
+    """Gives a proxy process a stream of requests that a worker received for other hosts.
+
+    A client may reuse a connection for another host after it was handed off to a worker. The
+    stream's socket accompanies the message.
+
+    :ivar app: the app whose worker received the requests.
+    """
 
     app: str
 
@@ -68,7 +77,10 @@ class Signed(_Order, frozen=True):
 
 
 class Answered(_Order, frozen=True):
-    """The service's reply to :class:`Push`, with the HTTP response for the webhook request."""
+    """The service's reply to :class:`Push`, with the HTTP response for the webhook request.
+
+    :ivar number: the ID of the request that this answers.
+    """
 
     number: int
     status: int = 0
@@ -78,20 +90,26 @@ class Answered(_Order, frozen=True):
 class Settle(_Order, frozen=True):
     """Tells a proxy process to stop accepting connections, and to serve those that it has.
 
-    It then replies with :class:`Done`.
+    :ivar number: the request ID for the :class:`Done` reply, which is sent afterwards.
     """
 
     number: int
 
 
 class Ping(_Order, frozen=True):
-    """Asks a proxy process to reply with :class:`Done`, which shows that it is responsive."""
+    """Asks a proxy process to reply with :class:`Done`, which shows that it is responsive.
+
+    :ivar number: the request ID, which the reply repeats.
+    """
 
     number: int
 
 
 class Pause(_Order, frozen=True):
-    """Tells a proxy process to leave new connections to others; it replies with :class:`Done`."""
+    """Tells a proxy process to leave new connections to others; it replies with :class:`Done`.
+
+    :ivar number: the request ID, which the reply repeats.
+    """
 
     number: int
 
@@ -101,13 +119,19 @@ class Resume(_Order, frozen=True):
 
 
 class Probe(_Order, frozen=True):
-    """Tells a proxy process to test each public port, and to reply with :class:`Done`."""
+    """Tells a proxy process to test each public port, and to reply with :class:`Done`.
+
+    :ivar number: the request ID, which the reply repeats.
+    """
 
     number: int
 
 
 class AwaitServers(_Order, frozen=True):
-    """Asks a proxy process for a :class:`Done` once an app's upstream servers were checked."""
+    """Asks a proxy process for a :class:`Done` once an app's upstream servers were checked.
+
+    :ivar number: the request ID, which the reply repeats.
+    """
 
     number: int
     app: str
@@ -116,6 +140,7 @@ class AwaitServers(_Order, frozen=True):
 class ClearCache(_Order, frozen=True):
     """Tells a proxy process to drop an app's cached responses, and to reply with :class:`Done`.
 
+    :ivar number: the request ID, which the reply repeats.
     :ivar path: only clear responses at or below this path; empty for all.
     """
 
@@ -131,7 +156,7 @@ class RunHealthChecks(_Order, frozen=True):
 class Retire(_Order, frozen=True):
     """Tells a proxy process to stop accepting, and to exit after its last client has left.
 
-    It keeps serving them even if the service ends first.
+    The process keeps serving its clients even if the service exits first.
     """
 
 
@@ -146,7 +171,7 @@ class FromProxy(_Message, frozen=True):
 class Done(FromProxy, frozen=True):
     """A proxy process's reply that a numbered request of the service has completed or failed.
 
-    :ivar error: the reason for a failure.
+    :ivar error: the reason for a failure; empty on success.
     """
 
     number: int
@@ -155,13 +180,19 @@ class Done(FromProxy, frozen=True):
 
 
 class Drained(FromProxy, frozen=True):
-    """Reports that a draining worker has acknowledged every connection from this proxy process."""
+    """Reports that a draining worker has acknowledged every connection from this proxy process.
+
+    :ivar number: the worker's ID.
+    """
 
     number: int
 
 
 class OutOfDescriptors(FromProxy, frozen=True):
-    """Tells the service that a worker had no file descriptor left for a connection."""
+    """Tells the service that a worker had no file descriptor left for a connection.
+
+    :ivar number: the worker's ID.
+    """
 
     number: int
 
@@ -175,7 +206,7 @@ class Wake(FromProxy, frozen=True):
 class RedirectLoop(FromProxy, frozen=True):
     """Tells the service that a proxy in front of ood makes an app's HTTPS redirect loop.
 
-    :ivar proxy: its address; empty if trusting its headers wouldn't end the loop.
+    :ivar proxy: that proxy's address; empty if trusting its headers wouldn't end the loop.
     """
 
     app: str
@@ -183,7 +214,10 @@ class RedirectLoop(FromProxy, frozen=True):
 
 
 class Misbehaved(FromProxy, frozen=True):
-    """Tells the service that a worker has violated the hand-off protocol."""
+    """Tells the service that a worker has violated the hand-off protocol.
+
+    :ivar number: the worker's ID.
+    """
 
     number: int
     why: str
@@ -192,7 +226,11 @@ class Misbehaved(FromProxy, frozen=True):
 class Use(FromProxy, frozen=True):
     """Tells the service how much load a proxy process puts on one worker.
 
-    :class:`~ood.interfaces.Backend` describes the fields.
+    :ivar number: the worker's ID.
+    :ivar pipes: the number of open upstream connections to the worker.
+    :ivar busy: how many of those have an unanswered request.
+    :ivar visited: the time of the last request from one of the worker's sticky clients.
+    :ivar waiting: client connections that were handed off, but that the worker hasn't accepted yet.
     """
 
     number: int
@@ -205,7 +243,10 @@ class Use(FromProxy, frozen=True):
 class ResponseCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Response statistics since a proxy process's last report.
 
-    :class:`~ood.traffic.traffic.RequestCounts` describes the fields.
+    :ivar classes: the number of responses, indexed by the first digit of their status.
+    :ivar buckets: a histogram of their durations.
+    :ivar seconds: the sum of their durations.
+    :ivar size: the total size of their bodies, in bytes.
     """
 
     classes: tuple[int, ...]
@@ -215,9 +256,11 @@ class ResponseCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """One app's response counts since the last report, by ``via`` and by worker.
+    """One app's response counts since a proxy process's last report.
 
     :ivar in_flight: requests without an answer now.
+    :ivar by_via: the counts by the way that requests were served, such as ``proxied``.
+    :ivar workers: the counts by the worker's number within the app.
     :ivar failing: path, status and number of failed requests.
     """
 
@@ -231,8 +274,15 @@ class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class ProxyTotals(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A proxy process's connection, request and TLS counts since it started.
 
-    The names are those of :class:`~ood.proxy.reporting.counters.ProxyCounters` and
-    :class:`~ood.proxy.reporting.counters.TlsCounters`.
+    :ivar handed_off: connections whose sockets were passed to workers.
+    :ivar proxied: requests that were forwarded.
+    :ivar tunnels: proxied connections that became WebSockets.
+    :ivar in_flight: requests that are being forwarded now.
+    :ivar statuses: proxied responses, by HTTP status.
+    :ivar handshakes: completed TLS handshakes, by version.
+    :ivar refused: failed TLS handshakes, by reason.
+    :ivar ktls: connections that use kernel TLS.
+    :ivar passed_through: connections whose TLS an app handles itself.
     """
 
     connections: int = 0
@@ -257,7 +307,8 @@ class Counted(FromProxy, frozen=True):
 class CacheUse(FromProxy, frozen=True):
     """Reports an app's cache statistics since the start of the proxy process.
 
-    :class:`~ood.proxy.cache.store.AppCacheStats` describes the fields.
+    :ivar entries: the number of responses that are stored now.
+    :ivar size: their total size, in bytes.
     """
 
     app: str
@@ -282,7 +333,7 @@ class AccessLines(FromProxy, frozen=True):
 class AppLogLine(FromProxy, frozen=True):
     """A line that a proxy process sends to the service for an app's log.
 
-    :ivar kind: kind of the event to publish, too; empty for none.
+    :ivar kind: if not empty, the text is also published as an event of this kind.
     """
 
     app: str
@@ -313,13 +364,17 @@ class Servers(FromProxy, frozen=True):
 
 
 class Sign(FromProxy, frozen=True):
-    """Asks the service to sign a certificate for a local name."""
+    """Asks the service to sign a TLS certificate for a local, non-public host name."""
 
     name: str
 
 
 class Push(FromProxy, frozen=True):
-    """Passes a git push webhook request to the service, which replies with :class:`Answered`."""
+    """Passes a git push webhook request to the service, which replies with :class:`Answered`.
+
+    :ivar number: the request ID, which the reply repeats.
+    :ivar fields: the request's raw HTTP headers.
+    """
 
     number: int
     app: str

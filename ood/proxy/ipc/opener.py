@@ -44,9 +44,11 @@ class OpenRequestMessage(msgspec.Struct, frozen=True, array_like=True, gc=False)
 
     On success, the reply comes with a descriptor.
 
-    :ivar number: identifies the answer.
-    :ivar place: a root directory, socket or file from the :data:`Allowlist`.
-    :ivar path: path of a file below a root.
+    :ivar number: the request ID, which the reply repeats.
+    :ivar kind: ``site`` for a static file, ``socket`` for a Unix socket, ``tls`` for a certificate
+        or key.
+    :ivar place: the document root, socket or TLS file, which must be on the allowlist.
+    :ivar path: for a static file, its path below the document root.
     """
 
     number: int
@@ -58,8 +60,9 @@ class OpenRequestMessage(msgspec.Struct, frozen=True, array_like=True, gc=False)
 class OpenReplyMessage(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The privileged helper's reply to a request to open a file or socket.
 
-    :ivar error: why there is no descriptor, an ``errno``; 0 if there is one.
-    :ivar path: where an app's file is below its root, without symbolic links.
+    :ivar number: the ID of the request that this answers.
+    :ivar error: an ``errno``; 0 on success, when a descriptor accompanies the reply.
+    :ivar path: a static file's path below its document root, with symbolic links resolved.
     """
 
     number: int
@@ -131,9 +134,9 @@ def _error(number: int) -> OSError:
 
 
 class RecentFiles:
-    """Caches app files that the helper recently opened or found missing.
+    """Caches for a second the static files that the privileged helper opened or found missing.
 
-    :param ask: opens a file by an app's root and its path below that.
+    :param ask: ``ask(root, path)`` has the helper open a file below a document root.
     """
 
     def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], OpenedFile]) -> None:

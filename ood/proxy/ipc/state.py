@@ -28,8 +28,8 @@ MACHINES = "machines"
 class ListeningPort(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """A port on which the service tells proxy processes to accept connections.
 
-    :ivar app: the app whose own port it is; empty where Host decides.
-    :ivar scheme: ``http``, ``https`` or :data:`MACHINES`.
+    :ivar app: the app that gets all of this port's requests; empty to route by Host header.
+    :ivar scheme: ``http``, ``https``, or ``machines`` for requests from other cluster members.
     """
 
     port: int
@@ -38,13 +38,18 @@ class ListeningPort(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class WorkerState(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """The service's description of a worker for proxy processes: how to reach it, and when.
+    """The details that a proxy process needs to send connections to one worker of an app.
 
-    :ivar instance: the worker's slot within the app.
-    :ivar port: where it listens; 0 if connections are handed over on a socket into it.
-    :ivar server: which of its servers takes them; None: none.
-    :ivar owner: the user whose program listens on the port; None: any.
-    :ivar own_ports: see :class:`~ood.interfaces.Backend`.
+    :ivar instance: the worker's number within the app.
+    :ivar accepting: whether the worker takes new connections.
+    :ivar lingers: whether the worker now serves only its existing sticky-session clients.
+    :ivar port: the local port to connect to; 0 if sockets are passed to the worker instead.
+    :ivar server: the ID of the server object, inside the Node.js process, that receives passed
+        sockets; None if there is none.
+    :ivar http2: whether the worker speaks only cleartext HTTP/2; None if unknown.
+    :ivar head_bytes: the largest request head that the worker accepts.
+    :ivar owner: the user ID that must own the listener on ``port``; None for any.
+    :ivar own_ports: the ports on which the app believes that visitors reach it.
     """
 
     app: str
@@ -60,12 +65,12 @@ class WorkerState(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class Availability(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Whether requests should wait for an app without workers.
+    """Tells a proxy process whether requests should wait while an app has no worker ready.
 
-    :ivar obstacle: why not; empty if they should.
-    :ivar seconds: how long they may wait.
-    :ivar retry_seconds: time until ood starts the app again; 0 if it doesn't.
-    :ivar asleep: the service starts the app when it hears of a request.
+    :ivar obstacle: the reason to refuse requests at once; empty if they should wait.
+    :ivar seconds: how long a request may wait.
+    :ivar retry_seconds: the time until ood next tries to start the app; 0 if no try is planned.
+    :ivar asleep: whether the app is scaled to zero, so that a request has to wake it.
     """
 
     obstacle: str
@@ -77,8 +82,8 @@ class Availability(msgspec.Struct, frozen=True, array_like=True, gc=False):
 class RuleFiles(msgspec.Struct, frozen=True, dict=True):
     """The contents of the files that an app's rules name: error pages, redirects, client CAs.
 
-    :ivar error_pages: by their status or name.
-    :ivar redirects: None if it has no list.
+    :ivar error_pages: each page's content, by HTTP status or name.
+    :ivar redirects: the entries of the app's redirects file; None without a usable one.
     :ivar client_ca: the CAs that must have issued clients' certificates.
     """
 
@@ -98,8 +103,8 @@ class MachineState(msgspec.Struct, frozen=True):
     """A cluster member's address and apps, for forwarding requests to it.
 
     :ivar address: its IP address.
-    :ivar port: for forwarded requests.
-    :ivar secret: for the cookies of sticky sessions with its workers.
+    :ivar port: the port on which the member accepts forwarded requests.
+    :ivar secret: the key for the sticky-session cookies of the member's workers.
     :ivar apps: the apps that it serves, each with the number of its workers.
     """
 
@@ -112,7 +117,7 @@ class MachineState(msgspec.Struct, frozen=True):
 class MachinesCertificate(msgspec.Struct, frozen=True):
     """The shared certificate that authenticates the proxies of a cluster.
 
-    :ivar naming: determines the names of cookies, which have to be the same everywhere.
+    :ivar naming: a shared value from which all members derive the same cookie names.
     """
 
     certificate_pem: bytes
@@ -137,23 +142,24 @@ class ProxyState(msgspec.Struct, kw_only=True, omit_defaults=True):
 
     In an :class:`Update`, it holds only the changed entries.
 
-    :ivar settings: those that the proxy needs.
+    :ivar settings: the global settings that the proxy needs.
     :ivar sites: apps by name, without the secrets of their programs and sources.
-    :ivar files: those that apps' rules name, by app; without a name, those for all apps.
-    :ivar pushes: the targets at which forges announce pushes, by app.
+    :ivar files: error pages, redirects and client CAs by app; the key "" applies to all apps.
+    :ivar pushes: the URL paths of git push webhooks, by app.
     :ivar certificates: by fingerprint.
-    :ivar names: fingerprints, or :data:`SIGNED`, by the names that are served.
+    :ivar names: each host name's certificate fingerprint; empty if it is signed on demand.
     :ivar signer: changes when certificates signed by the service must be requested again.
-    :ivar tokens: answers to a CA.
-    :ivar challenges: certificates for a CA, by host.
+    :ivar tokens: the responses to pending ACME http-01 challenges, by token.
+    :ivar challenges: the certificates for pending ACME tls-alpn-01 challenges, by host.
     :ivar cluster: the other machines.
-    :ivar health: of external servers, by app and address.
-    :ivar availability: by app.
-    :ivar workers: by a number that is never reused.
-    :ivar loads: how many connections workers have open.
-    :ivar peers: the other proxy processes, each with a socket to it.
-    :ivar caches: those of the other proxy processes, each with a socket to it.
-    :ivar ports: each with its socket, by a number that no other open one has.
+    :ivar health: the health of upstream servers, by app and address.
+    :ivar availability: whether requests should wait for a worker, by app.
+    :ivar workers: all apps' workers, by an ID that is never reused.
+    :ivar loads: the number of open connections, by worker ID.
+    :ivar peers: the other proxy processes' numbers; each comes with a socket to share connections.
+    :ivar caches: the same numbers; each comes with a socket to share cached responses.
+    :ivar ports: the listening ports, by their descriptor in the service; each comes with its
+        socket.
     :ivar assets: the public hashed files of the apps that have any.
     """
 
@@ -194,7 +200,9 @@ class Update(msgspec.Struct, frozen=True, tag=True, array_like=True):
 
     If a socket is attached, the update has a single key, to which the socket belongs.
 
-    :ivar removed: keys by section; a key that is also in ``changed`` has moved in the order.
+    :ivar changed: the new and changed entries.
+    :ivar removed: the keys to delete, by field of :class:`ProxyState`. A key that is also in
+        ``changed`` moves to the end.
     """
 
     changed: ProxyState = msgspec.field(default_factory=ProxyState)

@@ -40,8 +40,10 @@ _pipes = attrgetter("pipes")
 class WorkerBackend(Backend):
     """A proxy process's handle on one worker of an app.
 
-    It either listens on a port or receives connections over a channel from this proxy process.
+    The worker either listens on a port, or receives sockets over a channel from this process.
 
+    :param number: the worker's unique ID.
+    :param send: sends a message to the service.
     :ivar channel: that channel; None if there is none yet, or the worker uses a port.
     """
 
@@ -199,6 +201,7 @@ class WorkerBackend(Backend):
 class WorkerPool:
     """Distributes a proxy process's connections among the workers of one app.
 
+    :param send: sends a message to the service.
     :ivar all: the current workers.
     """
 
@@ -350,8 +353,9 @@ class WorkerPool:
 class WorkerPools:
     """A proxy process's worker pools, one for each app.
 
-    :param reactor: for the sockets into them.
-    :param others: the servers of apps that run elsewhere.
+    :param reactor: watches the channels to the workers.
+    :param send: sends a message to the service.
+    :param others: returns the upstream servers of the apps that ood doesn't run, by app.
     """
 
     def __init__(
