@@ -46,12 +46,15 @@ UNPRIVILEGED = "nobody"
 
 
 def unprivileged_user() -> struct_passwd | None:
-    """Return the user for unprivileged programs; None if this process isn't privileged."""
+    """Return the system user ``nobody``; None if this process isn't root."""
     return getpwnam(UNPRIVILEGED) if os.geteuid() == 0 else None
 
 
 def client_user(login: Login) -> struct_passwd | None:
-    """Return the user that runs a database's client programs; None if ood isn't root."""
+    """Return the user that runs a database's client programs; None if ood isn't root.
+
+    That is the app's system user, or ``nobody`` if that is root or doesn't exist.
+    """
     if os.geteuid() == 0 and login.system_user:
         with suppress(WorkerError):  # the user has been removed
             account = accounts.find_account(login.system_user, None)
@@ -298,7 +301,7 @@ async def server_identity(engine: object, login: Login) -> str:
 class IPrivilegeCheckEngine(Interface):
     """A database engine that can check in advance whether a user may load a dump.
 
-    It has to empty an external database before a load, so a later refusal would lose data.
+    An external database is emptied before a load, so a refusal after that would lose data.
     """
 
     def check_privileges(login: Login) -> Awaitable[None]:
@@ -335,7 +338,7 @@ class NotLoadableError(ConflictError):
 
 @contextmanager
 def create_dump_file(path: Path) -> Iterator[int]:
-    """Create a file that only ood's user can read."""
+    """Create a new file that only ood's user can read; yield its descriptor."""
     file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
         yield file
@@ -345,9 +348,12 @@ def create_dump_file(path: Path) -> Iterator[int]:
 
 @contextmanager
 def open_dump(path: Path, task: str = "reading the dump") -> Iterator[BinaryIO]:
-    """Open a dump, or its compressed form, which :mod:`ood.databases.dumps.decompression` reads.
+    """Open a dump file, and report the progress of reading it.
 
-    :param task: reported with the file's offset, which a child process shares.
+    If only the compressed form of ``path`` exists, that is opened, without decompressing it.
+
+    :param task: the label of the progress report. Progress is the file's offset, so reads by a
+        child process count, too.
     :raises NotFoundError: the dump can't be read.
     """
     compressed = Path(f"{path}{COMPRESSED}")

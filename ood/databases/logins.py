@@ -40,7 +40,8 @@ def new_login(engine: str, port: int, database: str, user: str) -> Login:
 def with_saved_name(login: Login, name: str) -> Login:
     """Return ``login`` with a restored database's original name, where that is possible.
 
-    On a server of its own, a database keeps its number or name, which the app's code may contain.
+    Only Redis and MongoDB allow it, because each app has its own server there. The app's code may
+    contain the database's number or name.
     """
     is_numbered = login.database.isdecimal() and name.isdecimal()
     keeps = is_numbered or (login.engine == MONGODB and name not in {"", *MONGODB_INTERNAL})
@@ -48,7 +49,10 @@ def with_saved_name(login: Login, name: str) -> Login:
 
 
 def unused_database_name(wanted: str, taken: Container[str], longest: int) -> str:
-    """Return an unused name like ``wanted`` that needs no quoting, such as ``wiki_example``."""
+    """Return an unused name like ``wanted`` that needs no quoting, such as ``wiki_example``.
+
+    :param longest: the maximum length of the name.
+    """
     plain = re.sub(r"[^a-z0-9]+", "_", wanted.lower()).strip("_") or "site"
     if plain[0].isdigit():
         plain = f"db_{plain}"
@@ -60,6 +64,9 @@ def conflicting_name(wanted: str, name: str) -> str:
     """Return the taken name that caused a new database's ``name`` to be numbered.
 
     For ``shop_2`` that is ``shop``. It is empty if :func:`unused_database_name` added no number.
+
+    :param wanted: the name that was asked for, usually the app's.
+    :param name: the name that the database got.
     """
     plain = unused_database_name(wanted, (), len(wanted) + len("db_site"))
     first, _, number = name.rpartition("_")
@@ -72,9 +79,10 @@ def _numbered(plain: str, number: int, longest: int) -> str:
 
 
 def may_be_same_database(login: Login, other: Login) -> bool:
-    """Whether two logins may lead to one database; a host has many names.
+    """Whether two logins have the same engine, port and database name.
 
-    The numbered databases of a Redis server count as one: they are dumped and replaced together.
+    Hosts aren't compared, because one host has many names. The numbered databases of a Redis server
+    count as one: they are dumped and replaced together.
     """
     if (login.engine, login.port) != (other.engine, other.port):
         return False
@@ -86,7 +94,10 @@ def is_same_database(login: Login, other: Login) -> bool:
 
 
 def includes_database(whole: Login, login: Login) -> bool:
-    """Whether replacing or removing the first database does the same to the second."""
+    """Whether replacing or removing the first database does the same to the second.
+
+    That is so if they are the same, or are on the same Redis or ood-managed MongoDB server.
+    """
     if whole.engine == MONGODB and not whole.external:  # it has all databases of its server
         login = replace(login, database=whole.database)
     return is_same_database(whole, login)

@@ -60,11 +60,11 @@ class ServerProcess:
     The server survives an upgrade or a crash of ood; the next run adopts it.
 
     :param directory: existing working directory.
-    :param title: the server's name in errors.
-    :param cause: finds the cause of an exit in the last lines of that run.
     :param command: returns the program and its arguments.
-    :param user: returns its user; None means the service's.
-    :param stop: signal that ends it without waiting for clients.
+    :param title: the server's name in errors.
+    :param cause: extracts the cause of an exit from the last lines of the log.
+    :param user: returns the system user to run as; None means the service's.
+    :param stop: the signal that stops the server without waiting for clients.
     """
 
     log = Logger()
@@ -197,6 +197,7 @@ class ServerProcess:
 def package_user(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct_passwd:
     """Return the system user that a database server's package creates.
 
+    :param title: the server's name for the error, which suggests installing ``packages``.
     :raises MissingPackagesError: the package isn't installed.
     """
     if not user_exists(name):
@@ -205,7 +206,7 @@ def package_user(name: str, title: str, packages: tuple[str, ...]) -> pwd.struct
 
 
 def create_server_directory(directory: Path, user: pwd.struct_passwd | None) -> None:
-    """Create a server's directory, with an empty one for its data.
+    """Create a database server's directory and ``data`` in it, deleting any existing data.
 
     The server's user can write only to the data directory, because ood trusts the other files, such
     as the PID file.
@@ -219,7 +220,11 @@ def create_server_directory(directory: Path, user: pwd.struct_passwd | None) -> 
 
 
 def free_server_port(directory: Path, first: int) -> int:
-    """Return a free port from ``first`` on that no server in ``directory`` is named after."""
+    """Return a free port for a new database server, searching upwards from ``first``.
+
+    :param directory: has a subdirectory named after each existing server's port. These ports are
+        skipped, even if their servers are stopped.
+    """
     ports = filter(port_is_free, range(first_port_to_try(first), 65536))
     return next(port for port in ports if not (directory / str(port)).exists())
 

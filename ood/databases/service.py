@@ -61,8 +61,10 @@ class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 class RemoteDatabase:
     """An app's database on another machine of the cluster.
 
-    :ivar login: login for that machine.
-    :ivar here: login for this machine.
+    :ivar machine: the cluster member that has the database.
+    :ivar login: the address and credentials that work on that member.
+    :ivar here: the address and credentials with which this machine's workers reach the database. If
+        ``login`` has a loopback address, this has a local port that is forwarded there.
     """
 
     machine: str
@@ -96,11 +98,11 @@ class Databases(Service):
     """The service that creates and removes apps' databases, and stores their credentials.
 
     :param path: file with all logins.
-    :param servers: as for :class:`~ood.databases.engine_registry.EngineRegistry`, as is
-        ``find_engines``.
+    :param servers: the directory of the database servers that ood runs itself.
+    :param find_engines: returns the engines' factories by name; called only when one is needed.
     :param apps: returns the apps' settings.
+    :ivar others: the databases on other cluster members; None without a cluster.
     :raises StartupError: the file can't be read.
-    :ivar others: None if there is only this machine.
     """
 
     log = Logger()

@@ -48,7 +48,7 @@ class ManagedServer(SharedServer, ABC):
     """A shared database server that ood runs itself, in its state directory.
 
     :param directory: directory of all its files.
-    :param user: its user; None means the service's, which must not be root.
+    :param user: the system user to run as; None means the service's, which must not be root.
     """
 
     title: ClassVar[str]

@@ -140,7 +140,7 @@ class GarbledTextCheck:
     of ``ü`` into ``├╝``.
 
     :param head: the beginning of the text.
-    :raises DumpFormatError: it was a binary dump.
+    :raises DumpFormatError: the text is a binary dump that PowerShell has converted.
     """
 
     def __init__(self, head: str) -> None:

@@ -56,9 +56,10 @@ _PATH = re.compile(
 class DatabaseReference(NamedTuple):
     """An environment variable that points to a database, with the address parsed from it.
 
-    :ivar engine: empty if unknown; so is ``database``.
+    :ivar engine: empty if unknown.
+    :ivar database: the database in the variable's URL; empty if unknown.
     :ivar port: 0 if unknown.
-    :ivar name: the database that another variable names, if this one has only the host.
+    :ivar name: the database if it is given separately, as by ``DB_NAME`` beside ``DB_HOST``.
     """
 
     variable: str
@@ -103,7 +104,10 @@ def uses_database(env: Mapping[str, str], login: Login) -> bool:
 
 
 def url_variables(env: Mapping[str, str], login: Login) -> list[str]:
-    """Return the variables with the URL of exactly this database; Redis's default one is 0."""
+    """Return the names of the environment variables that hold the URL of a login's database.
+
+    A Redis URL without a number stands for database 0.
+    """
     default = "0" if login.engine == "redis" else ""
     return [
         found.variable
@@ -121,7 +125,10 @@ def portable_url_options(url: str) -> str:
 
 
 def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
-    """Expand host and port placeholders in ``env``, using each engine's first login."""
+    """Expand host and port placeholders in ``env``, using each engine's first login.
+
+    Placeholders look like ``{postgres.host}``. The result is a new dictionary.
+    """
     found = dict(env)
     for login in logins:
         for key, text in (("host", login.host), ("port", str(login.port))):
@@ -135,8 +142,9 @@ def unsaved_database_references(
 ) -> Iterator[DatabaseReference]:
     """Yield the environment variables that select a database which ood doesn't save.
 
-    :param given: the values that ood would give the variables, with placeholders.
-    :param saved: names of databases.
+    :param given: the placeholder that ood would set each variable to, such as ``{postgres.url}``.
+    :param login: the app's own database; the other databases are assumed to be on its server.
+    :param saved: the names of the databases that snapshots and backups include.
     """
     if login.engine == "redis" or (login.engine == "mongodb" and not login.external):
         return  # a dump has all databases of the server
@@ -177,7 +185,8 @@ def _beside(env: Mapping[str, str], prefix: str, *endings: str) -> str:
 def path_in_value(value: str, cwd: str = "") -> str:
     """Return the absolute path that a variable or an argument names; empty if there is none.
 
-    :param cwd: a real path; with it, relative paths that lead out of it count, too.
+    :param cwd: the app's real working directory. If given, paths that begin with ``../`` are
+        resolved against it; other relative paths are ignored.
     """
     found = _PATH.fullmatch(value)
     path = "" if found is None else found[1].rstrip("/")

@@ -19,7 +19,7 @@ Counts = Mapping[str, int]
 def describe_count_changes(engine: str, before: Counts | None, after: Counts) -> Iterator[str]:
     """Yield sentences that describe how a load has changed tables and row counts.
 
-    :param before: None if the database couldn't be read.
+    :param before: row counts by table; None if the database couldn't be read.
     """
     earlier = "" if before is None else f"; before, it had {_total(engine, before)}"
     yield f"The database has {_total(engine, after)} now{earlier}."

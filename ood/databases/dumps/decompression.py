@@ -18,6 +18,8 @@ ErrorType = Callable[[str, str], Exception]
 def decompressed_stdin(error: ErrorType) -> IO[bytes]:
     """Return standard input as a binary stream, decompressing it if it is Zstandard.
 
+    Compression is detected only in a regular file, not in a pipe.
+
     :param error: raised by a read if a compressed dump is damaged or cut off.
     """
     file = sys.stdin.fileno()

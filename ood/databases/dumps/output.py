@@ -24,7 +24,7 @@ PipeEnd = Callable[[int], Awaitable[None]]
 
 
 class IDumpStreamingEngine(Interface):
-    """An engine that supports :class:`DumpOptions`, and loads compressed dumps."""
+    """A database engine that can compress or stream its dumps, and load compressed ones."""
 
     def dump_into(login: Login, output: DumpOutput) -> Awaitable[Sequence[str]]:
         """Dump a database to ``output``; any other files go beside ``output.file``.

@@ -23,9 +23,10 @@ NICENESS = 10
 
 
 class RelayRequest(msgspec.Struct, frozen=True):
-    """The arguments of the helper program that relays a dump.
+    """The arguments of the helper program that copies a dump and counts its bytes.
 
-    :ivar shared_fd: descriptor of the progress file that it shares with the service.
+    :ivar shared_fd: descriptor of a file in which the program reports the count, and the service
+        can ask for a lower CPU priority.
     :ivar compressed: whether to compress the dump.
     """
 

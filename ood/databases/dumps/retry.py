@@ -18,8 +18,8 @@ async def dump_until_schema_stable(
 
     Return the last attempt's result, and warnings about tables that it may lack rows of.
 
-    :param file: the file that ``dump`` may create.
-    :param layout: returns the lines that describe the tables.
+    :param file: the output of ``dump``, which is deleted before each retry.
+    :param layout: returns a fingerprint of each table's schema, one on each line.
     """
     after, attempts = await layout(), 0
     while True:

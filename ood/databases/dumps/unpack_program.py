@@ -39,7 +39,12 @@ _CLUTTER = frozenset({"__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini"})
 
 
 def main(request: str) -> None:
-    """Unpack a dump for the engine that ``request`` names."""
+    """Check the dump on standard input, and unpack it to standard output.
+
+    Nothing is written if the dump needs no unpacking.
+
+    :param request: the name of the database engine.
+    """
     try:
         with formats.translate_archive_errors():
             unpack(sys.stdin.buffer, sys.stdout.buffer, request)
@@ -53,7 +58,10 @@ def main(request: str) -> None:
 
 
 def unpack(file: IO[bytes], target: IO[bytes], engine: str) -> None:
-    """Write the plain dump in ``file`` to ``target``, unless it is plain already."""
+    """Decompress or extract a dump to ``target``, converting UTF-16 and UTF-32 to UTF-8.
+
+    A dump that needs none of this is only checked, and nothing is written.
+    """
     if formats.is_zip(file):
         _unpack_only_file(formats.read_entries(file), target, engine)
         return

@@ -22,8 +22,8 @@ PROGRAM = HelperProgram("unpacking the dump", "ood.databases.dumps.unpack_progra
 class DumpUnpacker:
     """Turns a user's dump, which may be compressed or archived, into a plain file.
 
-    :param directory: on the disk that takes unpacked dumps. They have no name, so that nothing
-    is left if ood is killed.
+    :param directory: for the unpacked files, which are unnamed so that nothing is left if ood is
+        killed.
     """
 
     def __init__(self, clients: ClientRunner, directory: Path) -> None:

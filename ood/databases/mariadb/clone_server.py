@@ -63,7 +63,8 @@ class MariadbCloneServer(CloneServer, ManagedMariadb):
 class MariadbCloneEngine(MariadbEngine):
     """The MariaDB engine for the databases of clones.
 
-    It neither reads nor writes as an app's user, whose statements the server counts.
+    It measures a clone's activity by counting the statements of the app's database user, and so
+    runs its own queries as other users.
     """
 
     _server: MariadbCloneServer
@@ -91,7 +92,8 @@ class MariadbCloneEngine(MariadbEngine):
 class MariadbProductionEngine(MariadbEngine):
     """The MariaDB engine for production databases; it creates the engines for clones.
 
-    :param for_clones: returns the server in a directory.
+    :param directory: for the records of unfinished loads.
+    :param for_clones: creates the server for clones, given its directory.
     """
 
     def __init__(

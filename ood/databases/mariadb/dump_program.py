@@ -44,12 +44,15 @@ class Inspect(msgspec.Struct, frozen=True, tag=True):
 class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     """A request to load a dump into a MariaDB database.
 
-    :ivar user: user and group of this program and the client; None means the service's.
+    :ivar client: the ``mariadb`` command that executes the statements.
+    :ivar user: uid and gid for this program and the client; None means the service's.
     :ivar names: names that the dump has for its database.
-    :ivar first: statements to execute before it.
-    :ivar only_programs: whether to leave out tables and sequences.
-    :ivar optional_views: whether to leave out and name views that can't be created.
-    :ivar rehearsal: whether to only find out what can't be sent to this server.
+    :ivar events: whether to suspend or resume the dump's scheduled events.
+    :ivar first: statements to execute before the dump.
+    :ivar spellings: column defaults and ENUM values with the emoji that the dump lacks.
+    :ivar only_programs: whether to load only views, triggers, routines and events.
+    :ivar optional_views: whether to skip and report views that can't be created.
+    :ivar rehearsal: whether this is a dry run, which translates the dump but executes nothing.
     """
 
     client: ClientProgram
@@ -65,7 +68,11 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
 
 
 class Compare(msgspec.Struct, frozen=True, kw_only=True, tag=True):
-    """A request to compare a dump with a fresh dump of a database, which ``client`` writes."""
+    """A request to compare a dump with a fresh dump of a database, which ``client`` writes.
+
+    :ivar user: uid and gid for this program and the client; None means the service's.
+    :ivar only_counted: tables to compare only by row count.
+    """
 
     client: ClientProgram
     user: tuple[int, int] | None
@@ -76,7 +83,13 @@ DumpJob = Inspect | Load | Compare
 
 
 class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The result of inspecting or loading a MariaDB dump."""
+    """The result of inspecting or loading a MariaDB dump.
+
+    :ivar adaptations: messages about changes that a load made to suit this server.
+    :ivar omissions: messages about content that a load left out.
+    :ivar names: the names that an inspected dump has for its database.
+    :ivar longest_bytes: the size of an inspected dump's longest statement.
+    """
 
     adaptations: list[str] = []
     omissions: list[str] = []

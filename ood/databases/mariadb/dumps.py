@@ -83,8 +83,8 @@ class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar without_history: system-versioned tables of which the dump has only the current rows.
     :ivar rounded: FLOAT columns with values that have more digits than the server prints.
     :ivar garbled: columns with bytes that don't survive the way to UTF-8 and back.
-    :ivar spellings: columns whose definitions have emoji, which the dump lacks.
-    :ivar misspelled: such columns whose emoji aren't known.
+    :ivar spellings: column defaults and ENUM values with emoji, which the dump has as ``?``.
+    :ivar misspelled: columns that may have such emoji, but whose true values couldn't be read.
     """
 
     charset: tuple[str, str] = ("", "")

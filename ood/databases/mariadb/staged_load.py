@@ -48,7 +48,7 @@ class StagedLoadRecord(msgspec.Struct, frozen=True, kw_only=True):
     A dump of its views, triggers, routines and events is stored beside this record.
 
     :ivar charset: character set and collation of the database.
-    :ivar defaults: statements that give columns the defaults that name a sequence.
+    :ivar defaults: SQL that restores the column defaults which use a sequence, after the switch.
     :ivar old: the database for the previous tables; it is chosen when the switch begins.
     :ivar damaged: previous tables that the server couldn't open.
     """
@@ -65,8 +65,10 @@ _decode = msgspec.json.Decoder(StagedLoadRecord).decode  # noqa: TID251 - ood's 
 class StagedLoad:
     """Loads a dump into a temporary MariaDB database, then swaps it with the live one.
 
+    :param login: the live database.
     :param directory: for the records of all staged loads.
-    :param packets: held while the server accepts larger statements than usual.
+    :param packets: the lock to hold while the server's global ``max_allowed_packet`` is raised for
+        a dump with large statements.
     """
 
     def __init__(

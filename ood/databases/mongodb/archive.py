@@ -105,8 +105,8 @@ class ArchiveWriter:
 class ArchiveReader:
     """Reads and verifies a file in the format of ``mongodump --archive``.
 
-    :ivar main: see :data:`MAIN`; empty unless ood has written the archive.
-    :raises MongodbError: it is cut off or damaged.
+    :ivar main: the database that the app's URL named; empty unless ood wrote the archive.
+    :raises MongodbError: the archive is truncated or damaged.
     """
 
     def __init__(self, file: IO[bytes]) -> None:

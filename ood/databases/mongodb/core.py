@@ -60,9 +60,9 @@ Action = Literal[
 
 
 class MongodbJob(msgspec.Struct, frozen=True, kw_only=True):
-    """The credentials and options for :mod:`ood.databases.mongodb.client_program`.
+    """The credentials and options for the helper program that talks to MongoDB.
 
-    :ivar key: the server's key, with which its users are set up.
+    :ivar key: the content of the server's key file, which authenticates administrative actions.
     :ivar snapshot: whether to read as of one moment, where the server can.
     :ivar present: the databases that the app's server has before a load.
     :ivar limit: the number of documents at which counting a collection stops.
@@ -78,7 +78,9 @@ class MongodbJob(msgspec.Struct, frozen=True, kw_only=True):
 class MongodbResult(msgspec.Struct, frozen=True, kw_only=True):
     """The reply of the MongoDB client program: counts, or remarks on a load.
 
-    :ivar numbers: documents by collection, or bytes by database.
+    :ivar numbers: documents by collection, bytes by database, or logins by mechanism.
+    :ivar adaptations: messages about changes that a load made to suit this server.
+    :ivar omissions: messages about content that a load left out.
     """
 
     numbers: dict[str, int] = {}
@@ -122,9 +124,10 @@ def map_database_names(
 ) -> dict[str, str]:
     """Map the databases of a dump to those that they are loaded into.
 
+    :param dumped: the names of the databases in the dump.
     :param main: the database that the app's URL led to, if ood has written the dump.
-    :param present: the databases that the app has; its code may name them.
-    :raises MongodbError: they don't fit into an external database.
+    :param present: the app's existing databases. These aren't renamed, as its code may name them.
+    :raises MongodbError: the dump has several databases, but the target is one external database.
     """
     names = {name: name for name in dumped}
     if login.external:
@@ -147,6 +150,7 @@ def install_instructions(release: Mapping[str, str], processor: str) -> str:
     """Return instructions for installing MongoDB's official packages on this system.
 
     :param release: the content of ``/etc/os-release``.
+    :param processor: the architecture, such as ``x86_64``.
     """
     name = release.get("UBUNTU_CODENAME") or release.get("VERSION_CODENAME", "")
     name = _STAND_INS.get(name, name)

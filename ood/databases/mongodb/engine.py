@@ -99,7 +99,7 @@ class MongodbEngine:
     """Runs one MongoDB server for each app, and dumps and loads its databases.
 
     :param directory: directory of the servers; each has a subdirectory named after its port.
-    :param user: their user if ood is root.
+    :param user: the system user that runs the servers if ood is root.
     """
 
     name = "mongodb"

@@ -40,7 +40,8 @@ class ArchiveLoader:
 
     The whole archive is verified before anything is changed.
 
-    :raises MongodbError: it is damaged, or doesn't suit the database.
+    :param content: the target database; a load drops all its collections first.
+    :raises MongodbError: the archive is damaged, or doesn't suit the database.
     """
 
     def __init__(self, content: DatabaseReader, archive: ArchiveReader) -> None:
@@ -195,7 +196,12 @@ def drop_collections(content: DatabaseReader) -> None:
 
 
 def check_load_privileges(content: DatabaseReader) -> None:
-    """Check that the user could load the database's own dump back."""
+    """Check that the MongoDB user has the privileges to load a dump.
+
+    This creates, indexes and drops a test collection.
+
+    :raises MongodbError: a privilege is missing.
+    """
     database = content.job.login.database
     is_bypassing = any(
         content.client[database][found.name].find_one({"$nor": [found.options["validator"]]})

@@ -35,7 +35,10 @@ def is_app_collection(database: str, name: str) -> bool:
 
 @dataclass
 class CollectionDigest:
-    """The count, total size and order-independent checksum of a collection's documents."""
+    """The count, total size and order-independent checksum of a collection's documents.
+
+    :ivar total: the checksum, which is the sum of the documents' SHA-256 hashes.
+    """
 
     count: int = 0
     size: int = 0

@@ -46,6 +46,7 @@ SetUp = Callable[[Login, str], Awaitable[object]]
 def program_path(name: str, title: str) -> str:
     """Return the path of one of MongoDB's programs.
 
+    :param title: the program's name in the error message.
     :raises MissingPackagesError: it isn't installed.
     """
     found = shutil.which(name, path=SYSTEM_PATH)
@@ -66,8 +67,9 @@ def mongod_path() -> str:
 class MongodbServer:
     """The mongod process of one app, with its data directory.
 
-    :param directory: named after its port.
-    :param user: returns its user; None means the service's.
+    :param directory: holds the server's files; its name is the port number.
+    :param user: returns the system user to run as; None means the service's.
+    :param set_up: creates the replica set and the app's user, given a login and the server's key.
     :param options: further arguments of mongod.
     """
 

@@ -51,7 +51,7 @@ WHERE NOT waiting.granted AND dump.application_name = {name}
 class BackgroundDump:
     """A pg_dump run that can finish in the background once its point in time is fixed.
 
-    :param dumper: a pg_dump in the custom format, with its layout query.
+    :param dumper: the ``pg_dump --format=custom`` command, with its query for schema changes.
     :param describe: reads the properties of the database that a dump lacks.
     """
 

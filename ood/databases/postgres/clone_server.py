@@ -95,7 +95,7 @@ class PostgresCloneEngine(PostgresEngine):
 class PostgresProductionEngine(PostgresEngine):
     """The PostgreSQL engine for production databases; it creates the engines for clones.
 
-    :param for_clones: returns the server in a directory.
+    :param for_clones: creates the server for clones, given its directory.
     """
 
     def __init__(

@@ -40,7 +40,8 @@ class DumpJob(msgspec.Struct, frozen=True, kw_only=True):
     Without ``load`` or ``digest``, the dump is only summarised.
 
     :ivar restore: path of pg_restore.
-    :ivar zoned: see :func:`~ood.databases.postgres.core.digest.digest_dump`.
+    :ivar digest: whether to compute a checksum of each object.
+    :ivar zoned: whether the checksums include timestamps with a time zone.
     """
 
     restore: str
@@ -50,7 +51,12 @@ class DumpJob(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DumpJobResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The summary and digest of a dump, or the remarks on its load."""
+    """The summary and digest of a dump, or the remarks on its load.
+
+    :ivar adaptations: messages about changes that a load made to suit this server.
+    :ivar omissions: messages about content that a load left out.
+    :ivar digest: a checksum for each object in the dump.
+    """
 
     summary: DumpSummary | None = None
     adaptations: list[str] = []

@@ -45,8 +45,8 @@ def write_metadata(directory: Path, metadata: DumpMetadata) -> None:
 class PostgresDump:
     """A PostgreSQL dump on disk, which can be checked, checksummed and loaded.
 
-    :param login: of the app that it is read for.
-    :ivar metadata: None unless ood has written the dump, and is new enough.
+    :param login: the app's database; the dump is read as that app's system user.
+    :ivar metadata: the facts stored beside the dump; None for dumps by other tools or an older ood.
     """
 
     def __init__(self, clients: ClientRunner, login: Login, directory: Path) -> None:

@@ -53,6 +53,7 @@ class ServerError(Exception):
 class LibpqConnection:
     """A blocking connection to PostgreSQL, which stays open until the process exits.
 
+    :param parameters: libpq's connection string.
     :raises ServerError: from all methods.
     """
 

@@ -44,9 +44,10 @@ class LoadOptions(msgspec.Struct, frozen=True, kw_only=True):
     :ivar connection: libpq's connection string, with the password.
     :ivar former_role: the role in the dump that the app's role replaces.
     :ivar in_place: whether the database is the live one, whose content one transaction replaces.
-    :ivar has_properties: whether it has the dump's settings and comment already.
-    :ivar administrator: the shell command for a superuser's psql, without the database.
+    :ivar lock_seconds: the timeout for each lock.
     :ivar name: the name of the live database.
+    :ivar has_properties: whether the database has the dump's settings and comment already.
+    :ivar administrator: the shell command for a superuser's psql, to suggest in error messages.
     """
 
     connection: str

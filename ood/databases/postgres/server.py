@@ -79,7 +79,7 @@ def pg_dump_path(version: int) -> str:
     """Return the pg_dump of a server's version, or else the next newer one.
 
     :param version: 0 if it is unknown.
-    :raises MissingPackagesError: all are older, and would refuse the server.
+    :raises MissingPackagesError: every installed pg_dump is too old for the server.
     """
     found = _installed("pg_dump")
     suitable = [number for number in found if number >= (version or max(found))]

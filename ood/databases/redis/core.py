@@ -75,13 +75,19 @@ _REFUSALS = (
 
 
 def server_configuration(login: Login) -> str:
-    """Return the ``redis.conf`` of an app's server, which contains its password."""
+    """Return the ``redis.conf`` of an app's server, which contains its password.
+
+    Administrative commands, such as CONFIG and SHUTDOWN, are disabled.
+    """
     forbidden = (f'rename-command {command} ""' for command in FORBIDDEN)
     return _lines(login, "dir data", "save 300 1 60 1000", "repl-diskless-sync-delay 0", *forbidden)
 
 
 def trial_configuration(login: Login, directory: str, file: str) -> str:
-    """Return the ``redis.conf`` of a temporary server that checks a dump and never saves."""
+    """Return the ``redis.conf`` of a temporary server that checks a dump and never saves.
+
+    :param file: the name of the dump in ``directory``.
+    """
     escaped = "".join(f"\\x{byte:02x}" for byte in directory.encode(errors="surrogateescape"))
     checking = ("sanitize-dump-payload yes", "loglevel warning", "crash-log-enabled no")
     return _lines(login, f'dir "{escaped}"', f"dbfilename {file}", 'save ""', *checking)

@@ -89,7 +89,7 @@ class RedisEngine:
     """Runs one Redis or Valkey server for each app, and dumps and loads its data.
 
     :param directory: directory of the servers; each has a subdirectory named after its port.
-    :param user: their user; None means the service's user, or for root the package's.
+    :param user: the system user that runs the servers if ood is root; None means the package's.
     """
 
     name = "redis"

@@ -24,7 +24,9 @@ TRANSACTIONAL_ENGINES = ("InnoDB", "ROCKSDB")
 class CatalogRow:
     """One row of a catalog query: a table, view or other object, or a fact about one.
 
-    :ivar kind: a kind of object as the server names it, or a finding of :func:`catalog_query`.
+    :ivar kind: an object type such as ``VIEW``, or a label from :func:`catalog_query` such as
+        ``charset``.
+    :ivar detail: depends on ``kind``: a table's storage engine, a view's query, a column's name.
     """
 
     kind: str
@@ -75,7 +77,10 @@ def catalog_query(database: str) -> str:
 
 
 def charset_query(database: str) -> str:
-    """Return the query for :attr:`Catalog.charset`, which opens none of the app's objects."""
+    """Return a query for a database's default character set and collation.
+
+    It opens none of the app's objects, so the administrator can run it safely.
+    """
     return (
         "SELECT 'charset', HEX(default_character_set_name), HEX(default_collation_name) "
         f"FROM information_schema.schemata WHERE schema_name = {_text(database)};\n"
@@ -199,7 +204,10 @@ def alter_charset(database: str, charset: Sequence[str]) -> str:
 
 
 def rename_tables(*moves: tuple[Iterable[str], str, str]) -> str:
-    """Return one atomic statement that moves tables, each list from one database to another."""
+    """Return one atomic RENAME TABLE statement that moves tables between databases.
+
+    :param moves: each has table names, their source database and their target database.
+    """
     pairs = (
         f"{qualified_name(source, table)} TO {qualified_name(target, table)}"
         for tables, source, target in moves
@@ -209,15 +217,16 @@ def rename_tables(*moves: tuple[Iterable[str], str, str]) -> str:
 
 
 def acquire_lock(database: str) -> str:
-    """Return a statement that takes a named lock, which is held until the connection ends.
+    """Return SQL that takes an advisory lock named ``database`` until the connection ends.
 
-    The server finishes a statement even if its client has been killed.
+    This waits for an earlier attempt: the server finishes a statement even if its client has been
+    killed. After ``MOVE_SECONDS`` the statement returns without the lock.
     """
     return f"DO GET_LOCK({literal(database)}, {MOVE_SECONDS})"
 
 
 def move_or_drop_table(table: str, database: str, kept: str) -> str:
-    """Return a statement that moves a damaged table away, or drops it if the server can't."""
+    """Return SQL that moves a damaged table to the database ``kept``, or else drops it."""
     attempt = (
         "BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR SQLEXCEPTION "
         f"DROP TABLE IF EXISTS {qualified_name(database, table)}; "
@@ -230,6 +239,9 @@ def save_definitions(live: Catalog, database: str, kept: str) -> str:
     """Return SQL that saves the source of views, triggers, routines and events in ``kept``.
 
     Unlike tables, these can't be moved to another database.
+
+    :param live: the objects of ``database``.
+    :param kept: the database for the replaced tables; the source goes into a new table there.
     """
     name = literal(database)
     known = "".join(
@@ -274,7 +286,11 @@ def drop_and_restore_defaults(
 ) -> tuple[list[str], list[str]]:
     """Return SQL that drops column defaults in ``staged``, and SQL that sets them in ``live``.
 
+    These defaults name a sequence with its database, so they can't move with their tables.
+
     :param lines: the output of :func:`sequence_defaults_query`.
+    :param staged: the temporary database that a dump was loaded into.
+    :param live: the app's database, to which the tables are about to move.
     """
     taking, giving = [], []
     for line in lines:

@@ -22,7 +22,7 @@ LAST_SHOWN = "\uffff"
 class ColumnLiterals(msgspec.Struct, frozen=True, kw_only=True):
     """A column's default value and members, with the emoji that a dump would lose.
 
-    :ivar members: those of an ENUM or SET.
+    :ivar members: the allowed values of an ENUM or SET column.
     """
 
     table: str
@@ -50,7 +50,10 @@ def _has_emoji(text: str) -> bool:
 
 
 def literals_query(table: str, column: str, column_type: str) -> str:
-    """Return statements that read a column's default and members from a temporary copy of it."""
+    """Return SQL that prints a column's default and its ENUM or SET values, in hex.
+
+    It reads them from a temporary table, because MariaDB's catalog shows emoji as ``?``.
+    """
     count = len(_members(list(Statement(column_type.encode(), 0).tokens())))
     is_set = column_type.startswith("set")
     rows = "".join(f", ({at + 1}, {1 << at if is_set else at + 1})" for at in range(count))
@@ -75,6 +78,8 @@ def restore_emoji(
     """Yield the edits that put lost emoji back into a dump's CREATE TABLE statement.
 
     They are written in hex, which no client's character set changes.
+
+    :param spellings: the true defaults and ENUM or SET values, which were saved beside the dump.
     """
     wanted = {at.column.encode(): at for at in spellings if at.table.encode() == definition.name}
     for name, *rest in columns_of(tokens, definition) if wanted else ():

@@ -40,7 +40,11 @@ class DumpError(OodError):
 
 @dataclass(frozen=True)
 class QuoteMode:
-    """The parts of ``sql_mode`` that decide where a quote ends."""
+    """The parts of ``sql_mode`` that decide where a quote ends.
+
+    :ivar backslashes: whether a backslash escapes the next character of a string.
+    :ivar ansi: whether double quotes enclose identifiers instead of strings.
+    """
 
     backslashes: bool = True
     ansi: bool = False
@@ -55,7 +59,7 @@ class QuoteMode:
 class Token:
     """A token of an SQL statement, with its position.
 
-    :ivar kind: ``word``, ``name`` (a quoted one), ``string`` or ``sign``.
+    :ivar kind: ``word``, ``name`` (a quoted identifier), ``string`` or ``sign`` (punctuation).
     """
 
     kind: str
@@ -162,9 +166,9 @@ def _plain(delimiter: bytes, quoting: QuoteMode) -> re.Pattern[bytes]:
 
 
 class Lexer:
-    """Iterates over the statements of a dump, of which it holds only one in memory.
+    """Splits a MariaDB dump into statements, holding only one in memory at a time.
 
-    :param read: returns up to so many more bytes; nothing at the end.
+    :param read: reads the dump, like the ``read`` method of a binary file.
     :param commented: is called with the start of each comment between statements.
     """
 

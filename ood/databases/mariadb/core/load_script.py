@@ -84,13 +84,19 @@ _ERROR = re.compile(rb"ERROR (\d+)[^:]*: (.*)")
 
 
 class LoadStep(msgspec.Struct, kw_only=True):
-    """A run of statements in a dump, with the context needed to judge their warnings.
+    """A marker that tells which statements of a dump the ``mariadb`` client runs next.
 
-    :ivar line: where they begin in the dump; 0 announces its end.
-    :ivar writes: whether they can write rows.
+    The client echoes it during a load, so that the errors and warnings which follow can be
+    attributed to those statements.
+
+    :ivar line: the line of the dump where the statements begin; 0 marks the end of the dump.
+    :ivar subject: a description for messages, such as ``rows of users``.
+    :ivar writes: whether the statements can write rows, so that a warning may mean an altered
+        value.
     :ivar empty_enums: the number of harmless truncation warnings to expect for empty ENUM values.
-    :ivar generated: generated columns; warnings about their expressions lose nothing.
-    :ivar optional: whether it is a view that may be left out.
+    :ivar generated: the table's generated columns, about which warnings are harmless.
+    :ivar optional: whether the statement creates a view that is skipped if it can't read its
+        tables.
     """
 
     line: int = 0
@@ -104,9 +110,10 @@ class LoadStep(msgspec.Struct, kw_only=True):
 class LoadScript:
     """Turns the statements of a dump into input for the ``mariadb`` client.
 
-    Each :class:`LoadStep` is announced by a query whose result :class:`ClientOutputParser` reads.
+    It inserts queries that print :class:`LoadStep` markers, from which :class:`ClientOutputParser`
+    learns which statement caused a warning.
 
-    :param token: a random word, which is also the client's delimiter.
+    :param token: a random word that begins each marker, and is the client's statement delimiter.
     :param optional_views: whether to go on if a view can't read its tables.
     """
 
@@ -179,8 +186,9 @@ def _creates_view(statement: Statement) -> bool:
 class ClientOutputParser:
     """Checks the ``mariadb`` client's output for errors and altered values during a load.
 
+    :param token: the random word that begins the progress markers of :class:`LoadScript`.
     :param database: the database that is being loaded.
-    :ivar remarks: on the views that were left out.
+    :ivar remarks: messages about the views that were left out.
     """
 
     def __init__(self, token: bytes, database: bytes) -> None:

@@ -59,11 +59,15 @@ def _digest(text: bytes) -> int:
 
 @dataclass
 class DumpDigests:
-    """Digests of a dump that mariadb-dump wrote, each by the title of its object.
+    """Checksums of the objects in a MariaDB dump, by titles such as ``table users``.
 
     The digests of rows are added up, so that their order doesn't matter.
 
+    :ivar server: the dump's comment with the server's version.
     :ivar reads_others: whether a view reads another database.
+    :ivar definitions: the checksum of each CREATE statement.
+    :ivar rows: the checksum of each table's rows, or of a sequence's value.
+    :ivar counts: the number of rows in each table.
     """
 
     server: bytes = b""
@@ -122,7 +126,9 @@ def describe_differences(
 ) -> Iterator[str]:
     """Yield a message for each difference between a dump and a database.
 
-    :param only_counted: tables whose rows get new values when they are loaded.
+    :param saved: the checksums of the dump.
+    :param found: the checksums of the database.
+    :param only_counted: tables to compare only by row count, because a load gives them new values.
     """
     for title in saved.definitions.keys() - found.definitions.keys():
         # A test may not read other databases, so it lacks those views, and all that use them.
@@ -145,7 +151,8 @@ def describe_differences(
 class TableColumns:
     """The columns of a table in a dump.
 
-    :ivar enums: ENUM columns that have no empty member.
+    :ivar enums: the ENUM columns that don't list the empty string as a value.
+    :ivar generated: the columns that the server computes from an expression.
     """
 
     columns: Sequence[bytes] = ()
@@ -209,7 +216,7 @@ def split_oversized_statement(statement: Statement, packet_bytes: int) -> Iterat
 
     Its large values are assembled in variables: a dump needs up to twice their size.
 
-    :raises DumpError: that isn't enough.
+    :raises DumpError: a single value, or the rest of the statement, is still too large.
     """
     insert = parse_insert(statement)
     edits: list[Edit] = []

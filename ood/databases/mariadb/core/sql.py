@@ -62,14 +62,16 @@ def literal(value: str) -> str:
 def auxiliary_name(login: Login, purpose: str) -> str:
     """Return the name of a helper database or user that ood keeps for an app's database.
 
-    The names of apps' databases have no ``$``, and their grants have no wildcards.
+    The name contains ``$``, so it can't match an app's database or grants.
+
+    :param purpose: the end of the name, such as ``new`` or ``dump``.
     """
     digest = hashlib.sha256(login.database.encode()).hexdigest()[:10]
     return f"ood${login.database[:32]}${digest}${purpose}"
 
 
 def password_hash(password: str) -> str:
-    """Return the server's hash of a password."""
+    """Return the ``mysql_native_password`` hash of a password."""
     inner = hashlib.sha1(password.encode()).digest()  # noqa: S324 - its protocol
     return "*" + hashlib.sha1(inner).hexdigest().upper()  # noqa: S324
 
@@ -128,11 +130,13 @@ DELIMITER ;
 
 
 def create_dump_users(login: Login, of_routines: str) -> str:
-    """Return the statements that set up two users that can dump a database, and change nothing.
+    """Return SQL that sets up the two users with which ood dumps a database.
 
-    Describing a view can run its functions, so the first has no privilege that the app lacks. The
-    text of routines takes the privilege to read those of all apps, so the second sees no table or
-    view.
+    ``login.user`` reads tables and views. It has no privilege that the app lacks, because
+    describing a view can run the app's functions.
+
+    :param of_routines: the name of the user that reads stored routines. That privilege covers the
+        routines of all apps, so this user sees no table or view.
     """
     privileges = "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES"
     return (
@@ -177,10 +181,11 @@ DELIMITER ;
 
 
 def limit_connections(users: Iterable[str]) -> str:
-    """Return SQL that limits each user's connections, so that some remain for others.
+    """Return SQL that caps each user's connections, and raises the server's global limit.
 
-    The server forgets its raised limit when it restarts. A user's limit that an administrator has
-    set below the default stays.
+    Each user may open the configured ``max_connections``, but at least ``USUAL_CONNECTIONS``. The
+    global limit becomes ``SPARE_CONNECTIONS`` higher than that until the server restarts, so that
+    one app can't lock out the others. A user's existing limit below ``USUAL_CONNECTIONS`` is kept.
     """
     return f"""\
 SELECT CAST(GREATEST({USUAL_CONNECTIONS},
@@ -200,7 +205,10 @@ END FOR//
 
 
 def count_rows(tables: Iterable[str], limit: int | None = None) -> str:
-    """Return a query that prints the number of rows of each table."""
+    """Return a query that prints the number of rows of each table.
+
+    :param limit: the count at which to stop; None counts all rows, in one transaction.
+    """
     if limit is not None:
         return "".join(
             f"SELECT COUNT(*) FROM (SELECT 1 FROM {identifier(table)} LIMIT {limit:d}) AS head;\n"

@@ -35,7 +35,7 @@ class InsertStatement:
     """A parsed ``INSERT ... VALUES`` or ``REPLACE ... VALUES`` statement.
 
     :ivar columns: the list of columns as it is written; empty means all.
-    :ivar start: position of the rows.
+    :ivar start: the offset in the statement just after ``VALUES``.
     """
 
     table: bytes
@@ -60,9 +60,10 @@ def unquote_name(name: bytes) -> bytes:
 class DdlStatement:
     """A statement that creates, alters or drops an object.
 
-    :ivar name: empty if it names none.
+    :ivar kind: the type of object, such as ``TABLE``.
+    :ivar name: the object's name; empty if the statement has none.
     :ivar options: the tokens between verb and kind.
-    :ivar rest: the number of tokens up to and including the name.
+    :ivar rest: the index of the first token after the name.
     """
 
     verb: bytes
@@ -126,7 +127,7 @@ def apply_edits(text: bytes, edits: Iterable[Edit]) -> bytes:
 def without_definer(definition: DdlStatement) -> Iterator[Edit]:
     """Yield the edit that removes a statement's DEFINER clause.
 
-    It names a user of another server; the user who loads the dump becomes the definer.
+    The clause names a user of another server; the user who loads the dump becomes the definer.
     """
     options = definition.options
     keys = [token.key for token in options]
@@ -141,7 +142,7 @@ def without_definer(definition: DdlStatement) -> Iterator[Edit]:
 def database_qualifiers(tokens: Sequence[Token], database: bytes) -> Iterator[Token]:
     """Yield the tokens that use ``database`` as a qualifier, as in ``database.table``.
 
-    A table or an alias can have the same name, and stand in front of a column.
+    If a table or alias has the same name, tokens that could mean ``table.column`` are skipped.
     """
     found = [index for index, token in enumerate(tokens) if _names(token, database)]
     if not found:

@@ -90,7 +90,8 @@ class EventPolicy(Enum):
 class TargetDatabase:
     """The database that a dump is loaded into, and its server.
 
-    :ivar packet_bytes: its ``max_allowed_packet``.
+    :ivar collations: the collations that the server supports.
+    :ivar packet_bytes: the server's ``max_allowed_packet``.
     """
 
     name: bytes
@@ -103,10 +104,11 @@ class TargetDatabase:
 class StatementTranslator:
     """Rewrites a dump's statements to suit the target server and database.
 
-    :param names: names that the dump has for its own database.
-    :param spellings: columns whose definitions in the dump lack their emoji.
+    Statements about users, replication and global settings are dropped.
 
-    :ivar remarks: differences from the dump that its user should know.
+    :param names: names that the dump has for its own database.
+    :param spellings: column defaults and ENUM values with the emoji that the dump lacks.
+    :ivar remarks: messages for the user about the changes made.
     """
 
     def __init__(

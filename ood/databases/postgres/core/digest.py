@@ -32,9 +32,10 @@ def digest_dump(
 ) -> dict[str, str]:
     """Return a checksum for each object in a dump; the order of rows doesn't matter.
 
-    Definitions count by name, because PostgreSQL rephrases them.
+    For definitions, only the name is recorded, because PostgreSQL rephrases them.
 
-    :param zoned: whether times with a zone count, which requires dumps made in the same zone.
+    :param zoned: whether to include timestamps with a time zone. They match only between dumps that
+        were made in the same zone.
     """
     sums: Counter[str] = Counter()
     table, partial, large_object = "", bytearray(), b""

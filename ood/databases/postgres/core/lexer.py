@@ -208,7 +208,7 @@ class Lexer:
     If the first line ends with CR LF, a terminal or Windows has converted all line breaks, also
     those in strings, and they are converted back.
 
-    :param read: returns up to that many bytes; none at the end.
+    :param read: reads the dump, like the ``read`` method of a binary file.
     """
 
     def __init__(self, read: Callable[[int], bytes]) -> None:

@@ -60,9 +60,9 @@ _OF_THE_SERVER = frozenset(
 class DumpSummary(msgspec.Struct, frozen=True, kw_only=True):
     """The facts about a PostgreSQL dump that are needed to load it.
 
-    :ivar database: the name that the dump connects to for its content; empty if it has none.
-    :ivar locale: that of its CREATE DATABASE.
-    :ivar owners: the roles that own its objects, the one with the most first.
+    :ivar database: the database that the dump connects to; empty if it names none.
+    :ivar locale: the locale in the dump's CREATE DATABASE statement, if any.
+    :ivar owners: the roles that own the dump's objects, most frequent first.
     :ivar version: major version of its server; 0 if unknown.
     """
 

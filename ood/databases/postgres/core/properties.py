@@ -38,7 +38,8 @@ class Locale(msgspec.Struct, frozen=True, kw_only=True):
 class Extension(msgspec.Struct, frozen=True):
     """A PostgreSQL extension, and the schema that it is installed in.
 
-    :ivar of_site: whether the app created it, and one of the administrator's requires it.
+    :ivar of_site: whether the app's role owns the extension. Such an extension is recorded only if
+        an administrator's extension depends on it.
     """
 
     name: str
@@ -49,6 +50,7 @@ class Extension(msgspec.Struct, frozen=True):
 class PrivilegeGrant(msgspec.Struct, frozen=True):
     """A privilege granted to a PostgreSQL role.
 
+    :ivar role: empty for PUBLIC.
     :ivar target: an object of an extension, as SQL; empty for the database.
     """
 
@@ -58,7 +60,11 @@ class PrivilegeGrant(msgspec.Struct, frozen=True):
 
 
 class Publication(msgspec.Struct, frozen=True):
-    """A PostgreSQL publication of all tables, for logical replication."""
+    """A PostgreSQL publication of all tables, for logical replication.
+
+    :ivar publish: the published operations, such as ``insert,update``.
+    :ivar via_root: the option ``publish_via_partition_root``.
+    """
 
     name: str
     publish: str
@@ -95,6 +101,7 @@ class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar role: the app's role when the dump was made.
     :ivar properties: None for an external database, whose administrator isn't this machine's.
+    :ivar additions: the extensions, grants and publications that an administrator added.
     :ivar schemas: the search path that the app had in an external database.
     """
 
@@ -215,7 +222,10 @@ def merge_admin_objects(additions: Iterable[AdminObjects]) -> AdminObjects:
 
 
 def create_admin_objects(additions: AdminObjects, role: str) -> Iterator[str]:
-    """Yield SQL that creates extensions and publications in a database that is still empty."""
+    """Yield SQL that creates extensions and publications in a database that is still empty.
+
+    :param role: the app's role, which owns any schemas that are created for the extensions.
+    """
     owner = identifier(role)
     for extension in additions.extensions:
         schema = identifier(extension.schema)
@@ -236,7 +246,7 @@ def grant_statements(
 ) -> Iterator[str]:
     """Yield a GRANT statement for each privilege of a known role, or of PUBLIC.
 
-    :param roles: the present names of the roles that may get privileges.
+    :param roles: maps the roles in ``grants`` to their names on this server; others are skipped.
     """
     for granted in grants:
         if granted.role == EVERYBODY or granted.role in roles:

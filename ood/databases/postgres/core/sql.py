@@ -202,7 +202,10 @@ def maintenance_role(login: Login) -> str:
 
 
 def create_role(login: Login, verifier: str) -> str:
-    """Return the statement that creates a missing user, without revealing its password."""
+    """Return a psql script that creates a login's role unless it exists.
+
+    :param verifier: the SCRAM hash of the password, which keeps the password out of the SQL.
+    """
     return create_role_if_missing(login.user, f"LOGIN PASSWORD '{verifier}'")
 
 
@@ -213,7 +216,12 @@ def create_role_if_missing(role: str, options: str) -> str:
 
 
 def prepare_roles(login: Login, verifier: str) -> str:
-    """Return SQL that limits an app's connections and sets up ood's maintenance role."""
+    """Return SQL that limits an app's connections and sets up ood's maintenance role.
+
+    An existing limit is kept. The maintenance role acts as the app's, but has its own connections.
+
+    :param verifier: the SCRAM hash of the maintenance role's password.
+    """
     role, own = identifier(login.user), identifier(maintenance_role(login))
     options = f"LOGIN CONNECTION LIMIT {OWN_CONNECTIONS_MAX} PASSWORD '{verifier}'"
     limit = LIMIT_CONNECTIONS.format(
@@ -229,13 +237,17 @@ def prepare_roles(login: Login, verifier: str) -> str:
 def default_locale(encoding: str) -> str:
     """Return the locale options of CREATE DATABASE for a new UTF-8 database.
 
-    :param encoding: that of the server's locale, which is used if it can represent all characters.
+    :param encoding: the server's default encoding. If it is UTF-8, the server's locale is kept;
+        otherwise ``C.UTF-8`` is used.
     """
     return "ENCODING 'UTF8'" if encoding == "UTF8" else "ENCODING 'UTF8' LOCALE 'C.UTF-8'"
 
 
 def create_database(name: str, locale: str) -> str:
-    """Return the statements that create a database that only the administrator can enter."""
+    """Return the statements that create a database that only the administrator can enter.
+
+    :param locale: the encoding and locale options, as SQL.
+    """
     name = identifier(name)
     return (
         f"CREATE DATABASE {name} TEMPLATE template0 ALLOW_CONNECTIONS false {locale};\n"
@@ -245,14 +257,20 @@ def create_database(name: str, locale: str) -> str:
 
 
 def transfer_ownership(login: Login) -> str:
-    """Return the statements, to be run in a new database, that give it to its app."""
+    """Return SQL that makes the app's role own a new database and its ``public`` schema.
+
+    Run it in that database.
+    """
     role = identifier(login.user)
     owner = f"ALTER DATABASE {identifier(login.database)} OWNER TO {role};\n"
     return GRANT_SCHEMA.format(name=role) + owner
 
 
 def drop_database(name: str) -> str:
-    """Return SQL that drops a database, even if the app has made it a template."""
+    """Return SQL that drops a database, even if the app has made it a template.
+
+    Open connections to the database are terminated.
+    """
     ordinary = literal(f"ALTER DATABASE {identifier(name)} IS_TEMPLATE false")
     return (
         f"SELECT {ordinary} FROM pg_database WHERE datname = {literal(name)} AND datistemplate"  # noqa: S608 - quoted
@@ -263,7 +281,7 @@ def drop_database(name: str) -> str:
 def drop_roles(login: Login) -> str:
     """Return SQL that drops an app's role and ood's maintenance role for it.
 
-    A role with objects or privileges in another database stays for these, but is locked.
+    A role that has objects or privileges in another database is kept, but can no longer log in.
     """
     blocks = (
         f"BEGIN DROP ROLE IF EXISTS {role}; EXCEPTION WHEN dependent_objects_still_exist "
@@ -281,7 +299,9 @@ def as_hex(query: str) -> str:
 def try_each(statements: Iterable[str], ending: str) -> str:
     """Return a psql script that tries statements, and prints the indexes of failed ones.
 
-    Each runs in a transaction of its own, which ends with ``ending``.
+    Each statement runs in a transaction of its own.
+
+    :param ending: ``COMMIT``, or ``ROLLBACK`` for a dry run.
     """
     return "\\set ON_ERROR_STOP off\n" + "".join(
         f"BEGIN;\n{statement}\n\\if :ERROR\n\\echo {index}\n\\endif\n{ending};\n"
@@ -295,7 +315,10 @@ def format_pgoptions(settings: Mapping[str, str]) -> str:
 
 
 def load_session_statements(lock_seconds: int) -> Iterator[str]:
-    """Yield statements for the start of a load; older servers lack some of these settings."""
+    """Yield the SET statements that prepare a session for loading a dump.
+
+    Older servers lack some of these settings, so the caller has to tolerate that error.
+    """
     newer = {"transaction_timeout": "0", "idle_session_timeout": "0"}
     waiting = {"lock_timeout": f"{lock_seconds}s", "client_connection_check_interval": "1s"}
     for name, value in {**SESSION, **newer, **waiting}.items():
@@ -303,7 +326,12 @@ def load_session_statements(lock_seconds: int) -> Iterator[str]:
 
 
 def empty_database(lock_seconds: int) -> str:
-    """Return a script for psql that removes all content, with the role's large objects."""
+    """Return a psql script that drops a database's content, including large objects.
+
+    An administrator's extensions and other roles' schemas remain.
+
+    :param lock_seconds: the timeout for each lock.
+    """
     return f"""\
 SET lock_timeout = '{lock_seconds}s';
 {EMPTY};
@@ -339,7 +367,10 @@ def count_rows(lock_seconds: int, limit: int | None = None) -> str:
 
 
 def connection_string(login: Login, **others: str) -> str:
-    """Return libpq's connection string; unless ``others`` has it, without the password."""
+    """Return libpq's connection string for a login, without the password.
+
+    Keyword arguments add or override parameters, such as ``password``.
+    """
     values = {
         "host": login.host,
         "port": str(login.port),

@@ -143,9 +143,9 @@ def replace_spans(statement: Statement, changes: Sequence[tuple[int, int, str]])
 
 
 def translate_roles(statement: Statement, translate: Callable[[str], str | None]) -> bytes | None:
-    """Translate the roles of a privilege, policy or user mapping.
+    """Rewrite the role names in a GRANT, REVOKE, policy or user mapping for this server.
 
-    :param translate: returns a role as SQL; None if it doesn't exist.
+    :param translate: returns a role's new, quoted name, or None to omit the role.
     :return: None if the statement concerns no role that exists.
     """
     tokens = list(statement.tokens())
@@ -173,7 +173,7 @@ def translate_roles(statement: Statement, translate: Callable[[str], str | None]
 
 
 def without_maintain_privilege(grant: bytes) -> bytes:
-    """Remove a privilege that PostgreSQL has only since version 17."""
+    """Remove MAINTAIN from a list of privileges, for servers before PostgreSQL 17."""
     return _MAINTAIN.sub(b"", grant, count=1)
 
 
