@@ -34,8 +34,9 @@ class AppSecrets:
 
     :param directory: holds the keys; only ood's user can read it.
     :param key: this machine's key, from which webhooks' secrets are derived.
-    :param identity: returns the name that an app keeps through renames.
-    :ivar interrupted: the apps whose rotation an earlier ood left unfinished, with its time.
+    :param identity: maps an app's name to an identifier that survives renames.
+    :ivar interrupted: the start time of each secret rotation that an earlier run left unfinished,
+        by app.
     """
 
     def __init__(self, directory: Path, key: bytes, identity: Callable[[str], str] = str) -> None:

@@ -16,9 +16,9 @@ from ood.snapshots.saved_app import SavedAppDirectory
 class SnapshotJob:
     """A file copy or database dump for a snapshot, running in the background.
 
-    :ivar saved: the directory that it writes.
-    :ivar placeholder: the gap that the snapshot has on disk until the work has succeeded.
-    :ivar is_ready: whether it has got far enough for the command that started it.
+    :ivar saved: the snapshot directory that the job writes.
+    :ivar placeholder: the missing-data warning that the snapshot carries until the job succeeds.
+    :ivar is_ready: whether the command that started the job can proceed without waiting for it.
     """
 
     def __init__(self, saved: SavedAppDirectory, placeholder: DataGap | None = None) -> None:

@@ -14,7 +14,13 @@ def resolve_excluded_paths(
 ) -> dict[str, tuple[str, ...]]:
     """Resolve entries of ``backupExclude`` to relative paths by directory tree; blocks.
 
-    :param home: the app's directory, if it has one; ``data`` is its data directory.
+    Excluding an SQLite database also excludes its -wal, -shm and -journal files.
+
+    :param trees: the paths of the app's ``release``, ``cwd`` and ``data`` directories.
+    :param home: the directory that entries are relative to; empty if the app has none.
+    :param data: the app's data directory.
+    :param is_release: whether ``home`` is in a release, from which an update may move files to
+        ``data``.
     """
     paths = []
     for entry in entries:

@@ -70,13 +70,14 @@ STARTED_BY_SHELL = ("npm", "sh", "bash", "dash")
 class Inventory:
     """The directories, databases and other files that make up an app's data.
 
-    :ivar trees: paths of its directory trees, by name.
-    :ivar files: files elsewhere that its settings name.
-    :ivar gaps: what can't be saved, as far as settings and sources show it.
-    :ivar borrowed: the databases that only its variables name, and the apps they are saved with.
-    :ivar lenders: the apps whose login, which ood has made, is in its variables.
+    :ivar trees: the paths of the app's ``release``, ``cwd`` and ``data`` directories.
+    :ivar files: files elsewhere that the app's settings refer to, such as error pages.
+    :ivar gaps: warnings about data that can't be saved.
+    :ivar borrowed: other apps' databases that this app's variables point to, with their owners.
+    :ivar lenders: the apps whose ood-generated database credentials are in this app's variables.
     :ivar sharers: the other apps that use a database which is being removed.
-    :ivar excluded: the paths to leave out, by tree; ``exclusions`` has the entries they come from.
+    :ivar excluded: the relative paths to leave out, by tree.
+    :ivar exclusions: the entries of ``backupExclude`` that those paths come from.
     """
 
     trees: Mapping[str, str]
@@ -91,7 +92,10 @@ class Inventory:
 
 
 def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
-    """Return the paths of an app's directory trees by name."""
+    """Return an app's directories under the keys ``release`` or ``cwd``, and ``data``.
+
+    :param apps: the directory with all apps' releases and data.
+    """
     found = {}
     if app.release is not None:
         found[RELEASE] = release_directory(str(apps), name, app.release)
@@ -103,7 +107,10 @@ def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
 def excluded_paths(
     apps: Path, name: str, app: App, entries: Iterable[str]
 ) -> dict[str, tuple[str, ...]]:
-    """Resolve an app's ``backupExclude`` to relative paths by directory tree; blocks."""
+    """Resolve an app's ``backupExclude`` to relative paths by directory tree; blocks.
+
+    :param apps: the directory with all apps' releases and data.
+    """
     trees = app_trees(apps, name, app)
     home = f"{trees[RELEASE]}/{app.directory}" if RELEASE in trees else trees.get(CWD, "")
     return backup_exclude.resolve_excluded_paths(
@@ -124,9 +131,10 @@ def take_inventory(
     """List an app's directories, databases and files, and data that can't be saved; blocks.
 
     :param apps: directory with all apps' files.
-    :param databases: its databases on this machine.
-    :param known: the databases that are saved with it, with its parent app or components, or on
-        another machine.
+    :param databases: the app's databases on this machine.
+    :param known: the databases that need no warning, because they are saved with the app, its
+        parent or its components, or on another machine.
+    :param facts: the database usage found in the app's source code.
     :param others: the databases of all other apps, each with its app.
     """
     trees, running = app_trees(apps, name, app), resolve_app(str(apps), name, app)
@@ -225,7 +233,10 @@ def _loaded_env_files(project: Project, facts: DatabaseFacts) -> list[str]:
 def used_paths(apps: Path, name: str, app: App) -> set[str]:
     """Return the real paths that an app's environment, settings and symlinks point to.
 
-    Blocks on the disk.
+    Only existing paths count, and only the first ``LINK_SEARCH_ENTRIES_MAX`` entries of each
+    directory tree are searched for symlinks. Blocks on the disk.
+
+    :param apps: the directory with all apps' releases and data.
     """
     running = resolve_app(str(apps), name, app)
     named = _named_paths(running, read_app_variables(apps, name, app))
@@ -234,7 +245,10 @@ def used_paths(apps: Path, name: str, app: App) -> set[str]:
 
 
 def outside_data_paths(apps: Path, name: str, app: App) -> list[str]:
-    """Return the paths that an app uses outside its directories, which aren't saved; blocks."""
+    """Return the paths that an app uses outside its directories, which aren't saved; blocks.
+
+    :param apps: the directory with all apps' releases and data.
+    """
     trees = (str(apps / name), *app_trees(apps, name, app).values())
     own = [os.path.realpath(path) for path in trees]
     used = (path for path in used_paths(apps, name, app) if _may_be_data(path))
@@ -291,7 +305,11 @@ def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
 def borrowed_database_gaps(
     name: str, borrowed: Mapping[str, Sequence[str]], included: Collection[str]
 ) -> list[DataGap]:
-    """Return warnings for databases that an app uses, but no ``included`` app owns."""
+    """Return warnings for databases that an app uses, but no ``included`` app owns.
+
+    :param borrowed: other apps' databases that this app's variables point to, with their owners.
+    :param included: the apps that are saved or restored together with the app ``name``.
+    """
     return [
         DataGap(
             app=name,
@@ -306,7 +324,7 @@ def borrowed_database_gaps(
 def outside_path_gap(name: str, source: str, path: str, data: str) -> DataGap:
     """Return the warning that a path isn't saved, being outside the app's directories.
 
-    :param source: what leads there, with a verb.
+    :param source: the start of the message, such as ``a symlink points to``.
     :param data: the app's data directory.
     """
     hint = f"move it into {data}, or keep a copy of it yourself"

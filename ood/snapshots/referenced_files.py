@@ -23,7 +23,10 @@ BYTES_MAX = 64 << 20
 
 
 def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[DataGap]:
-    """Copy files that settings refer to into ``saved``; yield a warning for each failure."""
+    """Copy files that settings refer to into ``saved``; yield a warning for each failure.
+
+    A file larger than ``BYTES_MAX`` is skipped with a warning, too.
+    """
     for path in dict.fromkeys(paths):
         try:
             with open(userfiles.open_file(path, keys=True), "rb") as file:
@@ -48,8 +51,11 @@ def restore(
 ) -> Iterator[str]:
     """Restore missing files that settings refer to; yield notes about those that can't be.
 
-    :param aside: where to put files that can't be put in their place.
-    :param owner: maps their owner and group to this machine's.
+    An existing file is never overwritten.
+
+    :param saved: the directory of the snapshot or backup.
+    :param aside: the directory for saved files that can't be written to their original paths.
+    :param owner: maps a saved file's uid and gid to this machine's.
     """
     top = saved / DIRECTORY
     for file in sorted(path for path in top.rglob("*") if path.is_file()):

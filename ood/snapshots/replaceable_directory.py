@@ -251,7 +251,10 @@ class ReplaceableDirectory:
 
 
 def discard_staging(directories: Iterable[str], interrupt: Event) -> bool:
-    """Remove a restore's staging files from directories; return False if interrupted."""
+    """Remove a restore's staging files from directories; return False if interrupted.
+
+    These files include the content that the restore has replaced. Failures are only logged.
+    """
     for path in directories:
         try:
             with ReplaceableDirectory(path) as directory:

@@ -30,7 +30,9 @@ TreePath = tuple[str, str]
 class PreservedPath(NamedTuple):
     """A live file or directory that a restore keeps, by moving it into the restored tree.
 
-    :ivar inode: tells it from whatever has its name when the switch is repeated; 0 if missing.
+    :ivar source: one of the app's directories, and the entry's current path in it.
+    :ivar target: the same for its location after the restore.
+    :ivar inode: identifies the entry if the move is repeated after a crash; 0 if it is missing.
     """
 
     source: TreePath
@@ -41,20 +43,22 @@ class PreservedPath(NamedTuple):
 class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     """The stored progress of a restore, from which it is finished or undone after a crash.
 
+    :ivar state: ``preparing``, ``replacing``, ``committed``, ``cleaning`` or ``abandoned``.
     :ivar before: the app's previous settings; None if it didn't exist.
     :ivar after: its new settings.
     :ivar directories: directories that are replaced.
-    :ivar filled: those of them that had no content; ``made`` are those that didn't exist, with
-        their new parents, outermost first.
-    :ivar spared: other apps' directories inside them, which stay as they are.
+    :ivar filled: the replaced directories that were empty before.
+    :ivar made: the directories that the restore creates, outermost first.
+    :ivar spared: nested directories of other apps or of backups, which keep their content.
     :ivar copy: path of the undo snapshot.
-    :ivar trees: the directories that it gets after the switch, by name. None without a snapshot,
-        or if an older ood has completed it before the switch.
-    :ivar retained: the names under which the databases wait that it gets then, by engine.
-    :ivar carried: the live files that the new content has left out.
+    :ivar trees: the directories to add to the undo snapshot after the switch, by name. None without
+        a snapshot, or if an older ood has completed it before the switch.
+    :ivar retained: by engine, the name under which a replaced database stays in its server until it
+        is dumped into the undo snapshot.
+    :ivar carried: live files that the saved data excludes, and that therefore are kept.
     :ivar records: ood's own files to write, by path.
-    :ivar staged: engines whose databases are loaded beside the live ones.
-    :ivar undumped: those of them whose previous content isn't in the snapshot.
+    :ivar staged: engines whose databases get a dump, beside the live one if possible.
+    :ivar undumped: engines whose previous content couldn't be dumped into the undo snapshot.
     :ivar overwritten: engines whose databases are loaded in place; None means all.
     :ivar created: engines of databases that the app didn't have.
     :ivar occasion: name of the command's snapshots.

@@ -56,10 +56,11 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The description of one database dump in a snapshot or backup.
 
     :ivar engine: the name of its engine; ``name`` is the database's name.
+    :ivar rows: row counts by table, before and after the dump; empty for engines that verify a dump
+        by its content.
     :ivar external: login for an external database, which another machine can use, too.
-    :ivar server: what tells its server from another with the same address; may be empty.
-    :ivar rows: number of rows by table, or of keys, before and after the dump.
-    :ivar omitted: what the dump lacks.
+    :ivar server: a unique identifier of an external database's server; may be empty.
+    :ivar omitted: messages about content that the dump lacks.
     """
 
     engine: str
@@ -79,23 +80,25 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar time: when it was saved, as RFC 3339 in UTC.
     :ivar release: its release; empty if it ran its own directory.
-    :ivar platform: platform of its programs; empty for any.
+    :ivar platform: the platform that the app's native binaries need; empty if it has none.
     :ivar owner: ids of the app's user and group.
     :ivar users: names of files' other owners, by id.
+    :ivar files: the number of saved files.
     :ivar size: in bytes.
-    :ivar outside: targets of links to other files of the app, which aren't included.
+    :ivar outside: symlink targets outside the app's directories, which weren't saved.
     :ivar directory: the original path of the tree ``cwd``; not in the oldest snapshots.
     :ivar real_directory: where that path led, if it has a symlink; otherwise empty.
     :ivar closed: whether a parent of that directory kept other users out.
     :ivar partial: whether only databases were saved.
-    :ivar borrowed: the databases that only its variables name, and the apps they are saved with.
-    :ivar lenders: the apps whose login, which ood has made, is in its variables.
+    :ivar borrowed: other apps' databases that this app's variables point to, with their owners.
+    :ivar lenders: the apps whose ood-generated database credentials are in this app's variables.
     :ivar sharers: the other apps that use a database which is being removed.
-    :ivar gaps: what the app needs, but wasn't saved.
+    :ivar gaps: warnings about data that the app needs, but that wasn't saved.
     :ivar failures: those of ``gaps`` that are files or databases which couldn't be saved.
     :ivar excluded: the paths that were left out on purpose, by tree, and relative to it. They
         needn't exist. A restore leaves them as they are.
     :ivar exclusions: the entries of ``backupExclude`` that these paths come from.
+    :ivar format: the version of the storage format.
     """
 
     name: str
@@ -222,7 +225,10 @@ class OwnerMap:
 
 
 def look_up_existing(keys: Iterable[K], find: Callable[[K], T]) -> dict[K, T]:
-    """Look up users or groups; skip those that this machine doesn't have."""
+    """Look up users or groups; skip those that this machine doesn't have.
+
+    :param find: looks up one key, and raises KeyError if it is unknown.
+    """
     found = {}
     for key in keys:
         with suppress(KeyError):

@@ -59,11 +59,11 @@ class _Label(msgspec.Struct, frozen=True):
 class SnapshotStore:
     """Lists, labels and prunes the snapshots on this machine's disk.
 
-    :ivar directory: contains the snapshots by app and name.
-    :ivar drafts: the files that are copied ahead for updates, by app.
-    :ivar dumps: the dumps that run in the background, by snapshot, oldest first.
     :param interrupt: set to interrupt removals, which are continued at the next start.
     :param background: runs the removals.
+    :ivar directory: contains the snapshots by app and name.
+    :ivar drafts: the jobs that copy files for a snapshot while an update is still building, by app.
+    :ivar dumps: the dumps that run in the background, by snapshot, oldest first.
     """
 
     log = Logger()

@@ -24,7 +24,11 @@ def path_in_record(record: str) -> str:
 
 
 def read_file_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
-    """Read the list of a directory tree's backed-up files; empty if there is no list."""
+    """Read the list of a directory tree's backed-up files; empty if there is no list.
+
+    :param tree: ``release``, ``cwd`` or ``data``.
+    :return: records of the form ``INODE:CTIME:SIZE:PATH``.
+    """
     try:
         with open(os.path.join(directory, tree + SUFFIX), "rb") as file:
             return os.fsdecode(file.read()).split("\0")[:-1]
@@ -33,7 +37,11 @@ def read_file_list(directory: str | os.PathLike[str], tree: str) -> list[str]:
 
 
 def write_file_list(directory: str | os.PathLike[str], tree: str, records: Iterable[str]) -> None:
-    """Write the list of a directory tree's backed-up files."""
+    """Write the list of a directory tree's backed-up files.
+
+    :param tree: ``release``, ``cwd`` or ``data``.
+    :param records: strings of the form ``INODE:CTIME:SIZE:PATH``.
+    """
     with open(os.path.join(directory, tree + SUFFIX), "wb") as file:
         file.write(os.fsencode("\0".join((*records, ""))))
 
@@ -41,10 +49,11 @@ def write_file_list(directory: str | os.PathLike[str], tree: str, records: Itera
 class BackedUpFiles:
     """The files that a backup has stored already, and that therefore needn't be copied.
 
-    On exit, the context manager lists the skipped files in the saved app.
+    On exit, the context manager writes a list of the skipped files into ``saved``.
 
-    :param lists: the directory with the lists of what is stored; None if nothing is.
-    :param saved: the directory of the saved app.
+    :param lists: the directory with the lists of stored files; None if there are none.
+    :param tree: ``release``, ``cwd`` or ``data``.
+    :param saved: the directory that the app's other files are copied to.
     """
 
     def __init__(

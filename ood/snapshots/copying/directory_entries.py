@@ -16,8 +16,9 @@ class DirectoryListing(NamedTuple):
     """A directory that is being copied.
 
     :ivar source: the open directory; ``target`` is the path of its copy.
-    :ivar prefix: what precedes a name in its path relative to the top of the copy.
-    :ivar grouped: the names of databases that have sidecar files, and of these files.
+    :ivar prefix: the directory's path in the copied tree, with a trailing slash; empty at the top.
+    :ivar grouped: SQLite databases and their -wal, -shm or -journal files, which are copied
+        together.
     :ivar done: the names that need no more work.
     """
 
@@ -44,9 +45,9 @@ class OpenEntry:
     """An entry of a directory, with its status when it was found.
 
     :ivar fd: an O_PATH descriptor for the entry.
-    :ivar directory: the open directory.
+    :ivar directory: a descriptor of the parent directory.
     :ivar path: path relative to the top of the copy.
-    :ivar present: the names of the directory's sidecar files, and of their databases.
+    :ivar present: the SQLite -wal, -shm and -journal files in that directory, and their databases.
     """
 
     fd: int
@@ -69,6 +70,10 @@ def open_entry(
     """Open a directory entry with O_PATH, so that renaming it has no effect on the caller.
 
     The result is a context manager, which yields None if the entry is missing.
+
+    :param directory: a descriptor of the open directory.
+    :param path: the entry's path in the tree that is being copied.
+    :param present: the SQLite -wal, -shm and -journal files in the directory, and their databases.
     """
     try:
         fd = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)

@@ -20,9 +20,13 @@ SYSTEM_DIRECTORIES = (
 def outside_link_target(
     directory: int, name: str, user: UserIdentity, roots: Collection[str]
 ) -> str | None:
-    """Return the real path of a link's target, if that has content and is in none of ``roots``.
+    """Return the real path of a symlink's target if it is data outside ``roots``, else None.
 
+    Unreachable targets, special files and root's files in system directories don't count.
+
+    :param directory: a descriptor of the open directory.
     :param user: the app's user, with whose permissions the link is followed.
+    :param roots: the directories that are being saved.
     """
     try:
         with acting_as(user):

@@ -69,7 +69,7 @@ class TreeSummary(msgspec.Struct):
     :ivar databases: the databases that were copied through SQLite, by path. Copies that predate
         ``digests`` have the number of rows by table.
     :ivar digests: checksums of all SQLite databases, by path.
-    :ivar has_programs: whether a file only works on this platform.
+    :ivar has_programs: whether the tree has native binaries, which work only on this platform.
     :ivar users: ids of all owners; ``groups`` are those of their groups.
     :ivar outside: targets of links that lead out of the copied directories.
     """
@@ -92,8 +92,9 @@ def same_owner(uid: int, gid: int) -> Owner:
 class RegularFileCopier:
     """Copies the regular files of one tree, and records them. ``TreeCopier`` walks the tree.
 
-    :param reader: None if only ood's user can have changed the files, and nobody writes to them.
-    :param earlier: copies that unchanged files share.
+    :param reader: the permissions and processes of the app that uses the files; None if only ood's
+        user can have changed them, and nobody writes to them.
+    :param earlier: an earlier snapshot, from which unchanged files are hard-linked.
     :param before: the index of what the target contains already.
     :param interrupt: set to interrupt copying.
     :param owner: returns the new owner and group of a file.
@@ -101,7 +102,7 @@ class RegularFileCopier:
         afterwards.
     :param left_out: names to skip in any directory.
     :param excluded: relative paths to skip, unless they are symlinks.
-    :param ahead: whether another pass will follow. This one then never disturbs the app: it skips
+    :param ahead: whether this is a preliminary pass, which must not disturb the app. It skips
         databases that are in use, and leaves half of the free space to the build.
     :param is_stored: whether a file with this path and status is saved elsewhere, and is skipped.
     :param written: called with each file and directory that has to be synced.

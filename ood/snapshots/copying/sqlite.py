@@ -27,7 +27,7 @@ READ_BYTES = 1 << 20
 
 
 class UnreadableDatabaseError(OodError):
-    """A database can't be read now."""
+    """An SQLite database can't be read now, for example because it is locked."""
 
 
 class DamagedDatabaseError(OodError):

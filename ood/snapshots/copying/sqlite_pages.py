@@ -52,6 +52,9 @@ class _Version(NamedTuple):
 class PageCopier:
     """Copies a live SQLite file consistently, while locking it as briefly as possible.
 
+    Databases with a write-ahead log aren't supported.
+
+    :param live: a connection to the database, which is used to take read locks.
     :param source: the open file at ``path``. Closing it would release the locks of ``live``.
     :param copy: an empty file, open for reading and writing.
     :param seconds: how long to wait for a lock.

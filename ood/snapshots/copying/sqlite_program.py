@@ -53,8 +53,8 @@ class SqliteRequest(msgspec.Struct, frozen=True):
     """A request to copy a live SQLite database to ``path``, or to check the file there.
 
     :ivar path: the file, which only ood's user can open.
-    :ivar source: the path of the live database.
-    :ivar tries: number of attempts while that is locked.
+    :ivar source: the live database to copy; None requests a check.
+    :ivar tries: the number of attempts while ``source`` is locked.
     """
 
     path: bytes

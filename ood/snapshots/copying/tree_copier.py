@@ -55,7 +55,7 @@ class SkippedFilesError(UnreadableFilesError):
 class NoRoomError(UnavailableError):
     """The disk is too full for a copy.
 
-    :ivar needed: a low estimate of the bytes that it takes; 0 if unknown.
+    :ivar needed: a low estimate of the copy's size in bytes; 0 if unknown.
     """
 
     needed = 0
@@ -296,7 +296,8 @@ class TreeCopier(RegularFileCopier):
 def check_sqlite_copies(directory: str, recorded: TreeSummary) -> None:
     """Check that the SQLite databases in a copy are sound, and are what was copied.
 
-    :raises OodError: one of them isn't.
+    :param recorded: the checksums and row counts from the time of copying.
+    :raises OodError: a database is missing, changed or damaged.
     """
     for key in sorted({*recorded.digests, *recorded.databases}):
         name = os.fsdecode(unquote_to_bytes(key))

@@ -54,7 +54,9 @@ _Source = tuple[int, Collection[str]]
 class LiveTree:
     """One of an app's directory trees, opened for copying while the app may write to it.
 
+    :ivar name: ``release``, ``cwd`` or ``data``.
     :ivar source: the open directory; ``shown`` is its path, for errors.
+    :ivar reader: the app's user and processes; only files that the app could read are copied.
     :ivar excluded: relative paths to leave out.
     """
 
@@ -69,10 +71,10 @@ class LiveTree:
 class SaveTreesJob:
     """A job that copies an app's directory trees into a snapshot or backup, incrementally.
 
-    :ivar earlier: copies of trees whose unchanged files are shared.
-    :ivar ahead: see :class:`TreeCopier`.
-    :ivar stored: the record of the files that a backup has already. Without one, the result is a
-        snapshot, which has an index and is synced to disk.
+    :ivar earlier: an earlier snapshot's trees, from which unchanged files are hard-linked.
+    :ivar ahead: whether this is a preliminary pass, which skips databases that are in use.
+    :ivar stored: the directory with lists of the files that a backup has already, which are
+        skipped. With None, the result is a snapshot, which has an index and is synced to disk.
     """
 
     trees: Sequence[LiveTree]
@@ -147,8 +149,11 @@ def copy_saved_tree(
 ) -> TreeSummary:
     """Copy a directory tree from a snapshot or backup into an empty directory.
 
-    See :class:`TreeCopier` for the options.
+    This blocks; a large tree is copied by a child process.
 
+    :param owners: maps a saved file's uid and gid to those of its copy.
+    :param spent: whether the saved files may be moved, because they aren't needed afterwards.
+    :param left_out: names to skip in any directory.
     :param fds: the descriptors that the paths refer to, through ``/proc/self/fd``.
     """
     copier = partial(TreeCopier, None, owner=owners or same_owner, spent=spent, left_out=left_out)
@@ -170,7 +175,11 @@ def _copy(
 
 
 def remove(path: Path | str, interrupt: Event, fds: Collection[int] = ()) -> None:
-    """Remove a directory whose path only ood can change. An interruption leaves part of it."""
+    """Remove a directory whose path only ood can change. An interruption leaves part of it.
+
+    :param fds: descriptors that ``path`` refers to, for the child process that removes a large
+        tree.
+    """
     with ExitStack() as stack:
         beyond = islice(_sizes(_open(stack, path), ()), SMALL_ENTRIES_MAX, None)
         is_large = next(beyond, None) is not None

@@ -47,7 +47,8 @@ class FileIndex:
 
     The next snapshot uses it to skip unchanged files. Losing it only costs time and space.
 
-    :ivar files: by path. It omits read-only files, and all but one name of a hard-linked file.
+    :ivar files: by path, the original's fingerprint and the copy's inode. Read-only files are
+        omitted, as are all but one name of a hard-linked file.
     :ivar databases: by path, the checksum of a database, and whether SQLite has made the copy.
     """
 
@@ -75,7 +76,7 @@ class ReusableFiles:
 
     That snapshot may be removed at any time.
 
-    :param trees: the copies of its trees.
+    :param trees: the paths of that snapshot's directory trees.
     """
 
     def __init__(self, trees: Sequence[str] = ()) -> None:

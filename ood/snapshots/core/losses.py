@@ -43,7 +43,7 @@ class TableChanges:
     :ivar gone: the tables and columns that no longer exist, even empty ones.
     :ivar rows: describes the tables that have lost rows.
     :ivar columns: describes the columns of filled tables that were removed or converted.
-    :ivar has_shrunk: whether any table has fewer rows, even too few to be a loss.
+    :ivar has_shrunk: whether any table has fewer rows, even below the threshold for ``rows``.
     """
 
     gone: list[str] = field(default_factory=list)
@@ -68,6 +68,8 @@ def compare_table_stats(
     databases: Iterable[tuple[TableStats, TableStats]], share: float = HALF
 ) -> TableChanges:
     """Return the tables, columns and rows that databases have lost.
+
+    Rows deleted from session and migration tables are ignored.
 
     :param databases: the statistics of each database before and after.
     :param share: the fraction of a table's rows whose deletion counts as a loss.

@@ -39,8 +39,10 @@ def _series(snapshots: Iterable[Snapshot], snapshot: Snapshot) -> list[Snapshot]
 def snapshot_before_failures(snapshots: Sequence[Snapshot], snapshot: Snapshot) -> Snapshot:
     """Return the first snapshot in the series of failed updates that ``snapshot`` is in.
 
-    A retry saves what the first attempt has damaged. A snapshot of only a component can't stand for
-    one of its app.
+    Later snapshots in the series may hold data that the first attempt damaged. A snapshot of just
+    one component is never returned for a whole app. Outside such a series, return ``snapshot``.
+
+    :param snapshots: the app's snapshots, newest first.
     """
     if snapshot.kind not in {FAILED, UNSTARTED}:
         return snapshot
@@ -54,6 +56,8 @@ def more_complete_snapshot(snapshots: Sequence[Snapshot], snapshot: Snapshot) ->
     """Return a later snapshot from the same series of failed updates that lacks less data.
 
     An attempt that fails because a database is down has no dump of it, and hasn't changed it.
+
+    :param snapshots: the app's snapshots, newest first.
     """
     if snapshot.kind not in {FAILED, UNSTARTED}:
         return None
@@ -67,6 +71,10 @@ def default_rollback_snapshot(
 ) -> Snapshot | None:
     """Return the snapshot that a rollback with data returns to by default.
 
+    That is usually the one from before the last update, or before the first of several failed ones.
+    Manual and database-only snapshots are never chosen.
+
+    :param snapshots: the app's snapshots, newest first.
     :param is_past: whether a snapshot's release is the current one or an earlier one.
     """
     past = [
@@ -85,8 +93,12 @@ def snapshots_to_keep(
 ) -> set[str]:
     """Return the names of the snapshots to keep.
 
+    Manual snapshots and those in progress are always kept.
+
+    :param snapshots: the app's snapshots, newest first.
     :param updates: the number of successful updates to keep snapshots of.
-    :param disk_is_full: whether to keep only what the last update and each printed undo need.
+    :param disk_is_full: whether to keep fewer: mainly the last update's, and those that undo a
+        restore.
     """
     kept = [snapshot for snapshot in snapshots if snapshot.kind == MANUAL or snapshot.in_progress]
     for kind, count in {**KEPT, UPDATE: updates}.items():

@@ -43,9 +43,12 @@ _log = Logger()
 class LossWatch:
     """Compares an app's databases with an earlier reading, to find lost rows and columns.
 
+    :ivar readers: functions that return the current row counts and columns, by database.
+    :ivar before: the earlier reading.
     :ivar faults: describes the databases that couldn't be read.
-    :ivar found: the result of :meth:`during`.
-    :ivar losses: the warnings about that.
+    :ivar found: the changes that the last :meth:`during` block caused.
+    :ivar losses: warnings that describe ``found``.
+    :ivar is_compared: whether such a block has ended, so that ``found`` is valid.
     """
 
     readers: list[StatsReader] = field(default_factory=list)

@@ -34,7 +34,10 @@ _USUAL_NAME = re.compile(r"(?i)(?:\.s?3?db|sqlite)3?\Z")
 
 
 def find_databases(trees: Sequence[str], account: SystemUser) -> list[str]:
-    """Return the SQLite files in some directories, by a bounded search as ``account``."""
+    """Return the SQLite files in some directories, by a bounded search as ``account``.
+
+    At most ``DATABASES_MAX`` are returned, and files in very large trees may be missed.
+    """
     candidates = (
         entry.path
         for tree in reversed(trees)  # the data directory comes last
@@ -71,7 +74,11 @@ def _is_database(path: str) -> bool:
 def read_table_stats(
     paths: Sequence[str], account: SystemUser, exact: bool
 ) -> dict[str, TableStats | str]:
-    """Return the row counts and columns of each SQLite file, or why it can't be read."""
+    """Return the row counts and columns of each SQLite file, or why it can't be read.
+
+    :param exact: whether to count beyond ``ROWS_COUNTED_MAX``. This is ignored for a large file
+        without a write-ahead log, whose writers would have to wait.
+    """
     names = [os.fsencode(path).decode(errors="replace") for path in paths]
     request = sqlite_stats_program.TablesRequest(
         [*map(os.fsencode, paths)], ROWS_COUNTED_MAX, exact

@@ -30,7 +30,8 @@ SELECT name FROM sqlite_schema AS own WHERE type = 'table' AND name NOT GLOB 'sq
 class TablesRequest(msgspec.Struct, frozen=True):
     """A request for the row counts and columns of SQLite files.
 
-    Counting stops at ``limit`` rows, unless ``exact`` is set.
+    Counting stops at ``limit`` rows, unless ``exact`` is set and the file is small or has a
+    write-ahead log.
     """
 
     paths: list[bytes]
@@ -39,7 +40,10 @@ class TablesRequest(msgspec.Struct, frozen=True):
 
 
 class SqliteTables(msgspec.Struct, frozen=True):
-    """One file's row counts by table, and its columns as table, name and type."""
+    """One file's row counts by table, and its columns as table, name and type.
+
+    :ivar exact: whether all rows were counted, rather than only up to a limit.
+    """
 
     rows: dict[str, int]
     columns: list[tuple[str, str, str]]

@@ -52,7 +52,10 @@ class StartupLossWatch:
 
 
 def may_erase_at_start(app: App, startup: StartupFacts) -> bool:
-    """Whether an app may empty tables as it starts; its setting overrules the analysis."""
+    """Whether an app may empty tables as it starts.
+
+    The setting ``snapshotAtStart`` decides if it is set; otherwise the analysis of the source does.
+    """
     return startup.may_erase if app.snapshot_at_start is None else app.snapshot_at_start
 
 

@@ -99,8 +99,10 @@ def _with_entries(
 class DataReplacer:
     """Pauses an app, swaps in its restored data and restarts it, or undoes the attempt.
 
+    :ivar undos: turns the replaced data into snapshots.
     :ivar in_thread: runs functions that block on the disk.
     :ivar interrupt: set when ood stops.
+    :ivar commands: the commands running in apps, which are ended when an app is paused.
     """
 
     store: IStore

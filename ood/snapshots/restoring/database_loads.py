@@ -39,13 +39,13 @@ def is_remote(login: Login) -> bool:
 class DatabaseLoad:
     """A dump, and the database that it goes into.
 
-    :ivar login: None until the app has that database.
     :ivar dump: None if the database keeps its content.
-    :ivar is_new: whether the app gets the database only now.
-    :ivar lost: the external database that a new one stands in for.
+    :ivar login: None until the app has that database.
+    :ivar is_new: whether the restore adds this database to the app.
+    :ivar lost: the unreachable external database that a new, local one replaces.
     :ivar saved_name: what the database was called when it was dumped.
-    :ivar arrived: whether the database is known to have the dump's content, or to get it with the
-        switch. Any other load is reported as a gap.
+    :ivar arrived: whether the database has the dump's content, or will after the switch. Otherwise
+        the user is warned of missing data.
     """
 
     engine: str
@@ -61,10 +61,11 @@ class DatabaseLoad:
 class DatabaseLoads:
     """Plans and performs the loading of all of an app's dumps during a restore or move.
 
-    :ivar moving: whether the dumps are of the databases that the app has used until now.
-    :ivar risks: why the user has to confirm them.
-    :ivar notes: what the user has to know.
-    :ivar sharers: the other apps that use its databases, by engine.
+    :ivar name: the app's name.
+    :ivar moving: whether the app is moving here from another server.
+    :ivar risks: reasons why the user has to confirm the loads.
+    :ivar notes: messages for the user.
+    :ivar sharers: the other apps that use this app's databases, by engine.
     """
 
     databases: IDatabases

@@ -28,8 +28,9 @@ async def find_locked_out_apps(
 
     A recreated database has a new password. The restored app may be its owner, or be locked out.
 
-    :param restored: the apps of the same command; some may come back only later.
-    :param is_new: whether the app has its saved variables; others may lead elsewhere on purpose.
+    :param restored: all apps that the command restores, including those still to come.
+    :param is_new: whether the app is new here, and so has its saved variables. An existing app's
+        variables may point elsewhere on purpose.
     """
     name, apps = loads.name, saver.store.document.apps
     locked_out: set[tuple[str, str]] = set()

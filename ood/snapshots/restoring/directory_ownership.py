@@ -25,7 +25,9 @@ from ood.system.mounts import mounts_below
 def has_content(path: str, spared: Collection[str] = ()) -> bool:
     """Whether a path exists, and is anything but an empty directory.
 
-    :param spared: real paths that don't count.
+    An unreadable path counts as having content.
+
+    :param spared: real paths inside the directory to ignore.
     """
     real = os.path.realpath(path)
     try:
@@ -45,7 +47,7 @@ class DirectoryOwnership:
 
     :param home: the state directory.
     :param files: directory with all apps' files.
-    :param loaded: each app's last complete replacement.
+    :param loaded: the journal of each app's last restore.
     """
 
     def __init__(

@@ -26,8 +26,8 @@ from ood.snapshots.saved_app import SavedAppDirectory
 class TreeLayout:
     """The locations of an app's release, data directory and working directory.
 
-    :ivar trees: the paths of an app's directory trees, by name.
-    :ivar directory: its directory in its release.
+    :ivar trees: the paths under the keys ``release``, ``cwd`` and ``data``.
+    :ivar directory: the app's subdirectory in the release.
     """
 
     trees: Mapping[str, str]
@@ -58,6 +58,9 @@ def paths_to_preserve(
     """Return the moves that carry live files across a restore if the backup excludes them.
 
     Paths that don't exist are included.
+
+    :param live: the app's directories before the restore.
+    :param restored: the app's directories afterwards.
     """
     excluded = {
         (restored.trees[tree], path)

@@ -34,6 +34,7 @@ class PathSwap:
     :ivar source: the content to restore, in a directory that only ood's user can change.
     :ivar target: the real path to replace.
     :ivar aside: a new directory on the same mount, which gets the previous content.
+    :ivar user: the user with whose permissions all files are written.
     :ivar spared: paths relative to ``target`` that stay as they are.
     """
 

@@ -73,8 +73,8 @@ class AppRestorePlan(msgspec.Struct, frozen=True, kw_only=True):
     """The settings, directories and release records that an app gets from a restore.
 
     :ivar app: the app's new settings.
-    :ivar trees: paths of its directory trees, by name.
-    :ivar records: ood's records about its release, by path.
+    :ivar trees: the directories to replace, under the keys ``release``, ``cwd`` and ``data``.
+    :ivar records: the content of the release's metadata files to write, by path.
     """
 
     app: App
@@ -83,7 +83,10 @@ class AppRestorePlan(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def is_new_here(present: App | None) -> bool:
-    """Whether an app is absent from this machine, or is only a proxy to another server."""
+    """Whether an app is absent from this machine, or is only a proxy to another server.
+
+    :param present: the app's current settings on this machine, if any.
+    """
     return present is None or present.type == PROXY
 
 
@@ -91,8 +94,11 @@ def is_new_here(present: App | None) -> bool:
 class RestorePlanner:
     """Adapts a saved app's settings, user and release to this machine before a restore.
 
+    This may create the app's user, install Node.js, and rebuild a release from another platform.
+
     :ivar apps: directory with all apps' files.
-    :ivar merged: keeps the settings of an existing app.
+    :ivar merged: returns an existing app's settings, updated for another release.
+    :ivar adopted: returns an app's settings, changed to run on this member of a cluster.
     """
 
     apps: Path
@@ -417,6 +423,9 @@ def unwritable_directory_gaps(
     """Yield warnings for nested static sites that a restored app can no longer write to.
 
     They are restored before the app's user exists, so their files become root's.
+
+    :param directory: the restored app's own directory.
+    :param inner: the directories of other apps inside it.
     """
     for path in inner if app.user else ():
         with suppress(OSError):
@@ -451,7 +460,11 @@ def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterat
 
 
 def with_database_variables(app: App, saved: SavedAppDirectory, loads: DatabaseLoads) -> App:
-    """Return ``app`` with the environment variables that its restored databases need."""
+    """Return ``app`` with the environment variables that its restored databases need.
+
+    URLs of an unreachable external database are pointed at its replacement, and a message about
+    that is added to ``loads.notes``.
+    """
     env, saved_env = dict(app.env), saved.read_settings(saved.read_info().name).env
     for load in loads.loads:
         placeholder = f"{{{load.engine}."

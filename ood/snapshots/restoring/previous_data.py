@@ -40,7 +40,10 @@ def former_settings(deps: RestoreDependencies, target: RestoreTarget) -> App:
 
 
 class PreviousData:
-    """Saves the data that a restore is about to replace, so that it can be undone."""
+    """Saves the data that a restore is about to replace, so that it can be undone.
+
+    :param occasion: the name and reason for the undo snapshot.
+    """
 
     def __init__(
         self, deps: RestoreDependencies, target: RestoreTarget, occasion: SnapshotOccasion

@@ -61,9 +61,10 @@ def check_row_counts(
 ) -> None:
     """Compare a database's row counts at the time of saving with those after loading.
 
+    :param database: a description of the database for error messages.
     :param recorded: numbers by table before and after saving, because visitors may have written
         meanwhile.
-    :raises DamagedSavedAppError: they differ.
+    :raises DamagedSavedAppError: a table is missing, or its count is outside that range.
     """
     for table, span in recorded.items():
         rows = found.get(table)

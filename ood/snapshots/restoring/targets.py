@@ -26,7 +26,7 @@ from ood.snapshots.store import SnapshotStore
 class RestoreDependencies:
     """The collaborating objects that every restore needs.
 
-    :ivar loaded: each app's last complete replacement, which a failed move takes back.
+    :ivar loaded: the journal of each app's last restore, with which a failed move is undone.
     """
 
     planner: RestorePlanner
@@ -43,10 +43,15 @@ class RestoreDependencies:
 class RestoreTarget:
     """An app whose data a restore replaces, with the state of that work.
 
-    :ivar saved: its new content; None if ``loads`` has all of it, or if it only has to be paused.
-    :ivar spent: whether the saved files aren't needed afterwards.
-    :ivar directory: its own directory, if that is replaced.
-    :ivar counted: the rows of its staged databases, by engine and table.
+    :ivar loads: the dumps to load into the app's databases.
+    :ivar saved: the snapshot or backup to restore; None to only load dumps, or only pause the app.
+    :ivar spent: whether the saved files may be moved, because they aren't needed afterwards.
+    :ivar directory: the app's own directory (``cwd``), if that is replaced.
+    :ivar before: the app's settings before the restore; None if it is new.
+    :ivar work: the progress that is stored for crash recovery.
+    :ivar counted: the row counts of the loaded dumps, by engine and table.
+    :ivar watch: detects whether the app deletes restored rows as it starts.
+    :ivar gaps: warnings about data that wasn't restored.
     """
 
     name: str

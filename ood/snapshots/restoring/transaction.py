@@ -60,7 +60,10 @@ LOAD_SPACE_FACTOR = 2
 class RestoreTransaction:
     """Replaces the files and databases of one or more apps, either all or none.
 
-    :param overwrite: whether the user has accepted its risks.
+    The apps are paused for the switch, and the replaced data becomes an undo snapshot.
+
+    :param occasion: the name and reason for that snapshot.
+    :param overwrite: whether to proceed despite risks, such as replacing data that other apps use.
     :ivar neighbours: other apps that use the directories or databases that are replaced.
     """
 

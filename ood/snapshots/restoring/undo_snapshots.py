@@ -48,7 +48,9 @@ def failed_dump_gap(name: str, login: Login, error: OodError) -> DataGap:
 def describe_pending(snapshot: Snapshot, work: RestoreJournal | None) -> Snapshot:
     """Mark an unfinished undo snapshot as in progress; return any other unchanged.
 
-    It is described by the data that it will have, because a rollback completes it first.
+    The result describes the data that the snapshot will have, since a rollback completes it first.
+
+    :param work: the journal of the app's unfinished restore, if any.
     """
     gaps = tuple(gap for gap in snapshot.gaps if gap.text != PENDING)
     if work is None or Path(work.copy).name != snapshot.name or gaps == snapshot.gaps:
@@ -60,7 +62,7 @@ def describe_pending(snapshot: Snapshot, work: RestoreJournal | None) -> Snapsho
 class UndoSnapshots:
     """Turns the data that a restore has replaced into a snapshot that can undo it.
 
-    :ivar pending: the journals of the replacements whose previous data is still set aside.
+    :ivar pending: the journals of the restores whose replaced data isn't in a snapshot yet.
     """
 
     saver: AppSaver

@@ -95,7 +95,8 @@ class AppSaver:
     """Saves an app's files, databases and settings for a snapshot, a backup or a move.
 
     :ivar apps: directory with all apps' files.
-    :ivar workers: returns the processes of an app, which may be suspended.
+    :ivar workers: returns an app's process IDs, so that it can be suspended for a consistent copy.
+    :ivar facts: returns the analysis of an app's source code.
     """
 
     apps: Path

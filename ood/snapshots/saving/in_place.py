@@ -63,7 +63,8 @@ class InPlaceFiles:
     Paths are relative to the directory with the file lists.
 
     :ivar targets: a path to each tree that follows none of the app's symlinks.
-    :ivar skipped: paths below these that aren't to be read.
+    :ivar skipped: paths below ``targets`` that the backup program needn't read.
+    :ivar has_programs: whether any of the files is a native binary.
     :ivar digest: changes whenever one of the files does.
     """
 
@@ -78,7 +79,12 @@ class InPlaceFiles:
 def list_files(
     sources: Mapping[str, SourceTree], lists: Path, _: Event, meter: ProgressMeter
 ) -> InPlaceFiles:
-    """List the files that a backup can safely read in place, in one file for each tree."""
+    """List the files that a backup can safely read in place, in one file for each tree.
+
+    Databases and files that have only just changed are left out, to be copied later.
+
+    :param lists: the directory that receives the lists, and a link that leads to each tree.
+    """
     listing, digest = InPlaceFiles(), hashlib.sha256()
     for tree, source in sources.items():
         parent, name = os.path.split(os.readlink(f"/proc/self/fd/{source.directory}"))
@@ -167,7 +173,11 @@ class _Reported(msgspec.Struct):
 
 
 def drop_unsaved_files(listing: InPlaceFiles, lists: Path, report: Path, *_: object) -> int:
-    """Drop the files from the lists that restic doesn't report as saved; return how many remain."""
+    """Reduce a backup's file lists to the files that restic has saved; return their number.
+
+    :param lists: the directory with the lists, which are rewritten.
+    :param report: restic's JSON output, which is deleted afterwards.
+    """
     saved, decoder, count = set(), msgspec.json.Decoder(_Reported), 0  # noqa: TID251 - restic's words
     with report.open("rb") as lines:
         for line in lines:
@@ -190,7 +200,7 @@ def merge_fetched_files(
 
     They are moved into ``saved``, and the rest of ``fetched`` is removed.
 
-    :param only: paths in the saved app to which that is limited; empty for all.
+    :param only: merge only the files at or below these paths, relative to ``saved``; empty for all.
     :raises NotFoundError: a file is missing.
     """
     if os.geteuid() != 0:

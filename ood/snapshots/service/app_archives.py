@@ -33,9 +33,9 @@ from ood.snapshots.service.path_restorer import PathRestorer
 
 @implementer(IAppArchives)
 class AppArchives(PathRestorer):
-    # -- saving
-
     """The service that saves, verifies and restores whole apps, for backups and moves."""
+
+    # -- saving
 
     async def gaps(self, app: str) -> Sequence[DataGap]:
         return (await self._saver.inventory(app, self._store.document.app(app))).gaps

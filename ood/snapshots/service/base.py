@@ -78,8 +78,10 @@ class SnapshotServiceBase(TaskService):
 
     :param directory: directory for snapshots of apps on this machine, in the state directory.
     :param files: directory with all apps' files.
-    :param merged: returns an existing app with another release.
-    :param workers: returns the processes of an app, which may be suspended.
+    :param merged: returns an existing app's settings, updated for another release.
+    :param adopted: returns an app's settings, changed to run on this member of a cluster.
+    :param workers: returns an app's process IDs, so that it can be suspended for a consistent copy.
+    :param facts: returns the analysis of an app's source code.
     :param alert: tells the administrator of an app that needs help.
     """
 
