@@ -61,8 +61,10 @@ class _Pass:
 class LateWriteCollector:
     """Brings files that old workers write after a deployment into the current release.
 
+    :param apps: the directory with all apps' releases and data.
     :param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
-    :param commanded: returns an app's releases in which an administrator's commands run.
+    :param commanded: returns the releases of an app in which commands such as ``ood run`` are
+        running.
     :param named: returns the paths in an app's data directory that settings name.
     """
 

@@ -53,6 +53,9 @@ def copy_persistent_paths(new: ReleaseTree, cwd: str, persistent: Iterable[str])
     """Copy persistent files from an app's own directory ``cwd`` to its data directory.
 
     Earlier copies are brought up to date, unless a release has used them.
+
+    :param new: the release that is being deployed.
+    :param persistent: the paths to copy, relative to ``cwd``.
     """
     app_files = new.app_files
     for key in (path.rstrip("/") for path in persistent):
@@ -86,12 +89,20 @@ def _last_change(path: Path) -> int:
 
 
 def is_unused_copy(app_files: AppFiles, key: str) -> bool:
-    """Whether a persistent path is a copy from ``cwd`` that no release has used yet."""
+    """Whether a persistent path is a copy from ``cwd`` that no release has used yet.
+
+    Such a copy is made when an app changes from running in its own directory to releases.
+
+    :param key: the path, relative to the app's data directory.
+    """
     return app_files.data.is_real(_mark(key))
 
 
 def mark_copies_used(app_files: AppFiles, persistent: Iterable[str]) -> list[str]:
-    """Mark the persistent paths copied from ``cwd`` as a release's live data; return them."""
+    """Mark the persistent paths copied from ``cwd`` as a release's live data; return them.
+
+    From then on, they are no longer overwritten from ``cwd``, the directory that the app ran in.
+    """
     if not (app_files.home / "data").is_dir():
         return []
     copied = [key for path in persistent if is_unused_copy(app_files, key := path.rstrip("/"))]
@@ -132,6 +143,8 @@ def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
     """Return the files in ``cwd`` that the app keeps rewriting while a release is made.
 
     New workers would open or read an outdated version, so they have to be made persistent first.
+
+    :param cwd: the directory that the app ran in before it had releases.
     """
     since_ns, is_cache = build_start_ns(release.name), cache_predicate(release.shipped)
     with acting_as(release.app_files.account.identity):
@@ -165,8 +178,9 @@ def copy_late_writes(
 
     Other files that the release lacks are reported.
 
+    :param cwd: the directory that the app ran in before it had releases.
     :param since_ns: when the deployment began; None if the app didn't run in ``cwd`` then.
-    :param copied: the persistent paths that it has copied; new workers may have changed them since.
+    :param copied: the persistent paths that were copied already; new workers may have changed them.
     :param started: whether the new workers have started; until then, nothing is reported.
     """
     app_files, is_cache, shipped = (
@@ -215,8 +229,10 @@ def copy_late_writes(
 def preserve_dropped_files(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
     """Save files of the old release that the new one lacks, in case they are the app's data.
 
-    They count as shipped, although the app may have written them in ``cwd``, or on the server that
-    a directory or archive came from. Only git and npm are known to have none of its data.
+    They go to ``.set-aside``. A release that was built from a directory or archive may include
+    files that the app had written there. Releases from git or npm can't, and are skipped.
+
+    :param cwd: the directory that the app ran in before it had releases.
     """
     record = old.record
     if record is None or record.commit or record.source.startswith("npm:") or old.was_a_directory:

@@ -37,7 +37,7 @@ LINKED_BYTES_MAX = 256 << 20
 def is_sqlite_database(tree: UserTree, path: str) -> bool:
     """Whether a file is an SQLite database, judging by name, header or sidecar files.
 
-    SQLite would keep a separate log for each hard link to it.
+    Such a file must not be hard-linked: SQLite would keep a separate log for each link.
     """
     return not tree.is_directory(path) and (
         path.endswith(DATABASES)
@@ -56,9 +56,11 @@ def is_large_directory(tree: UserTree, directory: str) -> bool:
 def can_hard_link(
     tree: UserTree, path: str, since_ns: float, held: Container[tuple[int, int]]
 ) -> bool:
-    """Whether ``path`` is an ordinary file, or a small directory that isn't in use.
+    """Whether a persistent path can be passed to the next release as hard links.
 
-    :param since_ns: the time from which a change counts as use.
+    SQLite databases can't, nor can directories that are large, are in use, or contain one.
+
+    :param since_ns: a directory that was modified since this time counts as in use.
     :param held: device and inode of the files that are open for writing.
     """
     if not tree.is_directory(path):
@@ -81,6 +83,7 @@ def paths_named_in_settings(home: Path, own: str, others: str) -> frozenset[str]
 
     The directory itself is the empty string.
 
+    :param home: the app's directory in the state directory, ``apps/APP``.
     :param own: the app's settings as JSON; ``others`` has those of all apps.
     """
     data = str(home / "data")
@@ -92,6 +95,8 @@ def stays_parked(app_files: AppFiles, key: str) -> bool:
     """Whether a persistent path must stay in the data directory, outside the release.
 
     It must if settings refer to it there, or if it is on a disk of its own.
+
+    :param key: the path, relative to the app's data directory.
     """
     return (
         posixpath.dirname(key) in app_files.named
@@ -110,7 +115,10 @@ def stays_parked(app_files: AppFiles, key: str) -> bool:
 def lock_parked_files(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
     """Hold the lock that keeps files from moving from the data directory to a release.
 
-    A snapshot reads the release first, and would miss them.
+    A snapshot reads the release before the data directory, and would miss files that moved between.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param mode: for ``flock``: shared to read the files, exclusive to move them.
     """
     if not home.is_dir():
         yield
@@ -125,9 +133,13 @@ def lock_parked_files(home: Path, mode: int = fcntl.LOCK_SH) -> Iterator[None]:
 
 
 def park(release: ReleaseTree, place: str, key: str) -> None:
-    """Move a path from a release to ``key`` in the data directory, and leave a symlink.
+    """Move a path from a release to the app's data directory, and leave a symlink.
 
-    The data directory must have a shortcut or nothing at ``key``.
+    An SQLite database takes its -wal, -shm and -journal files along.
+
+    :param place: the path in the release.
+    :param key: the destination in the data directory. It must be free, or a symlink into the
+        release.
     """
     data = release.app_files.data
     sidecars = [end for end in SQLITE_SIDECARS if release.tree.is_real(place + end)]
@@ -142,7 +154,9 @@ def park(release: ReleaseTree, place: str, key: str) -> None:
 def park_all(release: ReleaseTree, *, only_large: bool = False) -> None:
     """Move a release's persistent paths to the data directory, and leave symlinks.
 
-    Call it before the release's files are listed.
+    Call this before using ``release.files``, which is cached.
+
+    :param only_large: whether to move only directories with too many entries to hard-link.
     """
     for key, place in release.handover.shortcuts.items():
         is_due = (
@@ -156,7 +170,8 @@ def park_all(release: ReleaseTree, *, only_large: bool = False) -> None:
 def unpark(release: ReleaseTree) -> None:
     """Move persistent files from the data directory into a release, replacing its symlinks.
 
-    No other release may be using them.
+    No other release may be using them. SQLite databases, mount points and paths that settings refer
+    to stay in the data directory.
     """
     app_files, data, handover = release.app_files, release.app_files.data, release.handover
     places: dict[str, str] = {}
@@ -186,7 +201,13 @@ def unpark(release: ReleaseTree) -> None:
 
 
 def shortcut_release(app_files: AppFiles, key: str) -> str | None:
-    """Return the release that the data directory's symlink ``key`` points into, or None."""
+    """Return the name of the release that holds a persistent path.
+
+    While a release holds the files, the data directory has a symlink to them, called a shortcut.
+    Return None if there is no such symlink.
+
+    :param key: the path, relative to the app's data directory.
+    """
     text = app_files.data.link_text(key)
     target = os.path.normpath(app_files.data.path / posixpath.dirname(key) / (text or "/"))
     inner = path_below(target, os.path.normpath(app_files.home / "releases"))
@@ -194,12 +215,19 @@ def shortcut_release(app_files: AppFiles, key: str) -> str | None:
 
 
 def is_parked(app_files: AppFiles, key: str) -> bool:
-    """Whether a persistent path is stored in the data directory, rather than in a release."""
+    """Whether a persistent path is stored in the data directory, rather than in a release.
+
+    :param key: the path, relative to the app's data directory.
+    """
     return app_files.data.status(key) is not None and shortcut_release(app_files, key) is None
 
 
 def update_shortcuts(release: ReleaseTree) -> None:
-    """Point the data directory's symlinks at ``release``, and finish interrupted moves."""
+    """Point the data directory's symlinks at ``release``, and finish interrupted moves.
+
+    For each persistent path that the release holds, the data directory gets a symlink (a shortcut),
+    so that the files can be reached from both.
+    """
     app_files, tree = release.app_files, release.tree
     for key, place in release.handover.shortcuts.items():
         try:
@@ -219,7 +247,12 @@ def update_shortcuts(release: ReleaseTree) -> None:
 
 
 def remove_shortcuts(app_files: AppFiles, keys: Collection[str]) -> None:
-    """Remove those of the data directory's ``keys`` that are symlinks into a release."""
+    """Remove symlinks that lead from the app's data directory into a release.
+
+    Parent directories that become empty are removed, too.
+
+    :param keys: paths in the data directory; any that isn't such a symlink is left alone.
+    """
     for key in keys:
         if shortcut_release(app_files, key) is not None:
             app_files.data.remove(key)

@@ -25,7 +25,8 @@ def restore_written_files(
 
     :param home: the directory ``apps/APP``.
     :param saved_release: the saved release, under its own name in a directory beside ``releases``.
-    :param kept: the directory with its saved records.
+    :param kept: the directory with the saved release's metadata files.
+    :param release: the name of the rebuilt release.
     """
     with AppFiles.opened(home, account) as app_files, UserTree(saved_release, account) as tree:
         _place_records(home, saved_release, kept)

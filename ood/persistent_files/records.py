@@ -44,21 +44,25 @@ _INSTALLED_IN = re.compile(rf"((?:[^/]*/)*?)(?:{'|'.join(map(re.escape, UNWATCHE
 class HandoverRecord(msgspec.Struct):
     """A record of the persistent files that a release has received or passed on.
 
-    It has the version that each file had at that time, by path.
+    Paths are relative to the release, unless stated otherwise. Versions are from the time of the
+    handover. Shipped files are those that the release came with.
 
-    :ivar carried: files that another release has too.
-    :ivar placed: what the other release got for them; the app may have saved them again since
-        they were looked at, or later with the same content.
-    :ivar aside: files that were set aside.
+    :ivar carried: files that were hard-linked to or from another release.
+    :ivar placed: the versions that the other release actually got, which differ from ``carried`` if
+        the app saved a file again.
+    :ivar aside: files that were saved in ``.set-aside`` instead of being passed on.
     :ivar linked: links into the data directory, with the version of a target that is a file.
-    :ivar directory: the app's directory for which they were made; None if that isn't known.
-    :ivar committed: digests of shipped files that the app might rewrite, by key.
+    :ivar directory: the app's subdirectory in the release when the links were made; None if
+        unknown.
+    :ivar committed: digests of shipped files that the app might rewrite, by path in the data
+        directory.
     :ivar created: shipped files that a release command has created, and later releases get.
-    :ivar inodes: those of the carried files, which another release may have changed in place.
+    :ivar inodes: the inodes of the ``carried`` files, which another release may have changed in
+        place.
     :ivar deleted: shipped files whose deletion has been passed on.
-    :ivar declared: the places of declared paths, where all files are the app's.
-    :ivar displaced: the places at which persistent paths have replaced what it shipped.
-    :ivar shortcuts: the places of the persistent paths, by key; see :mod:`.parking`.
+    :ivar declared: configured persistent paths, in which all files are the app's.
+    :ivar displaced: paths at which persistent files have replaced shipped ones.
+    :ivar shortcuts: maps each persistent path in the data directory to its path in the release.
     """
 
     carried: dict[str, FileVersion] = {}
@@ -78,11 +82,12 @@ class HandoverRecord(msgspec.Struct):
 class AttachmentRecord(msgspec.Struct):
     """A record of the app's files that are linked into a release for its release command.
 
-    :ivar links: the keys of persistent paths, by place.
-    :ivar joined: the other written files, which are hard-linked: by place, the inode and the path
-        in the current release.
-    :ivar files: all its files before the command.
-    :ivar inherited: those of them that earlier release commands have created.
+    :ivar links: maps each symlink in the new release to its target in the data directory.
+    :ivar joined: maps each hard link in the new release to its inode, and its path in the current
+        one.
+    :ivar files: all files of the new release before the command ran.
+    :ivar inherited: the files that were copied in because earlier release commands had created
+        them.
     """
 
     links: dict[str, str]
@@ -94,8 +99,9 @@ class AttachmentRecord(msgspec.Struct):
 class MigrationRecord(msgspec.Struct):
     """A record of a release command that ran on files copied from the app's ``cwd``.
 
-    :ivar keys: the persistent paths that it had.
-    :ivar copies: those of them that were copied from ``cwd``; an earlier release left the others.
+    :ivar began_ns: when the files were ready for the command, in nanoseconds since the epoch.
+    :ivar keys: the persistent paths that the command could use, relative to the data directory.
+    :ivar copies: the ``keys`` that were copied from ``cwd``; an earlier release left the others.
     """
 
     release: str = ""
@@ -107,12 +113,14 @@ class MigrationRecord(msgspec.Struct):
 class PendingSwitch(msgspec.Struct):
     """The work on persistent files that remains after a switch of releases.
 
-    :ivar releases: the app's directory in each release whose workers may have written more.
-    :ivar replaced: the one of them that was current.
+    :ivar releases: the releases that may have uncollected writes, each with the app's subdirectory.
+    :ivar replaced: the release that was current before the switch.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
-    :ivar notes: what the admin hasn't been told yet.
-    :ivar is_switching: whether paths may be parked, to return once ``releases`` is empty.
-    :ivar gathered: the releases that have left ``releases`` since, and still link the app's files.
+    :ivar notes: messages that the administrator hasn't seen yet.
+    :ivar is_switching: whether files may be waiting in the data directory, to move into the current
+        release once ``releases`` is empty.
+    :ivar gathered: releases whose writes were collected, but that still have links to the app's
+        files.
     """
 
     releases: dict[str, str] = {}
@@ -140,7 +148,10 @@ def read_pending_switch(home: Path) -> PendingSwitch:
 
 
 def persistent_paths_in_release(home: Path, release: str) -> list[str]:
-    """Return the persistent paths in a release, except for files that it shipped."""
+    """Return the persistent paths in a release, except for files that it came with.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    """
     manifest = home / "manifests" / f"{release}.json"
     handover = read(manifest.with_suffix(".handover"), HandoverRecord) or HandoverRecord()
     return sorted(
@@ -181,7 +192,13 @@ def is_installed_file(path: str) -> bool:
 
 
 def manifest_of(files: Files, now_ns: int) -> Files:
-    """Return the manifest of a release with these files."""
+    """Return the list of a release's original files, from which later writes are detected.
+
+    To keep it small, installed files, as in ``node_modules``, are represented by their newest
+    mtime.
+
+    :param now_ns: the current time; installed files with a later mtime are listed individually.
+    """
     times = (
         time for path, (time, _) in files.items() if is_installed_file(path) and time <= now_ns
     )
@@ -197,7 +214,11 @@ def manifest_of(files: Files, now_ns: int) -> Files:
 
 
 def shipped_files(manifest: Files, now: Files) -> Files:
-    """Return the files that a release shipped, including the installed ones that are unchanged."""
+    """Return the files that a release came with, according to its manifest.
+
+    :param now: the release's current files. The manifest omits installed ones, as in
+        ``node_modules``, so those that are old enough are taken from here.
+    """
     listed = {path: version for path, version in manifest.items() if path != INSTALLED}
     held, newest = directories_with_files(listed), manifest[INSTALLED][0]
     installed = {
@@ -217,7 +238,11 @@ def _is_implied(path: str, held: set[str]) -> bool:
 def upgrade_manifest(manifest: Files | None, now: Files, complete_ns: int) -> Files:
     """Return a manifest for a release that has none, or one in the earlier format.
 
-    What that doesn't cover was shipped if it is older than the release's record.
+    A manifest lists the files that a release came with.
+
+    :param now: the release's current files.
+    :param complete_ns: when the build ended. Older files that ``manifest`` doesn't cover count as
+        original.
     """
     manifest = manifest or {}
     inside = {path: version for path, version in manifest.items() if not path.startswith(UP)}

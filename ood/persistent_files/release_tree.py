@@ -71,7 +71,11 @@ def create_data_directory(home: Path, account: SystemUser) -> None:
 
 
 def directories_in_use(home: Path, apps: Iterable[App]) -> Iterator[Path]:
-    """Yield the directories that ``apps`` run in, and old releases that may have new writes."""
+    """Yield the directories that ``apps`` run in, and old releases that may have new writes.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param apps: versions of one app's settings, such as before and after a deployment.
+    """
     for app in apps:
         if app.release is not None:
             yield home / "releases" / app.release
@@ -93,7 +97,7 @@ class AppFiles:
     :ivar home: the directory ``apps/APP``.
     :ivar sandboxed: whether the app is kept from adding to the code of its releases.
     :ivar named: the paths in its data directory that settings name.
-    :ivar unsaved: the keys that backups leave out, so that they may be missing after a restore.
+    :ivar unsaved: the paths in ``backupExclude``, which may be missing after a restore.
     """
 
     def __init__(self, home: Path, account: SystemUser, stack: ExitStack) -> None:
@@ -514,7 +518,13 @@ class ReleaseTree:
 def unchanged_shipped_files(
     home: Path, account: SystemUser, name: str, paths: Iterable[str]
 ) -> list[str]:
-    """Return the files that a release came with and that are unchanged, without listing it."""
+    """Return those of ``paths`` that a release came with, and that are unchanged.
+
+    The result is empty if the release can't be read.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param name: the release's name.
+    """
     with suppress(OSError), AppFiles.opened(home, account) as app_files:
         release = app_files.release(name)
         now = {path: version for path in paths if (version := release.tree.version(path))}
@@ -524,9 +534,13 @@ def unchanged_shipped_files(
 
 
 def ensure_manifest(home: Path, name: str) -> None:
-    """Write the manifest of a release that has none, such as a static one.
+    """Record which files a release came with, if that hasn't been done, as for a static site.
 
-    Until then, its record's modification time tells what it shipped, and a restore changes that.
+    Without a manifest, that is inferred from the mtime of the release's metadata file, which a
+    restore changes.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param name: the release's name.
     """
     if not (home / "releases" / name).is_dir():
         return

@@ -54,12 +54,13 @@ from ood.system.usertree import UserTree, change_owner
 
 @implementer(IAppData)
 class AppData(Service):
-    """Manages each app's data directory and system user.
+    """Manages apps' data directories and system users, and keeps their persistent files.
 
     :param apps: the directory with all apps' files.
     :param in_thread: runs blocking functions.
-    :param commanded: returns an app's releases in which an administrator's commands run.
-    :param configured: returns all apps.
+    :param commanded: returns the releases of an app in which commands such as ``ood run`` are
+        running.
+    :param configured: returns the settings of all apps.
     """
 
     def __init__(
@@ -266,7 +267,8 @@ class AppData(Service):
 def rescue_written_files(apps: Path, name: str, release: str, saved: Path | None = None) -> None:
     """Save app-written files that exist only in a release to ``.set-aside``. This blocks.
 
-    :param saved: a copy of the release that takes its place.
+    :param apps: the directory with all apps' releases and data.
+    :param saved: a saved version that is about to replace the release; its files needn't be kept.
     :raises ReleaseError: that failed, so the release must stay.
     """
     work = partial(written_files.set_aside_unique_files, apps / name, release, saved)

@@ -23,7 +23,10 @@ from ood.system.accounts import find_account
 
 
 def find_written_paths(home: Path, app: App) -> WrittenPaths:
-    """Return the paths in the current release that the app wrote and that should persist."""
+    """Return the paths in the current release that the app wrote and that should persist.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    """
     with AppFiles.of(home, app) as app_files:
         if app.release is None or not app_files.has_release(app.release):
             return WrittenPaths()
@@ -38,7 +41,11 @@ def find_written_paths(home: Path, app: App) -> WrittenPaths:
 
 
 def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
-    """Return the files in ``cwd`` that the app keeps rewriting, but that aren't persistent yet."""
+    """Return the files in ``cwd`` that the app keeps rewriting, but that aren't persistent yet.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param release: the new release, which the app's own directory ``app.cwd`` is compared with.
+    """
     with AppFiles.of(home, app) as app_files:
         found = own_directory.find_rewritten_files(
             app_files.release(release, app.directory), app.cwd
@@ -48,7 +55,11 @@ def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
 
 
 def copy_late_files(home: Path, app: App, before: App) -> None:
-    """Copy into the new release the files that the app wrote in ``cwd`` during the build."""
+    """Copy into the new release the files that the app wrote in ``cwd`` during the build.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param before: the app's previous settings, under which it ran in its own directory ``cwd``.
+    """
     with AppFiles.of(home, app) as app_files:
         new = app_files.release(str(app.release), app.directory)
         copied = [key for key in app.shared if own_directory.is_unused_copy(app_files, key)]
@@ -58,7 +69,14 @@ def copy_late_files(home: Path, app: App, before: App) -> None:
 
 
 def attach_app_files(home: Path, app: App, before: App, release: str, directory: str) -> None:
-    """Link an app's persistent files into a new release, for its release command."""
+    """Link an app's persistent files into a new release, for its release command.
+
+    Most of them are first moved or copied to the data directory.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param before: the app's settings before the deployment.
+    :param directory: the app's subdirectory in the release.
+    """
     with AppFiles.of(home, app) as app_files:
         new = app_files.release(release, directory)
         if app.release is None and app.cwd:
@@ -69,13 +87,25 @@ def attach_app_files(home: Path, app: App, before: App, release: str, directory:
 
 
 def detach_app_files(home: Path, app: App, release: str, directory: str) -> None:
-    """Unlink an app's persistent files from a new release, after its release command."""
+    """Unlink an app's persistent files from a new release, after its release command.
+
+    The app keeps any new versions that the command wrote over the links.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param directory: the app's subdirectory in the release.
+    """
     with AppFiles.of(home, app) as app_files:
         attachment.unlink_app_files(app_files.release(release, directory), app)
 
 
 def apply_replacements(home: Path, app: App, release: str, directory: str) -> None:
-    """Give the app the persistent files that its release command has replaced."""
+    """Give the app the persistent files that its release command has replaced.
+
+    The previous versions go to ``.set-aside``.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param directory: the app's subdirectory in the release.
+    """
     with AppFiles.of(home, app) as app_files:
         attachment.apply_replacements(app_files.release(release, directory), app)
 
@@ -83,7 +113,13 @@ def apply_replacements(home: Path, app: App, release: str, directory: str) -> No
 def hand_over_files(
     home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool
 ) -> None:
-    """Give an app's new release its persistent files, before the new workers start."""
+    """Give an app's new release its persistent files, before the new workers start.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    :param before: the app's settings before the deployment, if any.
+    :param named: paths that must stay in the data directory, because settings refer to them there.
+    :param overlaps: whether old and new workers will run at the same time.
+    """
     assert app.release is not None, "only releases share data"
     create_data_directory(home, find_account(app.user, app.group))
     with AppFiles.of(home, app, named) as app_files:

@@ -49,11 +49,12 @@ _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 class FileChanges(WrittenPaths):
     """The files that an app has written into its release, grouped by how they are kept.
 
-    :ivar along: the data outside of ``persistent``.
-    :ivar data: the files that the next release needs, whether ``persistent`` or ``along``.
-    :ivar unfinished: files that it gets if they are still there when the workers have ended.
-    :ivar aside: files that it mustn't get, because they would hide its code or block it.
-    :ivar planted: those of them that it would load, if the app is sandboxed.
+    :ivar along: data files that are passed on individually, being outside the ``persistent`` paths.
+    :ivar data: all files that the next release gets.
+    :ivar unfinished: temporary files, which are passed on only if they outlast the old workers.
+    :ivar aside: files to withhold from the next release, such as changed code and lock files.
+    :ivar planted: the files in ``aside`` that a sandboxed app wrote where they could be loaded as
+        code.
     :ivar packages: directories of packages that the app has installed; each release does so again.
     """
 
@@ -80,10 +81,14 @@ def classify_changes(
 ) -> FileChanges:
     """Find the files that an app has written into its release, and decide how to keep each.
 
+    :param before: the files that the release came with.
+    :param now: the files that it has now.
     :param caches: directories that are tagged as caches.
     :param tops: the app's working directories, whose entries are persistent however many there are.
-    :param closed: paths at which the app may not add to a release.
-    :param declared: paths at which everything is the app's, even code that it hasn't changed.
+    :param closed: paths at which a sandboxed app may not add files, since they could be loaded as
+        code.
+    :param declared: configured persistent paths, in which every file counts as data, even unchanged
+        code.
     """
     own = frozenset(path for path in now if is_within(path, declared)) if declared else frozenset()
     differing = (path for path, version in now.items() if before.get(path) != version)
@@ -150,7 +155,7 @@ def _persistent_paths(
 
 
 def deleted_files(before: Files, now: Files) -> set[str]:
-    """Return the shipped files that are gone, except for code, build output and caches."""
+    """Return the files deleted from a release, except for code, build output and caches."""
     gone = {path for path in before.keys() - now.keys() if not path.endswith("/")}
     if not gone:
         return gone
@@ -171,7 +176,10 @@ def is_same_version(path: str, first: FileVersion | None, second: FileVersion | 
 
 
 def belongs_to_release(path: str, version: FileVersion) -> bool:
-    """Whether a release's own file at ``path`` takes precedence over one that the app wrote."""
+    """Whether a release's own file at ``path`` takes precedence over one that the app wrote.
+
+    That holds for code, build output, symlinks and package manifests.
+    """
     name = posixpath.basename(path)
     is_code = name.endswith(CODE) and not name.endswith(".md")
     return is_code or is_build_output(path) or is_link(version) or name in MANIFESTS
@@ -219,7 +227,10 @@ def _built_directories(changed: Iterable[str], held: Collection[str]) -> set[str
 
 
 def directories_with_files(shipped: Iterable[str]) -> set[str]:
-    """Return the directories with shipped files, including the top as an empty string."""
+    """Return all directories above the given files, including the top as an empty string.
+
+    Placeholders such as ``.gitkeep`` and ``README`` don't count as files.
+    """
     found = {""}
     for path in shipped:
         above, _, name = path.rpartition("/")
@@ -230,7 +241,10 @@ def directories_with_files(shipped: Iterable[str]) -> set[str]:
 
 
 def outermost_new(path: str, held: Collection[str]) -> str:
-    """Return the topmost directory of ``path`` that had no files before, or else ``path``."""
+    """Return the topmost directory of ``path`` that had no files before, or else ``path``.
+
+    :param held: the directories that had files before.
+    """
     while (above := path.rpartition("/")[0]) and above not in held:
         path = above
     return path

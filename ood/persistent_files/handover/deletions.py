@@ -18,7 +18,8 @@ RETURNED = "warning: the app deleted these files, but they are back because a co
 def set_aside_deleted(release: ReleaseTree) -> list[str]:
     """Move persistent files to ``.set-aside`` if the app has deleted their symlinks.
 
-    Return the paths of those symlinks in the release.
+    This concerns files that are stored in the data directory and linked from the release. Return
+    the paths of the deleted symlinks.
     """
     app_files, linked = release.app_files, release.handover.linked
     missing = [path for path in linked if release.tree.status(path) is None]
@@ -76,6 +77,9 @@ def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree)
     """Whether the app has deleted or renamed a handed-over file in the release ``target``.
 
     That counts only if it happened after the last write to the file.
+
+    :param path: the file's path in the release ``source``.
+    :param place: the path of its hard link in ``target``.
     """
     status = source.tree.status(path) if source.has_passed_on(path, source, path) else None
     if status is None or status.st_ctime_ns <= status.st_mtime_ns:
@@ -87,8 +91,10 @@ def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree)
 def drop_outdated_files(release: ReleaseTree, current: ReleaseTree, *, is_idle: bool) -> None:
     """Remove stale versions of the app's files from an earlier release before it runs again.
 
-    :param is_idle: whether its workers have ended, and all that they wrote was gathered. Any other
-        data in it was left behind by a restore.
+    :param release: the earlier release, as in a rollback.
+    :param current: the release with the app's latest files.
+    :param is_idle: whether the workers of ``release`` have ended, and their writes were collected.
+        Any other data in it is then left over from a restore, and is moved to ``.set-aside``.
     """
     for path in sorted({*release.changes.data, *release.handover.carried, *release.deleted}):
         place = current.counterpart(path, release)
@@ -119,7 +125,10 @@ def drop_outdated_files(release: ReleaseTree, current: ReleaseTree, *, is_idle: 
 
 
 def unlink_handed_over_files(release: ReleaseTree) -> None:
-    """Unlink the app's files from an idle release, so that deleting them frees their space."""
+    """Remove an idle release's hard links to files that another release has taken over.
+
+    Otherwise the app couldn't free disk space by deleting those files.
+    """
     carried = release.handover.carried
     shipped = release.shipped_given({}) if carried else {}
     for path in [path for path in carried if path not in shipped]:

@@ -56,9 +56,10 @@ BUSY_NS = 10**9
 def complete_handover(release: ReleaseTree) -> bool:
     """Finish a switch of releases by moving persistent files into the current one.
 
-    Call it once no other release has workers; those lose their links to the files.
+    They wait in the data directory while two releases run. Call this once no other release has
+    workers, because the other releases lose their links to the files.
 
-    :return: False if that has to wait for a snapshot.
+    :return: False if nothing was done, because a snapshot is reading the files.
     """
     app_files, linked = release.app_files, release.handover.linked
     with (
@@ -98,7 +99,8 @@ def _vacate(app_files: AppFiles, key: str, superseded: FileVersion | None) -> No
 def move_to_data_directory(release: ReleaseTree) -> None:
     """Move the files that an app wrote in its last release to its data directory.
 
-    Snapshots, backups and moves contain no release of an app that runs in its own directory.
+    This is for an app that returns to running in its own directory (``cwd``). Its snapshots,
+    backups and moves then include no release.
     """
     parking.park_all(release)
     app_files, changes = release.app_files, release.changes
@@ -178,8 +180,8 @@ def _names_directory(path: str) -> bool:
 class FileHandover:
     """Gives a new release the persistent files of the previous one, which may still run.
 
-    A path that was taken out of the setting ``shared`` counts as found, so the app keeps its
-    data.
+    Files are hard-linked, or else moved to the data directory and symlinked from both releases. The
+    app keeps its data even at a path that was removed from the setting ``shared``.
 
     :param persistent: the setting ``shared``; ``earlier`` is its value for the old release.
     """

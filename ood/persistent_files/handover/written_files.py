@@ -41,7 +41,8 @@ def link_written_files(
 ) -> dict[str, str]:
     """Hard-link files that the app wrote from one release into another.
 
-    Return the new path of each file that ``target`` now has.
+    Return the new path of each file that ``target`` now has. Files that conflict with those of
+    ``target``, or would add code to a sandboxed app, go to ``.set-aside`` instead.
 
     :param started: whether workers have run in ``target``, so that its files take precedence.
     """
@@ -177,8 +178,10 @@ def collect_late_writes(
 ) -> None:
     """Bring the files that old workers wrote in ``source`` into the release ``target``.
 
-    :param replaced: whether ``source`` was current. What a failed release has deleted stays.
-    :param ended: whether those workers have all ended.
+    :param replaced: whether ``source`` was the current release, rather than a failed one. Only then
+        are its deletions repeated, too.
+    :param static: whether ``target`` is a static site; the files then go to ``.set-aside`` instead.
+    :param ended: whether the old workers have all ended, so that temporary files count, too.
     """
     app_files, changes = source.app_files, source.changes
     unsettled = {path for path in changes.files if not source.is_settled(path)}
@@ -209,8 +212,11 @@ def collect_late_writes(
 def set_aside_unique_files(home: Path, name: str, saved: Path | None = None) -> None:
     """Save app-written files that exist only in one release, before it is removed.
 
+    They go to ``.set-aside`` in the data directory.
+
     :param home: the directory ``apps/APP``.
-    :param saved: a copy of the release that takes its place.
+    :param name: the release's name.
+    :param saved: a saved version that is about to replace the release; its files needn't be kept.
     """
     if not (home / "releases" / name).is_dir():
         return

@@ -45,10 +45,12 @@ CREATED = (
 def park_current_paths(new: ReleaseTree, app: App, earlier: Collection[str]) -> dict[str, bool]:
     """Move the current release's persistent paths to the data directory, leaving symlinks.
 
-    A release command can reach them there. Single files among the release's content stay.
+    The release command of ``new`` can reach them there. Single ordinary files in subdirectories
+    stay, unless they were configured as persistent.
 
     :param earlier: the setting ``shared`` without the paths that were just found.
-    :return: all its keys, each with whether it was declared.
+    :return: the linked paths in the data directory, each with True if it was configured as
+        persistent, or False if ood detected it.
     """
     app_files = new.app_files
     if app.release is None or not app_files.has_release(app.release):
@@ -75,7 +77,8 @@ def park_current_paths(new: ReleaseTree, app: App, earlier: Collection[str]) -> 
 def copy_from_own_directory(new: ReleaseTree, app: App) -> dict[str, bool]:
     """Copy a stopped app's persistent paths from its ``cwd`` to its data directory.
 
-    Return the paths that exist, each marked as declared.
+    This prepares for the release command of ``new``. Return the paths that exist, each mapped to
+    True, which :func:`link_app_files` takes to mean configured rather than detected.
     """
     app_files, persistent = (
         new.app_files,
@@ -92,7 +95,8 @@ def copy_from_own_directory(new: ReleaseTree, app: App) -> dict[str, bool]:
 def link_app_files(new: ReleaseTree, keys: Mapping[str, bool], app: App) -> None:
     """Link the files that an app has written into a new release, for its release command.
 
-    :param keys: whether each was declared, and so may hold code of a sandboxed app.
+    :param keys: persistent paths in the data directory, each with True if it was configured rather
+        than detected. Only configured paths may add code to a sandboxed app.
     """
     links = {}
     closed: Container[str] = CodeLoadPaths(new.tree.files()) if new.app_files.sandboxed else ()

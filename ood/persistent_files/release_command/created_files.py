@@ -26,7 +26,10 @@ def inherit_created_files(
 ) -> Iterator[str]:
     """Copy files that earlier release commands created into a new release; yield the paths.
 
-    A file that the app has changed since is its data, and is passed on as such.
+    Executables are skipped. So are files that the app has changed, which are passed on as its data.
+
+    :param closed: paths at which a sandboxed app may not add files, since they could be loaded as
+        code.
     """
     for path in old.handover.created:
         if path in closed or path in old.changes.files or new.tree.status(path) is not None:

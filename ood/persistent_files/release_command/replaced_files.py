@@ -25,9 +25,11 @@ LOGS = ("-wal", "-journal")
 class ReplacedFile(NamedTuple):
     """A persistent file that a release command has replaced with a new version.
 
-    :ivar place: the command's version, in the new release.
-    :ivar path: the app's version, in ``tree``.
-    :ivar is_outdated: whether the app has saved that over its own link, unseen by the command.
+    :ivar place: the path of the command's version, in the new release.
+    :ivar tree: the data directory or current release, whichever has the app's version.
+    :ivar path: the path of the app's version, in ``tree``.
+    :ivar is_outdated: whether the app has replaced the file, too, so that the command read stale
+        data.
     """
 
     place: str
