@@ -17,9 +17,9 @@ ANSWER_SECONDS = 60.0
 
 
 async def report_unapplied_changes(client: ApiClient, output: Output) -> bool:
-    """Print the cluster members that haven't applied the client's changes to stderr.
+    """Wait for the cluster to apply this command's changes, and warn of members that don't.
 
-    Return whether there are any.
+    :return: whether a warning was printed.
     """
     paths = sorted(client.effects)
     if len(paths) > EFFECT_APPS_MAX:

@@ -113,8 +113,8 @@ class OodCommand(_Documented):
 class OodGroup(_Documented, click.Group):
     """A click group with lazily imported commands, aliases and suggestions for typos.
 
-    :ivar sections: by heading of the help: names of commands, each with its module below
-        ``ood.cli`` and its description; empty if all are loaded.
+    :ivar sections: maps each heading of the help to ``{command: (module, description)}``, with
+        modules relative to ``ood.cli``; empty if no command is imported lazily.
     :ivar aliases: other names of commands. The command's module may define a variant for one.
     :ivar alternatives: other tools' commands, with what to use instead.
     :ivar implied: the subcommand that gets the arguments if the first one names no other.

@@ -67,7 +67,7 @@ def _replace_unencodable() -> None:
 
 
 def run(arguments: Sequence[str], invocation: Invocation) -> int:
-    """Run a command; return its exit status."""
+    """Run an ``ood`` command line, print any error, and return the exit status."""
     output = invocation.output
     try:
         _check_text(arguments)

@@ -17,16 +17,21 @@ def gap_text(gap: responses.Gap, lead: str = NOT_SAVED) -> str:
 
 
 def gap_lines(gaps: Iterable[responses.Gap], lead: str = NOT_SAVED) -> list[str]:
-    """Return a line for each item that a backup or restore omitted, with its remedy."""
+    """Return a line for each item that a backup or restore omitted, with its remedy.
+
+    :param lead: the prefix of each line.
+    """
     return [gap_text(gap, lead) + (f" ({gap['hint']})" if gap["hint"] else "") for gap in gaps]
 
 
 def report_gaps(
     invocation: Invocation, gaps: Iterable[responses.Gap], lead: str = NOT_SAVED
 ) -> None:
-    """Print the data that a command omitted, and mark its exit status as incomplete.
+    """Print the data that a backup, restore or move omitted; any makes the exit status 3.
 
     Nothing is printed with ``--json``, whose result already lists the omissions.
+
+    :param lead: the prefix of each line.
     """
     for line in gap_lines(gaps, lead):
         invocation.is_incomplete = True

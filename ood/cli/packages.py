@@ -66,7 +66,7 @@ Run = Callable[[Sequence[str]], "subprocess.CompletedProcess[str]"]
 
 
 async def install_missing(invocation: Invocation, error: ApiError) -> None:
-    """Install the package that an error reports as missing.
+    """Install the Debian package that an API error reports as missing.
 
     :raises ApiError: the error names no package, or the package can't be installed here.
     """
@@ -78,7 +78,7 @@ async def install_first_available(
 ) -> None:
     """Install the first of these packages that this release of Debian has.
 
-    :param missing: raised if there is none, or if packages can't be installed here.
+    :param missing: raised if ``names`` is empty, or if packages can't be installed here.
     """
     if not names or invocation.host is not None:
         raise missing
@@ -112,9 +112,9 @@ def _available(run: Run, names: Sequence[str]) -> Sequence[str]:
 
 
 async def install_package(output: Output, package: DebianPackage, missing: OodError) -> None:
-    """Install a package, and disable its own service.
+    """Install a package with apt, and disable the unwanted service that it starts, if any.
 
-    :param missing: raised if packages can't be installed here.
+    :param missing: raised if this user isn't root, or the system has no apt.
     """
     if os.geteuid() != 0 or shutil.which("apt-get") is None:
         raise missing

@@ -119,6 +119,9 @@ def command(
 
     A coroutine function is run with a :class:`CommandContext`, once the service is found. A plain
     one gets the :class:`Invocation`, so that it can check arguments or ask questions before that.
+
+    :param examples: command lines to show in the help.
+    :param options: passed on to click.
     """
 
     def decorate(function: Callable[..., Any]) -> OodCommand:
@@ -147,8 +150,10 @@ def group(
 ) -> OodGroup:
     """Create and register an ``ood`` command that has subcommands, such as ``ood cert``.
 
+    :param about: the help text.
+    :param examples: command lines to show in the help.
     :param default: the default subcommand; without it, help is shown.
-    :param options: options of the default subcommand, which may then be left out.
+    :param options: option decorators of the default subcommand, which the group accepts too.
     """
 
     @ood.group(

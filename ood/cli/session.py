@@ -114,14 +114,14 @@ BoundCommand: TypeAlias = Callable[[CommandContext], Coroutine[Any, Any, None]]
 class Invocation:
     """One run of the ``ood`` command: its global options, output and completion state.
 
-    :ivar home: the specified state directory, if any.
     :ivar output: writes the results.
+    :ivar home: the specified state directory, if any.
     :ivar runner: runs a command; tests replace it to avoid the network.
-    :ivar host: another machine, in ssh's notation or as the URL of its API.
+    :ivar host: the remote server to control, as an SSH host or API URL; None for this one.
     :ivar is_by_url: whether ``host`` is such a URL.
     :ivar remote_home: the remote state directory, if specified.
-    :ivar is_incomplete: whether the command has left something out; its exit status then says so.
-    :ivar if_interrupted: what the user has to know after pressing Ctrl-C at this moment.
+    :ivar is_incomplete: whether the command succeeded only in part, and so exits with status 3.
+    :ivar if_interrupted: a message to print if the user presses Ctrl-C now.
     """
 
     output: Output
@@ -213,7 +213,11 @@ def run_on_reactor(invocation: Invocation, work: BoundCommand) -> None:
 def run_coroutine(
     begin: Callable[[], Coroutine[Any, Any, None]], invocation: Invocation | None = None
 ) -> None:
-    """Run the reactor until the coroutine has ended; raise its exception."""
+    """Run Twisted's reactor until the coroutine ``begin()`` ends, and re-raise any exception.
+
+    :param invocation: supplies the message to print on Ctrl-C.
+    :raises CommandInterruptedError: a signal stopped the reactor first.
+    """
     with quick_imports():
         from twisted.internet import reactor as installed
         from twisted.internet.defer import Deferred

@@ -58,12 +58,12 @@ AT_NEXT_START = ("CapabilityBoundingSet=", "Delegate=", "ReadWritePaths=", "Exec
 class Installation:
     """The paths and version of an installed ood, from which its systemd unit is generated.
 
-    :ivar twistd: the twistd with ood's plugin.
+    :ivar twistd: the twistd program that runs ood.
     :ivar home: the state directory.
-    :ivar node: the detected node, if any.
-    :ivar code: identifies the installed ood: a change of it changes the unit, which restarts the
-        service.
-    :ivar packaged: whether a package contains the unit, not ``ood install``.
+    :ivar node: the Node.js program, if one was found.
+    :ivar code: ood's version and installation time. It is written into the unit, so that ``ood
+        install`` notices an upgrade.
+    :ivar packaged: whether the unit is for the Debian package rather than for ``ood install``.
     """
 
     twistd: Path

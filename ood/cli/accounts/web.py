@@ -70,7 +70,7 @@ def ssh_command(port: int, env: Mapping[str, str]) -> str | None:
 
 
 def open_page(url: str, env: Mapping[str, str]) -> bool:
-    """Open ``url`` in a browser; return whether there is one.
+    """Open ``url`` in the desktop's browser; return False if none could be launched.
 
     Everybody on this machine can see a command's arguments, so the browser gets the name of a file
     that only this user can read, and that redirects to the page.

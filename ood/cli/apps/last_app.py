@@ -14,7 +14,10 @@ from ood.model.apps.types import HTTP_TYPES
 
 
 async def warn_of_last_web_app(session: CommandContext) -> None:
-    """Warn if the only remaining web app has no public name."""
+    """Warn if deleting an app has left a single web app without a public host name.
+
+    A server's only web app answers to any host name, so it has just become public.
+    """
     apps = (await session.client.ask(routes.list_apps()))["apps"]
     web_apps = [app for app in apps if app["type"] in HTTP_TYPES and not app.get("cloneOf")]
     if len(web_apps) != 1:

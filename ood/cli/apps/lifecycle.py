@@ -192,7 +192,10 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
 
 
 async def offer_setting(session: CommandContext, app: str, advice: responses.Advice) -> None:
-    """Show a recommended setting for an app, and apply it if the user agrees."""
+    """Show a recommended setting for an app, and apply it if the user agrees.
+
+    Without a terminal, only print the command that would apply it.
+    """
     if not advice["key"] or not is_interactive(session.output):
         session.output.sentence(f"{app}: {advice_line(app, advice)}")
         return

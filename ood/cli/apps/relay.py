@@ -38,7 +38,10 @@ _CONTROL = re.compile(
 
 
 class ScreenFilter:
-    """Passes text, colours and cursor movements, and drops all other control sequences."""
+    """A callable that strips unsafe terminal control sequences from a process's output.
+
+    Text, colours and cursor movements pass through.
+    """
 
     def __init__(self) -> None:
         self._decode = codecs.getincrementaldecoder("utf-8")("replace").decode
@@ -57,9 +60,10 @@ class ScreenFilter:
 class RelayedStream:
     """A one-way stream that :func:`relay` copies from one file descriptor to another.
 
-    :ivar convert: returns what to write for a piece that was read.
+    :ivar convert: transforms each chunk before it is written.
     :ivar ended: called when the source has ended, or nobody reads the target.
-    :ivar awaited: whether :func:`relay` waits for its end.
+    :ivar awaited: whether :func:`relay` waits for this stream to end.
+    :ivar unwritten: data that was read, but that the target hasn't accepted yet.
     """
 
     source: int
@@ -71,14 +75,17 @@ class RelayedStream:
 
 
 def output_stream(source: int, target: int) -> RelayedStream:
-    """Return the stream for a process's output, which is filtered if it goes to a terminal."""
+    """Return a stream that copies a process's output from one file descriptor to another.
+
+    Unsafe control sequences are removed if ``target`` is a terminal.
+    """
     return RelayedStream(source, target, ScreenFilter() if os.isatty(target) else bytes)
 
 
 def relay(streams: Iterable[RelayedStream], *, outlasts_readers: bool = False) -> None:
     """Copy each stream's source to its target until all ``awaited`` streams have ended.
 
-    :param outlasts_readers: whether a target that nobody reads just ends its stream.
+    :param outlasts_readers: on a broken pipe, end only that stream instead of raising.
     :raises OSError: writing failed.
     """
     active = [*streams]

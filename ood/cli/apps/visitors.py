@@ -52,7 +52,11 @@ def maintenance_command(
 async def set_maintenance(
     session: CommandContext, app: str, *, on: bool, message: str, hold: str
 ) -> None:
-    """Turn an app's maintenance mode on or off, and print the result."""
+    """Turn an app's maintenance mode on or off, and print the result.
+
+    :param message: text for the maintenance page.
+    :param hold: how long requests may wait for maintenance to end, such as ``30s``.
+    """
     body: dict[str, Any] = {"on": on}
     if on:
         body |= {"message": message, "hold": f"{hold}s" if hold.isdigit() else hold}

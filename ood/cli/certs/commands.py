@@ -60,7 +60,7 @@ def _show(session: CommandContext, one: responses.CertificateStatus) -> None:
 
 
 async def ask_for_terms(session: CommandContext) -> None:
-    """Ask the user, once, to accept the CA's terms if an app requires it.
+    """Ask the user to accept the certificate authority's terms, unless already answered.
 
     Only asks on a terminal; the answer is stored in ``acmeAgreeTos``.
     """

@@ -23,10 +23,11 @@ SUFFIX = ".ood.pem"
 
 
 def decrypt_if_needed(certificate: str, key: str) -> tuple[str, str, tuple[str, ...]]:
-    """Write decrypted copies of a password-protected certificate and key.
+    """Prompt for the password of encrypted certificate or key files, and decrypt them.
 
-    Return the paths of the certificate and key to use, and the paths of the new files.
+    The unencrypted copies are written next to the originals.
 
+    :return: the paths of the certificate and key to use, and the paths of the new files.
     :raises InvalidError: the password is wrong.
     :raises NotFoundError: a copy can't be written.
     """

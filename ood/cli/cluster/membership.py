@@ -28,7 +28,10 @@ RESTART = "sudo systemctl restart ood"
 async def create_cluster(
     session: CommandContext, request: Request[responses.MembershipChange], body: dict[str, Any]
 ) -> None:
-    """Create a single-machine cluster, and show how to add the next machine."""
+    """Create a single-machine cluster, and show how to add the next machine.
+
+    :param request: the API route, which creates the cluster from scratch or from a backup.
+    """
     with session.waiting("creating a cluster"):
         await _become_member(session, request, body)
     if not session.output.json:
@@ -73,7 +76,7 @@ async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
 
 
 async def show_invitation(session: CommandContext) -> None:
-    """Show the command for another machine to join."""
+    """Create a single-use token for joining the cluster, and print the command that uses it."""
     invitation = await session.client.ask(routes.invite_machine())
     if session.output.json:
         session.output.value(invitation)
@@ -88,7 +91,10 @@ async def show_invitation(session: CommandContext) -> None:
 
 
 async def leave_cluster(session: CommandContext, *, force: bool) -> None:
-    """Remove this server from its cluster, and report the effects on apps and databases."""
+    """Remove this server from its cluster, and report the effects on apps and databases.
+
+    :param force: leave even without quorum, and without asking about this server's databases.
+    """
     places = await database_machines(session)
     hosted = sorted({app for app, machine in places if not machine})
     lacking = {app: machine for app, machine in places if machine}

@@ -35,8 +35,9 @@ _LISTENING = "0A"
 class ApiError(OodError):
     """An error returned by the API.
 
-    :ivar log: an app's last log lines, if the API sent any.
+    :ivar error: the error object from the response, with all its fields.
     :ivar step: the step of a long operation that has failed.
+    :ivar log: an app's last log lines, if the API sent any.
     """
 
     def __init__(self, error: responses.ErrorBody, step: str = "") -> None:
@@ -75,9 +76,11 @@ def resolve_home(named: str | None) -> Path:
 
 
 def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
-    """Return the port and token of the service in ``home``.
+    """Return the API port and token of the service with the state directory ``home``.
 
-    :raises OodError: the service isn't running, or this user may not use it.
+    :param sockets: the kernel's table of TCP sockets, used to check who listens on the port.
+    :raises OodError: the service isn't running, this user may not use it, or another user's program
+        has its port.
     """
     token, owner = _read_token(home)
     port = api_port(home)
@@ -94,7 +97,11 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
 
 
 def is_port_hijacked(home: Path, port: int, sockets: Path = KERNEL_SOCKETS) -> bool:
-    """Whether another user's program has taken the service's port."""
+    """Whether another user's program has taken the service's port.
+
+    :param home: the service's state directory.
+    :param sockets: the kernel's table of TCP sockets.
+    """
     try:
         owner = (home / TOKEN_FILE).stat().st_uid
     except OSError:
@@ -119,7 +126,10 @@ ANY_USER = -1
 
 
 def listening_user(port: int, sockets: Path) -> int | None:
-    """Return the owner of the listening socket on the loopback port; None if there is none."""
+    """Return the UID that listens on a loopback port; None if nothing listens there.
+
+    :param sockets: the kernel's table of TCP sockets; if unreadable, :data:`ANY_USER` is returned.
+    """
     try:
         with sockets.open() as lines:
             return find_socket_owner(lines, port)
@@ -207,7 +217,7 @@ def api_port(home: Path) -> int:
 
 
 def service_pid(home: Path) -> int | None:
-    """Return the process ID that the service has announced, if any."""
+    """Return the PID that the service last wrote to its state directory, if any."""
     pid = _read_object(home / ADDRESS_FILE, linked=True).get("pid")
     return pid if isinstance(pid, int) else None
 

@@ -142,11 +142,13 @@ class ProgressListener(Protocol[T_contra]):
 
 
 class ApiClient:
-    """Sends requests to the API.
+    """An authenticated HTTP client for the ood service's API.
 
+    :param http: a treq client.
     :param user: the name to record in the history of actions.
     :ivar clock: the clock of its connections.
-    :ivar effects: in a cluster, the paths that tell where its changes have not taken effect.
+    :ivar effects: in a cluster, API paths that report which members haven't applied this client's
+        changes.
     """
 
     def __init__(self, http: Any, access: ApiAccess, clock: IReactorTime, user: str = "") -> None:

@@ -12,7 +12,10 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class Request(Generic[T_co]):
-    """A request whose response is one JSON value of type ``T_co``."""
+    """An API request whose response is one JSON value of type ``T_co``.
+
+    :param prefix: the API's base path, which is put before ``path``.
+    """
 
     def __init__(self, method: str, path: str, prefix: str = PREFIX) -> None:
         self.method = method

@@ -94,7 +94,7 @@ class UnreadableTokenError(SshError):
 def check_host(host: str) -> None:
     """Refuse a host that ssh would take for an option.
 
-    :raises SshError: the host begins with a dash.
+    :raises SshError: the host is empty, begins with a dash, or contains whitespace.
     """
     if not host or host.startswith("-") or any(one.isspace() for one in host):
         raise SshError(f"{host!r} is not a valid host", "write it as for ssh: --host user@server")
@@ -103,8 +103,10 @@ def check_host(host: str) -> None:
 class SshTunnel:
     """An SSH connection that forwards a local Unix socket to a remote server's API.
 
-    :ivar host: its name for ssh.
-    :ivar socket: the unix socket that is forwarded to its API.
+    :param directory: a private directory for the tunnel's sockets.
+    :param ssh: the path of the ssh program.
+    :ivar host: the server as ssh takes it, such as ``user@server``.
+    :ivar socket: the local end of the tunnel.
     """
 
     def __init__(self, host: str, directory: Path, ssh: str) -> None:

@@ -52,7 +52,7 @@ def read_bytes(path: str) -> bytes:
 
 
 def read_text(path: str) -> str:
-    """Return the text of a file in any encoding.
+    """Return the text of a file, or of standard input for ``-``, detecting its encoding.
 
     :raises InvalidError: the encoding is unknown.
     """
@@ -63,7 +63,9 @@ def read_text(path: str) -> str:
 
 
 def read_line(path: str) -> str:
-    """Return the first line of a file in any encoding, without waiting for more.
+    """Return the first line of a file, or of standard input for ``-``, detecting its encoding.
+
+    Standard input isn't read beyond that line.
 
     :raises InvalidError: the encoding is unknown.
     """
@@ -87,7 +89,10 @@ def _invalid(path: str, error: TextError) -> InvalidError:
 
 
 def absolute_source(source: str | None) -> str | None:
-    """Make a source's path absolute, because the service has another working directory."""
+    """Make a local path absolute for the service; return URLs and None unchanged.
+
+    The service has another working directory.
+    """
     if source is None or (":" in source and not os.path.exists(source)):
         return source
     return os.path.abspath(source)
@@ -96,7 +101,10 @@ def absolute_source(source: str | None) -> str | None:
 def duration_callback(
     most: int,
 ) -> Callable[[click.Context, click.Parameter, str | None], int | None]:
-    """Return a click callback that parses a duration like ``2h`` to at most ``most`` seconds."""
+    """Return a click callback that converts a duration such as ``2h`` to seconds.
+
+    :param most: the longest accepted duration, in seconds.
+    """
 
     def parse(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
         if text is None:

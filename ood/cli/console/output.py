@@ -22,7 +22,10 @@ def is_terminal(stream: TextIO) -> bool:
 
 
 def sentence_lines(stream: TextIO, text: str, hang: int = HANG) -> list[str]:
-    """Split ``text`` into lines for ``stream``: only wrapped on a terminal."""
+    """Wrap ``text`` into lines if ``stream`` is a terminal; otherwise return a single line.
+
+    :param hang: indentation of continuation lines.
+    """
     return wrap_sentence(text, get_terminal_size().columns, hang) if is_terminal(stream) else [text]
 
 

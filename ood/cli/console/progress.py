@@ -34,6 +34,7 @@ DECORATION_WIDTH = 14
 class ProgressLine:
     """A context manager that shows what the command is waiting for, and the elapsed time.
 
+    :param what: the text beside the spinner, such as ``starting shop``.
     :param remind: unless ``stream`` is a terminal, called regularly with the elapsed seconds.
     """
 
@@ -97,8 +98,8 @@ def restart_progress(
 ) -> Iterator[None]:
     """Show the progress of a restart of ``app`` that the command has requested.
 
-    :param what: describes the command.
-    :param progress: the line to use, if it shows other progress, too.
+    :param what: the text of the progress line, such as ``restarting shop``.
+    :param progress: an existing progress line to reuse.
     """
     progress = progress or ProgressLine(stream, client.clock, what)
     if not is_terminal(stream):
@@ -128,8 +129,9 @@ def restart_progress(
 class StepDisplay(Generic[T]):
     """Shows the steps of a long-running operation in the service.
 
+    :param what: the text to show until the first step arrives.
     :ivar step: the current step.
-    :ivar result: the work's result.
+    :ivar result: the operation's result, once it has succeeded.
     """
 
     def __init__(self, output: Output, clock: IReactorTime, what: str = "waiting") -> None:

@@ -50,7 +50,7 @@ def _has_input(seconds: float) -> bool:
 
 
 def ask_line(prompt: str, seconds: float | None = None) -> str:
-    """Read a line from the terminal; empty if ``seconds`` pass without one.
+    """Prompt for a line of input; return an empty string after a timeout of ``seconds``.
 
     :raises click.Abort: the input has ended.
     """
@@ -123,8 +123,9 @@ def confirm(question: str, *, default: bool = False) -> bool:
 
 
 def require_confirmation(output: Output, question: str, command: str) -> None:
-    """Ask for confirmation; scripts have to confirm it with ``--yes``.
+    """Ask a yes-or-no question, and abort the command unless the user agrees.
 
+    :param command: the command line that a script is told to repeat with ``--yes``.
     :raises UnconfirmedError: there is no terminal to prompt on.
     """
     if not is_interactive(output):
@@ -152,9 +153,9 @@ def ask_secret(prompt: str) -> str:
 
 
 def read_password(user: str) -> str:
-    """Ask for a password, twice on a terminal, and return it.
+    """Prompt twice for a user's new password; without a terminal, read it from stdin.
 
-    :raises InvalidError: the password is empty, or the two entries differ.
+    :raises InvalidError: the password is empty or too long, or the two entries differ.
     """
     if sys.stdin is not None and sys.stdin.isatty():
         secret = ask_secret(f"Password for {user}: ")
@@ -189,7 +190,7 @@ class RootRefusedError(OodError):
 def confirm_root(output: Output) -> None:
     """Ask for confirmation that the app should run as root.
 
-    :raises RootRefusedError: the user declined.
+    :raises RootRefusedError: the user declined, or can't be prompted.
     """
     if is_interactive(output):
         if _warn_and_confirm(output, "Run it as root anyway?"):
@@ -200,7 +201,7 @@ def confirm_root(output: Output) -> None:
 
 
 def choose_user(output: Output) -> str:
-    """Ask whether an app in a root-owned directory runs as root; return ``root`` or ``new``."""
+    """Ask whether to run an app as root; return ``root``, or ``new`` for a user of its own."""
     question = "Run it as root? Otherwise it gets its own user."
     return "root" if _warn_and_confirm(output, question) else NEW
 

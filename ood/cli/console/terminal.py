@@ -101,10 +101,12 @@ def _pieces(header: str, cell: str) -> list[str]:
 def fit_columns(
     widths: Mapping[str, int], optional: Sequence[str], width: int, gap: int
 ) -> tuple[list[str], int]:
-    """Return the columns that fit, and the maximum width of the name.
+    """Choose the table columns that fit a terminal; return them and the name column's width.
 
     :param widths: width of each column.
     :param optional: columns that may be dropped, in this order.
+    :param width: the terminal's width.
+    :param gap: characters between two columns.
     """
     name = min(widths.get(NAME, 0), width // NAME_WIDTH_DIVISOR)
     shown = list(widths)

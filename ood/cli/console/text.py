@@ -49,14 +49,15 @@ def _escaped(match: re.Match[str]) -> str:
 
 
 def one_line(text: str) -> str:
-    """Return ``text`` on one line."""
+    """Collapse all whitespace in ``text`` to single spaces, and escape control characters."""
     return escape_controls(" ".join(text.split()))
 
 
 def with_sudo(text: str, env: Mapping[str, str], uid: int) -> str:
-    """Add sudo to commands in advice if this user needs it.
+    """Add or remove ``sudo`` in the commands that ``text`` suggests, to suit the given user.
 
-    A user of sudo needs it for ood, too. A system with a root login may not even have it.
+    Somebody who ran ood through sudo needs it for ood's commands, too. For a root login it is
+    removed, because it may not even be installed.
     """
     if uid == 0 and "SUDO_USER" not in env:
         return _SUDO.sub(lambda match: match[0].removesuffix("sudo "), text)
@@ -118,7 +119,10 @@ def format_milliseconds(value: float | None) -> str:
 
 
 def shorten_middle(text: str, most: int) -> str:
-    """Shorten ``text`` in the middle, because names differ at either end."""
+    """Shorten ``text`` to ``most`` characters by replacing its middle with an ellipsis.
+
+    Both ends are kept, because names may differ at either.
+    """
     if len(text) <= most:
         return text
     tail = max(most - 1, 0) // 2

@@ -310,7 +310,10 @@ async def _follow_with_gaps(
 
 
 async def install_restic(session: CommandContext, repository: str) -> None:
-    """Install any missing programs that a backup repository requires."""
+    """Install restic, and ssh or rclone if the backup repository needs them, where missing.
+
+    Does nothing if the service is on another server.
+    """
     if session.is_remote:
         return  # the service reports what is missing
     for prefix, (name, program) in PROGRAMS.items():

@@ -35,7 +35,7 @@ async def ask_with_key(session: CommandContext, request: Request[T], body: dict[
 async def run_with_progress(
     session: CommandContext, request: ProgressRequest[T], body: object = None
 ) -> T:
-    """Run a long operation in the service, and return the result.
+    """Run a long operation in the service, showing its steps, and return the result.
 
     :raises OodError: the operation failed.
     """

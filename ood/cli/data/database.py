@@ -176,10 +176,11 @@ async def provide_databases(
     values: Mapping[str, Any],
     given: str | None,
 ) -> None:
-    """Give a new app the databases that it needs.
+    """Create the databases that the user has requested or accepts for a new app.
 
     :param values: the app's settings.
-    :param given: the engines given with ``--database``; None to ask if there is a terminal.
+    :param given: the comma-separated engines from ``--database``. If None, the needed ones are
+        detected and offered; without a terminal, they are only suggested.
     """
     if given is None:
         given = _offer_databases(session, app, values)
@@ -214,7 +215,11 @@ async def add_database(
     *,
     silent: bool = False,
 ) -> responses.Database:
-    """Add a database to an app; report and return the result."""
+    """Add a database to an app, installing the database server if necessary.
+
+    :param wanted: the request body, with an ``engine`` or the ``url`` of an existing database.
+    :param silent: don't print the result.
+    """
     from ood.cli.packages import install_missing
 
     try:

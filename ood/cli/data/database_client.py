@@ -78,6 +78,9 @@ def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
 
     An existing file is replaced only once the dump is complete.
 
+    If tables are altered meanwhile, a dump to a regular file is retried; one to a stream fails.
+
+    :param program: the dump command and its credentials, from the API.
     :return: warnings about data that the dump may lack.
     :raises DatabaseClientError: the dump failed or couldn't be written.
     """

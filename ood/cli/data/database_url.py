@@ -18,7 +18,8 @@ def read_url(path: str) -> str:
     """Read a database URL from a file that contains a bare URL or ``NAME=URL`` lines.
 
     :param path: the file; ``-`` is standard input.
-    :raises InvalidError: it has none, or several. The message has no part of the file's values.
+    :raises InvalidError: the file has no URL, or several and none is ``DATABASE_URL``. The message
+        never quotes the file's values.
     """
     is_typed = path == STDIN and sys.stdin is not None and sys.stdin.isatty()
     text = read_line(path) if is_typed else read_text(path)

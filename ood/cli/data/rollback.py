@@ -105,9 +105,10 @@ async def _rollback(session: CommandContext, app: str, body: Mapping[str, object
 async def retry_with_overwrite(
     session: CommandContext, overwrite: bool, attempt: Callable[[bool], Awaitable[T]]
 ) -> T:
-    """Call ``attempt``; if it is refused as risking data loss, ask the user and force it.
+    """Call ``attempt``; if the API refuses it as risking data loss, offer to force it.
 
-    :param attempt: called with whether to overwrite.
+    :param overwrite: whether to force the first attempt, as with ``--overwrite``.
+    :param attempt: sends the request; its argument says whether to force it.
     """
     try:
         return await attempt(overwrite)
@@ -123,7 +124,12 @@ async def retry_with_overwrite(
 def show_replacement_notes(
     session: CommandContext, replaced: responses.Replaced, lead: str = NOT_RESTORED
 ) -> None:
-    """Print the notes, omissions and undo command after an app's data has been replaced."""
+    """Print the notes, omissions and undo command after an app's data has been replaced.
+
+    Any omission makes the command exit with status 3.
+
+    :param lead: the prefix of each line about omitted data.
+    """
     report_gaps(session.invocation, replaced["gaps"], lead)
     if session.output.json:
         return

@@ -42,8 +42,8 @@ T = TypeVar("T")
 class DeployProgress(StepDisplay[T]):
     """Shows the steps, plan and notes of a running deployment, and collects its result.
 
-    :param path: the request's path.
-    :param seen: entries of the plan that aren't printed again.
+    :param path: the API path of the request.
+    :param seen: plan entries that the user has already reviewed, which aren't printed again.
     :ivar order: the request's body.
     :ivar notes: what was detected and done.
     :ivar migrated: whether a release command has begun.
@@ -117,7 +117,10 @@ async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) ->
 
 
 def with_resolved_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the request body ``order`` with a local ``source`` path made absolute."""
+    """Return the request body ``order`` with a local ``source`` path made absolute.
+
+    :raises LocalOnlyError: the path is relative, but the service is reached over SSH.
+    """
     source = order.get("source")
     return {
         **order,
@@ -133,9 +136,13 @@ async def run_deployment(
     seen: Sequence[PlanEntry] = (),
     installs: bool = True,
 ) -> DeployProgress[T]:
-    """Create a release or plan one, prompting for answers as needed.
+    """Send a request that builds or plans a release, and show its progress.
 
+    If the service needs an answer or a confirmation, prompt for it and repeat the request.
+
+    :param seen: plan entries that the user has already reviewed, which aren't printed again.
     :param installs: whether to install missing system packages.
+    :return: the progress display, which holds the result.
     :raises OodError: the deployment failed, or the user can't be prompted.
     """
     path = request.path
@@ -219,7 +226,12 @@ def show_release(
     status: responses.AppStatus,
     json_fields: Mapping[str, object] | None = None,
 ) -> None:
-    """Print an app's status, current release and problems after a deployment or rollback."""
+    """Print an app's status, current release and problems after a deployment or rollback.
+
+    If the app's database or home page is failing, the command will exit with status 3.
+
+    :param json_fields: extra fields for the output of ``--json``.
+    """
     degrade_if_unready(session, status)
     if session.output.json:
         session.output.value({**status, **(json_fields or {})})
@@ -297,7 +309,7 @@ def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **opti
 
 
 async def deploy_on_push(session: CommandContext, app: str) -> None:
-    """Enable deployment of pushes, and show the webhook's configuration."""
+    """Turn on an app's deployment on git push, and print the webhook to add."""
     hook = await session.client.ask(routes.get_push_hook(app))
     changed = await session.client.ask(routes.change_app(app), {"onPush": True})
     output = session.output
@@ -311,7 +323,10 @@ async def deploy_on_push(session: CommandContext, app: str) -> None:
 
 
 def show_webhook(session: CommandContext, hook: responses.PushHook, events: str) -> None:
-    """Print instructions for adding an app's webhook to its git repository."""
+    """Print instructions for adding an app's webhook to its git repository.
+
+    :param events: the events to subscribe to, in words, such as ``push and delete``.
+    """
     output = session.output
     output.say("Add this webhook to the repository (GitHub, GitLab, Bitbucket, Gitea, Forgejo):")
     output.say(f"  URL     {hook['url']}")

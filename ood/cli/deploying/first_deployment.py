@@ -23,7 +23,8 @@ def init_from_source(
 ) -> None:
     """Create an app from a git URL, directory, archive or npm package, and build it.
 
-    :param config: configuration from the options.
+    :param options: the parsed options of ``ood init``.
+    :param config: the app settings given by those options.
     """
     if config.get("cwd"):
         raise click.UsageError(

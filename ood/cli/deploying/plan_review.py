@@ -55,7 +55,12 @@ class ReviewResult(NamedTuple):
 
 
 async def review_plan(session: CommandContext, app: str, order: Order) -> ReviewResult:
-    """Show the plan of a new app until the user accepts it."""
+    """Show a new app's deployment plan, and let the user correct it before anything runs.
+
+    The plan is accepted automatically if nobody answers the first prompt.
+
+    :param order: the body of the request that will create the app.
+    """
     output, request = session.output, routes.plan_new_app(app)
     try:
         run = await run_deployment(session, request, order)

@@ -63,7 +63,7 @@ def _variable(text: str) -> tuple[str, str]:
 
 
 def with_setting(order: Mapping[str, Any], key: str, value: object) -> dict[str, Any]:
-    """Add a setting to the body of a request for a dry run or a new app."""
+    """Return a copy of ``order``, the request body for a dry run or new app, plus a setting."""
     if key == "ref":
         return {**order, key: value}
     place = "answers" if key in ANSWERS else "config"

@@ -25,6 +25,8 @@ _LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard"
 async def temporary_upload(session: CommandContext, path: str) -> AsyncIterator[str]:
     """Upload a directory or archive, yield its path on the server, and then remove the upload.
 
+    A directory is sent without ``.git``, ``node_modules`` and the files that git ignores.
+
     :raises OodError: it can't be read or uploaded.
     """
     name, is_directory = os.path.basename(path), os.path.isdir(path)

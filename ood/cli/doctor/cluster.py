@@ -44,7 +44,7 @@ def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that no app that runs on several machines keeps data in local files."""
+    """Warn about apps that run on several servers with separate persistent files on each."""
     servers = [one["name"] for one in facts.members if not one["witness"]]
     for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
@@ -54,9 +54,7 @@ def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that cluster programs run everywhere, clocks and versions agree, and member
-    certificates aren't about to expire.
-    """
+    """Check each cluster member's reported faults, clock, ood version and certificate expiry."""
     for one in facts.members:
         listed = one["name"] in facts.problem_subjects("cluster")
         for text in () if listed else one.get("troubles", ()):

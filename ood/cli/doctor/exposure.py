@@ -10,7 +10,7 @@ from ood.model.remarks import EXPOSED, advice_code
 
 
 def check_exposure(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that other machines can't connect to workers."""
+    """Warn about apps whose workers can be reached from other machines, bypassing ood."""
     for status in facts.statuses:
         name = status["name"]
         for advice in status.get("advice", ()):

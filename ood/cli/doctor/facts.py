@@ -36,7 +36,8 @@ class CheckResult:
 class ListeningPort:
     """The process that listens on a port.
 
-    :ivar pid: None if the kernel doesn't tell this user.
+    :ivar pid: None if the current user isn't allowed to see the process.
+    :ivar name: the program's name.
     """
 
     pid: int | None = None
@@ -52,7 +53,7 @@ class ListeningPort:
 
 @dataclass(frozen=True)
 class DiskSpace:
-    """Free space on the disk of a directory."""
+    """The free and total bytes and inodes of a file system."""
 
     free_bytes: int
     total_bytes: int
@@ -62,7 +63,10 @@ class DiskSpace:
 
 @dataclass(frozen=True)
 class Ownership:
-    """Owner and mode of a file or directory."""
+    """Owner and mode of a file or directory.
+
+    :ivar ours: whether the current user is the owner.
+    """
 
     mode: int
     owner: str
@@ -75,7 +79,7 @@ class AppFacts:
 
     :ivar obstacle: why the app can't start as configured; empty if it can.
     :ivar fix: what to do about that.
-    :ivar packages: its dependencies.
+    :ivar packages: the names of the dependencies in its package.json.
     """
 
     obstacle: str = ""
@@ -85,13 +89,13 @@ class AppFacts:
 
 @dataclass(frozen=True)
 class UnitState:
-    """The systemd unit of the service.
+    """The state of ood's systemd unit.
 
     :ivar installed: whether it exists.
     :ivar active: its state, such as ``active`` or ``failed``.
-    :ivar enabled: whether it starts at boot.
+    :ivar enabled: systemd's ``UnitFileState``; ``enabled`` if the unit starts at boot.
     :ivar pid: its main process, which may not answer yet; 0 if there is none.
-    :ivar holds_sockets: whether systemd holds sockets for it.
+    :ivar holds_sockets: whether systemd keeps the service's listening sockets across restarts.
     """
 
     installed: bool
@@ -102,7 +106,13 @@ class UnitState:
 
 
 class ServiceAnswers(TypedDict, total=False):
-    """The service's responses to ``ood doctor``; a key is absent if its request has failed."""
+    """The service's responses to ``ood doctor``; a key is absent if its request has failed.
+
+    :ivar gaps: the data that backups omit.
+    :ivar connections: the apps' use of database connections.
+    :ivar confinement: the state of the sandbox.
+    :ivar addresses: the cluster's floating IPs.
+    """
 
     version: str
     settings: responses.Settings
@@ -121,17 +131,19 @@ class ServiceAnswers(TypedDict, total=False):
 class MachineFacts:
     """The facts about this server and its ood service that ``ood doctor`` checks.
 
+    :ivar home: the state directory.
+    :ivar root: whether the command runs as root.
     :ivar version: the installed version of ood.
     :ivar document: the configuration; None if it couldn't be read.
-    :ivar document_fault: why it couldn't.
+    :ivar document_fault: why the configuration couldn't be read.
     :ivar service_version: the running service's version; empty if none answers.
-    :ivar service_fault: why none answers.
+    :ivar service_fault: why the service doesn't answer.
     :ivar service_fix: what to do about that.
     :ivar forbidden: whether this user is denied access to the service, which may be running.
     :ivar service_pids: the service's processes, itself first.
     :ivar statuses: the apps' states, from the service.
-    :ivar problems: its list of problems.
-    :ivar cluster: its machines, from the service; empty if there are no others.
+    :ivar problems: the unresolved problems, from the service.
+    :ivar cluster: the cluster's members, from the service; None on a standalone server.
     :ivar floating: the cluster's floating IPs, from the service.
     :ivar certificates: the certificates, from the service.
     :ivar backups: the state of the backups, from the service; may be empty.
@@ -144,17 +156,19 @@ class MachineFacts:
     :ivar node: the path of node, and its version.
     :ivar npm: the path of npm; empty if there is none.
     :ivar ports: the service's ports, by their setting.
+    :ivar listeners: the process that listens on each TCP port.
     :ivar ufw: the output of ``ufw status verbose``.
-    :ivar ufw_rules: the rules in ufw's files that this doesn't show.
+    :ivar ufw_rules: ufw's before.rules and after.rules, which its status doesn't show.
     :ivar nftables: the kernel's ruleset, which includes that of firewalld.
     :ivar first_free_port: the lowest port that needs no privileges.
+    :ivar addresses: this server's IP addresses.
     :ivar names: the addresses of each public name; a string says why there are none.
-    :ivar disks: free space by its use.
+    :ivar disks: disk space by purpose, such as ``logs``.
     :ivar open_files: limit of open files of the service, or of this shell.
-    :ivar owned: the state directory's private files, by name.
+    :ivar owned: the owner and mode of the state directory's private files, by name.
     :ivar ktls: whether the kernel supports TLS.
-    :ivar ktls_at_boot: whether it will after the next boot.
-    :ivar ip_vs: whether it supports IPVS.
+    :ivar ktls_at_boot: whether the kernel's TLS module is loaded at boot.
+    :ivar ip_vs: whether the kernel supports IPVS.
     :ivar synchronised: whether the clock is synchronized; None if unknown.
     :ivar unit: the service's unit; None if systemd doesn't run.
     """

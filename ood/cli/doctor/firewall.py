@@ -25,7 +25,7 @@ Chains = Mapping[str, Sequence[Sequence[Mapping[str, Any]]]]
 
 
 def check_firewall(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that visitors can reach ood, or the web server in front of it."""
+    """Warn if ufw, firewalld or nftables blocks visitors on port 80 or 443."""
     ports = set(facts.ports.values())
     if facts.document is not None and facts.document.settings.listen == "loopback":
         ports = set(facts.listeners) if facts.document.settings.is_behind_web_server else set()

@@ -174,7 +174,7 @@ class _Member(msgspec.Struct):
 
 
 def local_machine(path: Path) -> Machine | None:
-    """Return this machine's cluster entry, or None if it isn't in a cluster."""
+    """Read this machine's entry from its cluster membership file; None if it is standalone."""
     try:
         return msgspec.json.decode(path.read_bytes(), type=_Member).machine  # noqa: TID251 - the service's file
     except (OSError, msgspec.DecodeError):
@@ -182,7 +182,10 @@ def local_machine(path: Path) -> Machine | None:
 
 
 def service_ports(document: Document, effective: responses.Settings | None) -> dict[str, int]:
-    """Return the service's ports: the actual ones, or those that it would choose."""
+    """Return the service's enabled HTTP, HTTPS and API ports, keyed by setting name.
+
+    :param effective: the running service's settings; if None, the ports come from ``document``.
+    """
     http, https = document.settings.ports(root=os.geteuid() == 0)
     ports = {
         "httpPort": effective["httpPort"] if effective else http,
@@ -207,7 +210,7 @@ def _service_pids(path: Path, api_listener: ListeningPort | None) -> tuple[int, 
 
 
 def process_tree(pid: int | None) -> tuple[int, ...]:
-    """Return a process and its descendants; none if it doesn't exist."""
+    """Return the PIDs of a process and its descendants; empty if it doesn't exist."""
     try:
         children = psutil.Process(pid).children(recursive=True) if pid else []
     except psutil.Error:
@@ -268,7 +271,7 @@ def _npm(runtime: NodeRuntime) -> str:
 
 
 def notify_program_faults(document: Document) -> dict[str, str]:
-    """Return why each notification program can't be run; empty if it can."""
+    """Map each notification program to the reason why it can't be run, or to ``""``."""
     programs = [target.command[0] for target in document.settings.notify if target.command]
     return {program: _obstacle(program) for program in programs}
 
@@ -416,7 +419,9 @@ def _read(path: str | Path) -> str:
 
 
 def loads_at_boot(module: str, root: Path = Path("/")) -> bool:
-    """Whether the kernel loads ``module`` at each boot.
+    """Whether a kernel module that is available now will also be available after a reboot.
+
+    A module that isn't listed in /proc/modules is assumed to be built in.
 
     :param root: the machine's root directory.
     """

@@ -26,7 +26,7 @@ KTLS_AT_BOOT = (
 
 
 def check_node(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that the apps have a Node, either system-wide or downloaded."""
+    """Report the system's Node.js version, and warn about apps on end-of-life versions."""
     yield from _end_of_life(facts)
     if facts.node is None:
         yield CheckResult(OK, "node", f"Node.js is not installed; {DOWNLOADED}")
@@ -67,7 +67,7 @@ def _end_of_life(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_kernel(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check for the kernel features that ood's performance depends on."""
+    """Check that the kernel supports TLS offload (kTLS) and, for the load balancer, IPVS."""
     services = bool(facts.document and facts.document.services)
     engine = facts.document.settings.balancer_engine if facts.document else "auto"
     if facts.ktls and (facts.ktls_at_boot or facts.unit is None):

@@ -28,7 +28,7 @@ WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "process
 
 
 def check_problems(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Report the service's list of problems."""
+    """Yield a failure or warning for each problem that the service's monitoring reports."""
     unusable = {
         certificate["name"]
         for certificate in facts.certificates
@@ -96,7 +96,7 @@ def check_unit(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_document(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that the configuration is readable."""
+    """Check that config.json is readable and valid."""
     if facts.document is not None:
         names = ", ".join(facts.document.apps) or "none yet"
         yield CheckResult(
@@ -170,7 +170,7 @@ def _is_service(facts: MachineFacts, holder: ListeningPort) -> bool:
 
 
 def check_privileges(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that ood has the privileges it needs, and no more."""
+    """Check that ood can run each app as its configured user, and warn of apps run as root."""
     if facts.root:
         yield CheckResult(OK, "user", "the service runs as root, so each app can have its own user")
         users = {one["name"]: one["user"] for one in facts.statuses}
@@ -220,7 +220,7 @@ def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[st
 
 
 def check_app_states(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that every started app responds."""
+    """Report started apps that are unhealthy, or need a restart to apply new settings."""
     common = _unused_error_pages(facts)
     unexplained = {
         status["name"] for status in apps_without_problems(facts.statuses, facts.problems)
@@ -290,7 +290,7 @@ def _check_audience(document: Document) -> Iterator[CheckResult]:
 
 
 def check_database_connections(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that no app uses nearly all the database connections that it may."""
+    """Warn about apps that are close to their limit of database connections."""
     for usage in facts.connections:
         if usage["used"] >= usage["limit"] * CONNECTIONS_SHARE:
             text = (

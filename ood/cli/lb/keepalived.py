@@ -127,7 +127,11 @@ def check_field_value(statement: Statement) -> str | float:
 
 
 def read_check(checker: Statement, inherited: Fields, imported: ImportedServices) -> Fields | None:
-    """Convert a keepalived checker, such as HTTP_GET, to a health check; None if unsupported."""
+    """Convert a keepalived checker, such as HTTP_GET, to a health check; None if unsupported.
+
+    :param inherited: health check fields set by the enclosing virtual and real server.
+    :param imported: collects notes about ignored lines.
+    """
     read = CHECKERS[checker.name]
     if read is None:
         imported.note(checker.line, f"{checker.name} ignored: not supported")
@@ -338,6 +342,8 @@ class VirtualServerParser:
     """Converts a ``virtual_server`` block of keepalived.conf to a balancer service.
 
     The block's settings are the defaults of its real servers.
+
+    :param imported: collects notes about ignored lines.
     """
 
     def __init__(self, imported: ImportedServices) -> None:

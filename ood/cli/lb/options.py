@@ -33,7 +33,7 @@ def combine_options(*decorators: Callable[[F], F]) -> Callable[[F], F]:
 
 
 def read_json(_: click.Context, parameter: click.Parameter, text: str | None) -> Any:
-    """Return the value of ``-j``: JSON, ``@FILE``, or ``-`` for standard input."""
+    """Parse the ``-j`` option, as a click callback: JSON text, ``@FILE``, or ``-`` for stdin."""
     if text is None:
         return None
     try:
@@ -46,7 +46,10 @@ def read_json(_: click.Context, parameter: click.Parameter, text: str | None) ->
 
 
 def port_callback(host: str) -> Callable[[click.Context, click.Parameter, int | None], int | None]:
-    """Return a callback for a port option that also accepts ``HOST:PORT`` in option ``host``."""
+    """Return a click callback that takes a missing port from a ``HOST:PORT`` address option.
+
+    :param host: the name of the address option, whose value is then reduced to the host.
+    """
 
     def port(context: click.Context, _: click.Parameter, value: int | None) -> int | None:
         match = ADDRESS_AND_PORT.fullmatch(context.params.get(host) or "")
@@ -295,7 +298,7 @@ def server_fields(given: Options) -> Options:
 
 
 def server_and_service(given: Options) -> tuple[str, str]:
-    """Return the IDs of the selected server and its service."""
+    """Pop the options that select a balancer's backend server; return its ID and its service's."""
     # with -O and -R a single argument is the server's id: the service needs none
     if given["host"] is not None and given["server"] is None:
         given["server"], given["service"] = given["service"], None

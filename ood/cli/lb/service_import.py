@@ -46,9 +46,13 @@ class NothingToImportError(OodError):
 def import_services(
     invocation: Invocation, file: str, imported: ImportedServices, *, dry_run: bool
 ) -> None:
-    """Add the services in ``file``, replacing any with the same id.
+    """Add services parsed from keepalived or ipvsadm to the load balancer.
 
-    :raises OodError: there are none, or they were refused; then nothing is changed.
+    Existing services with the same ID are replaced. Notes on skipped lines are printed first.
+
+    :param file: the name of the parsed file, used only in messages.
+    :param dry_run: only print the services as JSON.
+    :raises OodError: no service is usable, or the API refuses one; then nothing is changed.
     """
     for note in _notes(file, imported):
         invocation.output.remark(note)

@@ -37,7 +37,7 @@ def show_service_table(
     services: Sequence[responses.L4Service],
     draining: Sequence[responses.L4Draining] = (),
 ) -> None:
-    """Show services with their servers, and servers that are being drained."""
+    """Print the load balancer's services and backend servers, and any that are draining."""
     if output.json:
         output.value(services)
     elif not services:

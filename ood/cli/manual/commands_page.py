@@ -57,7 +57,10 @@ def _definitions(rows: Iterable[tuple[str, str]]) -> str:
 
 
 class MarkdownFormatter(click.HelpFormatter):
-    """Formats help as Markdown, without ``--help`` and the definitions in ``common``."""
+    """A click help formatter that writes Markdown for the manual's command reference.
+
+    :param common: ``(term, help)`` rows that are documented elsewhere, and omitted like ``--help``.
+    """
 
     def __init__(self, common: Iterable[tuple[str, str]]) -> None:
         super().__init__()

@@ -63,7 +63,7 @@ class UnreachableError(OodError):
 
 
 class UncertainCutoverError(OodError):
-    """ood exited during the cutover, so it is unknown which machine has the app."""
+    """ood failed at the final switch of a move, so it is unknown which server has the app."""
 
     code = "uncertain"
 
@@ -73,7 +73,7 @@ class MoveDestination:
     """The server to which an app is being moved.
 
     :ivar access: port and token of its API.
-    :ivar address: where visitors reach its apps.
+    :ivar address: the host name or IP address to which visitors are forwarded.
     """
 
     ssh: SshTunnel
@@ -85,6 +85,7 @@ async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> 
     """Move an app with its data to another server, showing the progress and the result.
 
     :raises OodError: the move failed, and the app stays where it was.
+    :raises UncertainCutoverError: the final switch failed, and either server may have the app.
     """
     from twisted.internet import reactor
 
@@ -102,7 +103,7 @@ class MoveParticipant:
     The move lasts on that server for as long as the response to the first request stays open.
 
     :param steps: shows progress.
-    :param host: the machine's name for ssh; empty for the local machine.
+    :param host: the destination's SSH host; empty for the source, which is the local machine.
     """
 
     def __init__(
@@ -370,6 +371,7 @@ def _name(status: responses.AppStatus) -> str:
 def check_reachable(address: str, target: responses.MoveState) -> str:
     """Connect to the web port of a move's destination; return the local IP address used.
 
+    :param target: the destination's response, which has its HTTP and HTTPS ports.
     :raises UnreachableError: the machine can't be reached from here.
     """
     port = target["httpPort"] or target["httpsPort"]
@@ -384,9 +386,13 @@ def check_reachable(address: str, target: responses.MoveState) -> str:
 
 
 def forwarding_upstream(address: str, target: responses.MoveState, name: str) -> str:
-    """Return the upstream to forward visitors to; HTTPS if the app has a trusted certificate.
+    """Return the upstream address through which a moved app's visitors reach its new server.
 
-    :param name: a name in the app's certificate; may be empty, or :data:`PASSTHROUGH`.
+    HTTPS is used if a test connection finds a trusted certificate there, and HTTP otherwise.
+
+    :param target: the new server's response, which has its HTTP and HTTPS ports.
+    :param name: a host name in the app's certificate; empty without one, or :data:`PASSTHROUGH` if
+        the app terminates TLS itself.
     """
     host = f"[{address}]" if ":" in address else address
     if name == PASSTHROUGH:

@@ -41,12 +41,15 @@ class TransferError(OodError):
 
 
 def full_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
-    """Return tar's arguments for the initial, full copy."""
+    """Return tar's arguments for sending the whole first snapshot of an app that is moving."""
     return f"--directory={state['directory']}", "."
 
 
 def incremental_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
-    """Return tar's arguments for an incremental copy."""
+    """Return tar's arguments for sending a moving app's changes since its first snapshot.
+
+    The list of unchanged files is sent too, so that the destination can link them.
+    """
     lists = state["lists"]
     names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")
     return f"--directory={state['directory']}", *names, f"--directory={lists}", UNCHANGED
@@ -55,7 +58,7 @@ def incremental_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
 async def send_files(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None:
     """Copy files into a directory on a remote server, with tar over SSH.
 
-    :param what: arguments of tar.
+    :param what: the arguments of ``tar --create`` that select the files.
     :raises TransferError: the transfer failed.
     """
     pipe = _Pipe([*CREATE, *what], tunnel.command(*EXTRACT, f"--directory={directory}"))

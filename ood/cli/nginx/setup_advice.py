@@ -33,6 +33,8 @@ def port_conflict_advice(
 
     Lines with commands are indented.
 
+    :param home: the state directory.
+    :param taken: the ports that are already in use.
     :param dump: the output of ``nginx -T``; empty if another program has the ports.
     """
     http = next(port for port in count(SPARE_PORTS[0]) if port not in taken)

@@ -87,10 +87,10 @@ _DUMP_STATE = re.compile(
 class ImportedApp:
     """An app converted from an entry of a PM2 ecosystem file or dump.
 
-    :ivar name: the app's name, adapted to host names.
-    :ivar values: arguments of ``ood init``.
-    :ivar notes: what was lost, or works differently.
-    :ivar changed: whether it was just added.
+    :ivar name: PM2's name, converted to a valid app name.
+    :ivar values: the app's ood settings.
+    :ivar notes: messages about PM2 settings that were dropped, or work differently.
+    :ivar changed: whether this import has created the app.
     """
 
     name: str
@@ -141,8 +141,8 @@ def convert_entry(
 
     :param base: the directory of relative paths.
     :param choice: the ``env_<choice>`` to merge into the environment.
-    :param cpus: for negative values of ``instances``.
-    :param find: finds programs.
+    :param cpus: the number of CPUs, from which a negative ``instances`` counts down.
+    :param find: looks up a program in PATH, given its name and the app's directory.
     """
     entry = normalize_entry(entry)
     is_dump = "pm_exec_path" in entry

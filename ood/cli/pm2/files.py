@@ -66,6 +66,9 @@ _ERROR = re.compile(r"\w*Error\b")
 def load_pm2_file(path: Path, node: str | None) -> Any:
     """Return the parsed content of a PM2 ecosystem file or dump.
 
+    JavaScript files, and JSON that doesn't parse, are executed with Node, as PM2 does.
+
+    :param node: the path of Node; None if it isn't installed.
     :raises InvalidError: the file can't be read.
     """
     try:
@@ -125,7 +128,7 @@ def app_entries(path: Path, plain: Any) -> list[Mapping[str, Any]]:
 
 
 def static_site_entries(static: object) -> list[dict[str, Any]]:
-    """Convert the key ``static`` of an ecosystem file to apps."""
+    """Convert the ``static`` section of a PM2 ecosystem file to ``pm2 serve`` entries."""
     servers = static if isinstance(static, list) else [static]
     return [_entry(server) for server in servers if isinstance(server, dict)]
 
@@ -147,7 +150,10 @@ def _entry(server: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def non_app_notes(plain: Any) -> list[str]:
-    """Return a note for each top-level key of a PM2 file that isn't imported."""
+    """Return a note for each top-level key of a PM2 file that isn't imported.
+
+    :param plain: the file's parsed content.
+    """
     if not isinstance(plain, dict) or "apps" not in plain:
         return []
     others = {"deploy": "not imported; use: ood deploy APP GIT-URL --ref REF"}

@@ -47,7 +47,7 @@ _NO_SCRIPTS = frozenset({"dlx", "exec", "node", "workspace", "workspaces", "x"})
 
 @dataclass(frozen=True)
 class PackageScript:
-    """A script of package.json.
+    """A call of a package.json script, such as ``npm run start``.
 
     :ivar runner: npm, pnpm or yarn.
     :ivar args: the script's arguments.

@@ -102,7 +102,10 @@ def _find_node() -> Path | None:
 
 
 def installation_stamp(package: Path) -> str:
-    """Return a string that identifies an installed ood by version and installation time."""
+    """Return a string that identifies an installed ood by version and installation time.
+
+    :param package: the directory of ood's Python package.
+    """
     files = (path for path in package.rglob("*") if path.suffix != ".pyc" and path.is_file())
     newest = max(path.stat().st_mtime for path in files)
     moment = datetime.fromtimestamp(newest, timezone.utc).isoformat(timespec="milliseconds")
@@ -114,13 +117,13 @@ class Machine:
     """The system paths and operations that ``ood install`` uses, which tests can replace.
 
     :ivar units: directory of the administrator's unit files.
-    :ivar packaged_units: directory of packaged unit files, which have lower precedence.
     :ivar marker: a path that exists only if systemd is running.
-    :ivar user: the current user.
-    :ivar bring_up: see :func:`~ood.cli.server.switchover.bring_up`.
-    :ivar modules: lists the modules that the kernel loads at boot.
-    :ivar package: ood's own files.
+    :ivar user: the current user's ID.
+    :ivar bring_up: starts or upgrades the service; see :func:`~ood.cli.server.switchover.bring_up`.
+    :ivar modules: ood's file in modules-load.d, which loads kernel modules at boot.
+    :ivar package: the directory of ood's Python package.
     :ivar listeners: returns the listening process for each TCP port.
+    :ivar packaged_units: directory of packaged unit files, which have lower precedence.
     :ivar policies: directory of polkit's rules.
     """
 
@@ -257,7 +260,10 @@ def _check_ports(output: Output, home: Path, document: Document, machine: Machin
 
 
 def install(invocation: Invocation, machine: Machine) -> None:
-    """Write, enable and start the service's unit."""
+    """Install ood as a systemd service, and start it or upgrade the running one.
+
+    Also creates the proxy processes' user, writes polkit rules, and loads the kernel's TLS module.
+    """
     home = Path(invocation.home).expanduser().absolute() if invocation.home else SYSTEM_HOME
     invocation.require_local("install")
     _check(machine, "ood install", home)
@@ -326,12 +332,12 @@ def _write_policies(machine: Machine) -> None:
 
 
 def keep_node(unit: str, home: Path) -> None:
-    """Preserve the Node that an earlier unit used, if the packaged service wouldn't find it.
+    """Link or copy an earlier installation's Node into the state directory ``home``.
 
-    Apps ran on what that service found in its PATH, or on the wheel beside its ood. The package's
-    service has another PATH and another directory, and the earlier ood may be deleted.
+    This is for switching to the Debian package, whose service searches neither the earlier PATH nor
+    the earlier virtual environment, which may be deleted. Does nothing if the system has Node.
 
-    :param unit: the earlier unit's text.
+    :param unit: the text of the earlier systemd unit.
     """
     kept = home / NODES_DIRECTORY / SYSTEM
     if kept.exists() or shutil.which("node", path=SYSTEM_PATH):

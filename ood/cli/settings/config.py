@@ -260,7 +260,10 @@ async def set_config(
 ) -> None:
     """Change an app's or the service's settings atomically, and print the new values.
 
+    :param app: None for the service's settings.
+    :param changes: new values by key; None resets a setting.
     :param secret: keys whose values must not be shown.
+    :param overwrite: change ``machines`` even if the app then runs without its persistent files.
     """
     client, output = session.client, session.output
     body = {**changes, "overwrite": True} if overwrite else dict(changes)
@@ -457,7 +460,11 @@ def show_app_trouble(session: CommandContext, status: responses.AppStatus) -> No
 
 
 async def export_config(session: CommandContext, app: str, file: str) -> None:
-    """Write an app's settings to ``file``, omitting secrets and machine-specific keys."""
+    """Write an app's settings to ``file``, omitting secrets and machine-specific keys.
+
+    Only values that differ from the defaults are written. An existing file is kept with the suffix
+    ``~``; ``-`` is standard output.
+    """
     from ood.model.project_config import export_project_config
 
     configuration = await session.client.ask(routes.get_app_config(app))

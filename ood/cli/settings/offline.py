@@ -28,8 +28,9 @@ LOCK_PAUSE_SECONDS = 0.1
 def change_settings(path: Path, changes: Mapping[str, Any], fault: OodError) -> dict[str, Any]:
     """Change a stopped service's settings atomically in config.json; return the new settings.
 
-    :param fault: why the service couldn't be asked; raised if it runs after all, or if the state
-        directory belongs to another user, whose service couldn't read the file.
+    :param path: the state directory.
+    :param fault: the error from connecting to the service. It is re-raised if the service runs
+        after all, or if the directory belongs to another user, who couldn't read the new file.
     :raises OodError: a change is invalid, or can't be written.
     """
     try:

@@ -69,7 +69,10 @@ def show_app_details(
     problems: Sequence[responses.Problem] = (),
     storage: responses.AppStorage | None = None,
 ) -> None:
-    """Show one app in detail."""
+    """Print the output of ``ood status APP``: details, disk usage, workers and warnings.
+
+    :param problems: problems that are printed separately, and so not repeated as warnings.
+    """
     output.sentence(one_line_status(app))
     usage = storage_details(storage, wall_time()) if storage else ()
     for label, text in (*app_details(app), *usage):
@@ -239,7 +242,7 @@ def has_backup_problem(problems: Sequence[responses.Problem]) -> bool:
 def backups_failing(
     status: responses.BackupStatus, problems: Sequence[responses.Problem] = ()
 ) -> bool:
-    """Whether backups that the user enabled are failing or overdue, and no problem says so."""
+    """Whether enabled backups are failing or overdue, and ``problems`` doesn't report that."""
     failing = bool(status["wanted"]) and status["state"] in FAILING_STATES
     return failing and not has_backup_problem(problems)
 

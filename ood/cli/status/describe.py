@@ -143,9 +143,9 @@ def one_line_status(app: responses.AppStatus) -> str:
 
 
 def is_healthy(app: responses.AppStatus, problems: Sequence[responses.Problem] = ()) -> bool:
-    """Whether a started app has all its workers online and is fully reachable.
+    """Whether an app is fully reachable (online or asleep), or was stopped on purpose.
 
-    :param problems: trouble that these already report is ignored.
+    :param problems: known problems; warnings that merely repeat them are ignored.
     """
     if not app["running"]:
         return True
@@ -203,7 +203,10 @@ def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) ->
 def grouped_remarks(
     apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem] = ()
 ) -> Iterable[str]:
-    """Yield each distinct remark once, with the names of the affected apps."""
+    """Yield each of the apps' warnings once, prefixed with the names of the affected apps.
+
+    :param problems: known problems; warnings that merely repeat them are omitted.
+    """
     apps_by_text: dict[str, list[str]] = {}
     for app in apps:
         for text in dict.fromkeys(app_remarks(app, problems)):
@@ -258,7 +261,7 @@ def _fails_to_start(app: responses.AppStatus) -> bool:
 
 
 def job_details(app: responses.AppStatus) -> list[tuple[str, str]]:
-    """Return a job's properties with labels; empty for other apps."""
+    """Return ``(label, text)`` rows about a job's schedule and runs; empty for other apps."""
     job = app.get("job")
     if job is None:
         return []
@@ -270,7 +273,7 @@ def job_details(app: responses.AppStatus) -> list[tuple[str, str]]:
 
 
 def job_sentence(app: responses.AppStatus | responses.TaskStatus) -> str:
-    """Describe a job's state, without its name."""
+    """Describe a cron job's state or its last and next run, as text to follow its name."""
     job = app.get("job")
     if job is None or not app["running"]:
         return f"is {app['state']}"

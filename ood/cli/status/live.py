@@ -29,9 +29,9 @@ class ReceivedStatus(NamedTuple):
 def apply_status_change(
     apps: Mapping[str, ReceivedStatus], change: responses.StatusChange, now: float
 ) -> dict[str, ReceivedStatus]:
-    """Apply a change from the service to ``apps``.
+    """Return the apps' statuses, updated with a full or partial status event from the service.
 
-    :param now: stored with reported uptimes, which increase from then on.
+    :param now: the time of receipt in seconds, from which workers' uptimes are extrapolated.
     """
     kept = {} if change["full"] else dict(apps)
     for name in change["removed"]:
@@ -51,7 +51,7 @@ def apply_status_change(
 def with_current_uptimes(
     apps: Mapping[str, ReceivedStatus], now: float
 ) -> list[responses.AppStatus]:
-    """Return the apps by name, with uptimes as of ``now``."""
+    """Return the apps' statuses sorted by name, with workers' uptimes advanced to ``now``."""
     return [
         {**app, "workers": [_aged(worker, now - received) for worker in app["workers"]]}
         for _, (app, received) in sorted(apps.items())

@@ -33,10 +33,10 @@ class LogFilter:
 
     :ivar since: earliest time, in the format of log lines.
     :ivar until: latest time.
-    :ivar stream: only this stream.
-    :ivar worker: only this worker.
-    :ivar pattern: found anywhere in the line.
-    :ivar invert: select the lines that don't match instead.
+    :ivar stream: only this stream, such as ``out``, ``err`` or ``access``.
+    :ivar worker: only the worker with this instance number.
+    :ivar pattern: must match somewhere in the line's text.
+    :ivar invert: select the lines that don't match ``pattern`` instead.
     """
 
     since: str = ""
@@ -110,7 +110,12 @@ def _matching(raw: Iterable[bytes], wanted: LogFilter) -> Iterator[responses.Log
 def last_matching_lines(
     home: Path, app: str, wanted: LogFilter, count: int
 ) -> list[responses.LogLine]:
-    """Return the last ``count`` matching log lines, however far back they are."""
+    """Return the last ``count`` matching lines of an app's log files, including rotated ones.
+
+    Files that can't be read are skipped.
+
+    :param home: the state directory.
+    """
     file = _file(home, app, wanted)
     found: list[responses.LogLine] = []
     for path in (file.path, *_recent(file, wanted.since)):
@@ -127,6 +132,8 @@ def all_matching_lines(
     """Yield all matching log lines with their apps, in order of time.
 
     Only one line of each app is in memory at a time.
+
+    :param home: the state directory.
     """
     files = [(app, _file(home, app, wanted)) for app in apps]
     each = [_forward(app, file, wanted) for app, file in files]

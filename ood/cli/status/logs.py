@@ -43,10 +43,10 @@ LOG_COLOURS = {"err": "red", "ood": "yellow"}
 class LogOptions:
     """The parsed options of ``ood log``.
 
-    :ivar app: only this app; None: all.
-    :ivar lines: number of lines; None: all since a given time, otherwise a screenful.
+    :ivar app: the app whose log is shown; None for all apps.
+    :ivar lines: how many lines to show; None for all since ``--since``, or else a screenful.
     :ivar follow: whether to wait for new lines.
-    :ivar conditions: conditions for lines.
+    :ivar conditions: the filter that lines must match.
     """
 
     app: str | None
@@ -187,6 +187,7 @@ def origin_of(line: responses.LogLine) -> str:
 def parse_moment(option: str, text: str, now: datetime) -> str:
     """Convert a ``--since`` or ``--until`` value, such as ``2h``, to an RFC 3339 timestamp.
 
+    :param option: the option's name, for the error message.
     :param now: the current time, in the default time zone.
     :raises click.BadParameter: the time is invalid.
     """

@@ -63,11 +63,12 @@ HELP = "↑ ↓ app    ← → log stream    q quit"
 class MonitView:
     """The state and rendering of the ``ood monit`` screen, without I/O.
 
-    :ivar apps: all apps, by name.
-    :ivar warning: why their state may be outdated.
+    :ivar apps: the statuses of all apps, sorted by name.
+    :ivar warning: why the statuses may be outdated; normally empty.
     :ivar cluster: the cluster's members and quorum.
     :ivar selected: name of the app whose log is shown.
-    :ivar log: its last lines.
+    :ivar stream: the log stream that is shown; None for all.
+    :ivar log: the selected app's latest log lines.
     """
 
     apps: list[responses.AppStatus] = field(default_factory=list)

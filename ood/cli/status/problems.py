@@ -34,7 +34,7 @@ def any_unsilenced(problems: Iterable[responses.Problem]) -> bool:
 
 
 def is_reported(text: str, problems: Iterable[responses.Problem]) -> bool:
-    """Whether a problem's cause already says ``text``."""
+    """Whether the warning ``text`` already appears in the cause of one of ``problems``."""
     return any(text in problem["cause"] for problem in problems)
 
 
@@ -45,7 +45,7 @@ def cause_of(problem: responses.Problem) -> str:
 
 
 def show_problems(output: Output, problems: Sequence[responses.Problem]) -> None:
-    """Show problems, each with its command on a line of its own."""
+    """Print each problem with its age, its cause and the suggested command."""
     for problem in problems:
         until = problem["silencedUntil"]
         silenced = f", silenced until {format_time(until)}" if until else ""

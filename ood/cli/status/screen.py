@@ -54,7 +54,7 @@ class NoTerminalError(OodError):
 
 
 def parse_keystrokes(data: bytes) -> list[str]:
-    """Translate keystrokes to actions, ignoring unknown keys."""
+    """Translate terminal input to actions such as ``up`` or ``quit``, ignoring unknown keys."""
     found = []
     while data:
         length = 3 if data[:2] in {b"\x1b[", b"\x1bO"} else 1

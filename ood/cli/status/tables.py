@@ -54,7 +54,7 @@ VIA_LABELS = {"guard": "preload"}
 
 
 class ClusterState(TypedDict, total=False):
-    """The fields that a cluster adds to the list of apps; empty on a standalone server."""
+    """A cluster's members, and whether it has quorum; empty on a standalone server."""
 
     machines: list[responses.ClusterMachine]
     majority: bool
@@ -80,7 +80,7 @@ def app_rows(app: responses.AppStatus, *, repeat: bool) -> Iterable[list[str]]:
 
 
 def worker_rows(app: responses.AppStatus) -> tuple[list[str], list[list[str]]]:
-    """Return the non-empty columns, and a row for each worker."""
+    """Return the headers and rows of an app's table of workers, without empty columns."""
     all_cells = [worker_cells(worker) for worker in app["workers"]]
     columns = [name for name in WORKER_COLUMNS if any(one[name] for one in all_cells)]
     return columns, [[one[name] for name in columns] for one in all_cells]

@@ -59,7 +59,7 @@ async def _lines(session: CommandContext, names: Sequence[str]) -> None:
 
 
 def draw_status(apps: LiveApps, width: int, height: int) -> RenderableType:
-    """Render one app in detail, or a table of all."""
+    """Render the screen of ``ood status --watch``: one app in detail, or a table of several."""
     found = apps.statuses()
     warnings = [escape_controls(cause_of(problem)) for problem in apps.problems]
     warnings += [escape_controls(text) for text in grouped_remarks(found, apps.problems)]
