@@ -41,7 +41,7 @@ from ood.model.plan import NONE
 def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildFacts]:
     """Detect how a project is installed and built.
 
-    :return: its files as they will be after the planned edits, and the facts about its build.
+    :return: the project's files with ood's planned edits applied, and the facts about its build.
     """
     editor = SourceEditor(files, request)
     editor.prepare_tree()

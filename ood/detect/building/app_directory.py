@@ -27,7 +27,10 @@ _DEEPER = ("*/*", "*/*/*")
 
 
 def app_directory(root: Project, detectors: Sequence[IDetector], answer: str) -> str | Question:
-    """Return the app's directory in a repository, or a question if the user has to choose."""
+    """Return the app's directory in a repository, or a question if the user has to choose.
+
+    :param answer: the directory that the user has specified; empty to detect it.
+    """
     answer = answer.strip("/")
     if answer and not root.has_directory(answer):
         candidates = _app_directories(root, detectors)
@@ -113,7 +116,10 @@ def _has_start(root: Project) -> bool:
 
 
 def nested_api_directory(root: Project, detectors: Sequence[IDetector]) -> str:
-    """Return the package of a server with a database, if the root has only its front end."""
+    """Return the subdirectory of the back end, if the repository's root is only a front end.
+
+    The result is empty unless there is exactly one such server, and it uses a database.
+    """
     below = [name for name in SERVER_DIRECTORIES if name in workspaces.standalone_packages(root)]
     if len(below) != 1 or not frontends.is_frontend(root, detectors):
         return ""

@@ -39,7 +39,7 @@ _PAGES = (
 def find_frontend_with_api(
     root: Project, directories: Sequence[str], detectors: Sequence[IDetector]
 ) -> FrontendWithApi | None:
-    """Return the app formed by two packages; None unless they are a front end and its API."""
+    """Recognize two packages as a server-rendered front end and its API; else return None."""
     projects = [Project(root.files, one) for one in directories]
     apis = [one for one in projects if frontends.is_api(one, detectors)]
     pages = [one for one in projects if one not in apis and _renders(one)]
@@ -97,7 +97,10 @@ def _all_code(server: Project) -> list[SourceFile]:
 
 
 def strips_prefix(pages: Project, server: Project) -> bool:
-    """Whether a front end's development proxy strips ``/api`` for a server that lacks it."""
+    """Whether a front end's development proxy strips ``/api``, which its server doesn't expect.
+
+    :param pages: the front end's package.
+    """
     for file in frontends.bundler_files(pages):
         rewrites = [[node.text for node in call.arguments] for call in file.calls("replace")]
         for table in file.properties("pathRewrite"):
@@ -113,6 +116,8 @@ def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
 
     A port is the server's if the server or the development proxy names it. If the front end calls
     none of these, a port counts if the server has the path that is called there.
+
+    :param pages: the front end's package.
     """
     urls = [*dict.fromkeys(_local_urls(pages, server))][:CALLS_MAX]
     if not urls:
@@ -161,6 +166,8 @@ def api_url_defaults(pages: Project) -> dict[str, str]:
 
     A variable without an example, which the code puts before ``/api``, defaults to the empty
     string; otherwise URLs would begin with "undefined".
+
+    :param pages: the front end's package.
     """
     code, own = [*browser_files(pages, nested=False)], file_variables(pages)
     readers = (script_of(file) for file in code if _API_VARIABLE.search(file.text))
@@ -176,7 +183,11 @@ def api_url_defaults(pages: Project) -> dict[str, str]:
 
 
 def api_use(pages: Project, with_api: FrontendWithApi | None) -> ApiUse:
-    """Return the variables and paths by which a server-rendered front end calls its API."""
+    """Return the variables and paths by which a server-rendered front end calls its API.
+
+    :param pages: the front end's package.
+    :param with_api: the detected pair of front end and API, which lists the API's paths.
+    """
     paths = tuple(path for path in (with_api.paths if with_api else ()) if path != API_PREFIX)
     public = {
         f"NUXT_PUBLIC_{_CAPITAL.sub('_', key).upper()}": string.name

@@ -15,7 +15,10 @@ _SCRIPT_TAG = re.compile(r"</?script\b[^>]{0,500}>")
 
 
 def browser_files(project: Project, *, nested: bool) -> Iterator[SourceFile]:
-    """Yield a project's scripts and its HTML, Vue and Svelte files, including static ones."""
+    """Yield a project's scripts and its HTML, Vue and Svelte files, including static ones.
+
+    :param nested: whether to include subdirectories that have their own package.json.
+    """
     index = index_of(project, nested=nested)
     places = (f"{top}/{rest}" for top in ("public", "static", "assets") for rest in ("*", "*/*"))
     static = (path for place in places for path in project.matching(place))

@@ -86,10 +86,12 @@ _YAML_SCRIPT = re.compile(r"""\bscript:\s*["']?([\w./@-]+)""")
 
 @dataclass(frozen=True)
 class StartTarget:
-    """The program or files that a command starts.
+    """The server or static site that a project's start command runs.
 
-    :ivar serving: the server or files; None if the framework decides that, or if nothing serves.
-    :ivar plain: whether it is a file that Node runs, which is certainly the developer's choice.
+    :ivar serving: None if the command serves nothing for production, as with a development server.
+    :ivar plain: whether the command is explicit, like ``node FILE``, and so overrides the
+        framework's default.
+    :ivar evidence: the file or script that declares the command.
     """
 
     serving: Serving | None
@@ -135,7 +137,10 @@ def _words(command: str) -> list[str]:
 
 
 def start_of_script(project: Project, name: str, depth: int = 0) -> StartTarget:
-    """Return the program that a script in package.json starts."""
+    """Return the program that a script in package.json starts.
+
+    :param depth: the nesting level so far, which limits recursion through scripts.
+    """
     command = project.scripts.get(name, "").strip()
     if not command or depth > DEPTH_MAX:
         return NOTHING
@@ -152,7 +157,7 @@ def start_of_script(project: Project, name: str, depth: int = 0) -> StartTarget:
 def without_builds(project: Project, command: str) -> str:
     """Return a start command without the steps that install or build, if it has any.
 
-    A release has their results already, and they are read-only.
+    Those steps run at deployment instead, because a release is read-only.
     """
     *before, last = [part.strip() for part in _STEP.findall(command)] or [""]
     if expand_command(project, command).count("&&") > STEPS_MAX:
@@ -185,7 +190,10 @@ def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:
 
 
 def start_of_command(project: Project, command: str, depth: int = 0) -> StartTarget | None:
-    """Return the program that a command starts; None if only a shell can tell."""
+    """Return the program that a command starts; None if only a shell can tell.
+
+    :param depth: the nesting level so far, which limits recursion through scripts.
+    """
     *before, last = (part.strip() for part in command.split("&&"))
     env, words = _unwrapped(_words(last))
     if not words or not _builds(project, "&&".join(before)):
@@ -350,7 +358,10 @@ def _files(program: str, rest: list[str]) -> StartTarget | None:
 
 
 def start_of_node_call(project: Project, words: list[str]) -> StartTarget | None:
-    """Return the script that ``node WORDS`` starts; None if the words are ambiguous."""
+    """Return the script that ``node WORDS`` starts; None if the words are ambiguous.
+
+    ``--watch`` and missing env files are dropped, and a TypeScript loader is added if needed.
+    """
     call = parse_node_call([word for word in words if word != "--watch"])
     if call is None:
         return None

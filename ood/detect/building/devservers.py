@@ -55,7 +55,7 @@ _PREVIEWS = frozenset({"vite", "astro", "gatsby", "docusaurus", "vitepress"})
 
 
 def is_development(program: str, rest: list[str]) -> bool:
-    """Whether a program with these arguments is a development server."""
+    """Whether ``program`` with the arguments ``rest`` is a development server or tool."""
     if program in _ALWAYS_DEVELOPMENT:
         return True
     if program in _PREVIEWS and rest[:1] in (["preview"], ["serve"]):

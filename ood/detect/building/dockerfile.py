@@ -31,12 +31,12 @@ class DockerStage:
 
     :ivar entrypoint: run with ``command`` as its arguments; empty without one.
     :ivar env: variables that are valid outside of the container, too.
-    :ivar paths: variables with absolute paths in the container.
-    :ivar volumes: the directories with its data.
+    :ivar paths: the variables whose values are absolute paths in the container.
+    :ivar volumes: the directories declared with ``VOLUME``.
     :ivar directory: its working directory.
     :ivar copies: files copied from other stages, as source and target paths relative to each
         stage's working directory.
-    :ivar builds: arguments for the package manager that build it, those of other stages included.
+    :ivar builds: the package manager's arguments for each build command, in any stage.
     :ivar scripts: the scripts of package.json that any stage runs without changing its directory.
     """
 
@@ -56,7 +56,7 @@ class DockerStage:
 
 
 def parse_dockerfile(text: str) -> DockerStage:
-    """Parse the last stage of a Dockerfile."""
+    """Parse a Dockerfile; return its last stage, with the build commands of all stages."""
     stages: dict[str, DockerStage] = {}
     builds: list[tuple[str, ...]] = []
     scripts: list[str] = []

@@ -31,8 +31,11 @@ COMMAND_FILE = "ood-start.sh"
 class SourceEdit(msgspec.Struct, frozen=True, kw_only=True):
     """A change that ood makes to a project's files before anything is installed.
 
-    :ivar summary: says what changes, before the names of the files.
-    :ivar files: their new content.
+    :ivar name: identifies the edit in the plan and in the ``skipDetected`` setting.
+    :ivar summary: a phrase to put before the file names, such as ``create an empty``.
+    :ivar files: the new content, by path.
+    :ivar evidence: the file or setting that calls for the edit.
+    :ivar basis: whether the need is declared by the project, or inferred.
     """
 
     name: str
@@ -45,10 +48,13 @@ class SourceEdit(msgspec.Struct, frozen=True, kw_only=True):
 class BuildRecipe(msgspec.Struct, frozen=True, kw_only=True):
     """The package manager and commands that install and build one package.
 
-    See :class:`~ood.detect.core.plan.BuildPlan` for the other fields.
+    Directories are relative to the root of the source code.
 
-    :ivar members: the packages of its workspace.
-    :ivar fallback: the recipe by another lock file, in case this one's is outdated.
+    :ivar base: the directory to install in: the workspace's root, or the package's own.
+    :ivar members: the directories of the workspace's packages.
+    :ivar manager: None if there is nothing to install.
+    :ivar whole: whether development dependencies are needed even without a build.
+    :ivar fallback: a recipe that uses another lock file, in case the first is outdated.
     """
 
     directory: str = ""
@@ -64,7 +70,7 @@ class BuildRecipe(msgspec.Struct, frozen=True, kw_only=True):
 class LocalhostCall(msgspec.Struct, frozen=True, kw_only=True):
     """A port on localhost that a front end's code calls, and the file that does so.
 
-    :ivar is_own: whether that is the app's server, on its developer's machine.
+    :ivar is_own: whether the app's own server listens on that port during development.
     """
 
     port: int
@@ -75,8 +81,9 @@ class LocalhostCall(msgspec.Struct, frozen=True, kw_only=True):
 class Frontend(msgspec.Struct, frozen=True, kw_only=True):
     """A front end that is built separately from its server.
 
-    :ivar variables: those for the API's address, with their values for developers.
-    :ivar strips_prefix: whether its development proxy removes ``/api``, unknown to the server.
+    :ivar variables: the environment variables for the API's URL, with their development values.
+    :ivar strips_prefix: whether the development proxy removes ``/api``, which the server doesn't
+        expect.
     """
 
     recipe: BuildRecipe
@@ -87,10 +94,10 @@ class Frontend(msgspec.Struct, frozen=True, kw_only=True):
 class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
     """The variables and paths by which a server-rendered front end calls a separate API app.
 
-    :ivar variables: as in :class:`Frontend`.
+    :ivar variables: the environment variables for the API's URL, with their development values.
     :ivar nuxt_variables: the same for Nuxt's public runtime configuration; None without Nuxt.
     :ivar paths: the API's paths outside of ``/api``.
-    :ivar pages: those of them that are pages, too.
+    :ivar pages: the entries of ``paths`` for which the front end also has a page.
     """
 
     variables: Mapping[str, str] = {}
@@ -102,9 +109,10 @@ class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
 class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
     """A cron job or background worker declared in a Procfile, app.json or vercel.json.
 
-    :ivar name: empty if it has none.
+    :ivar name: empty if the declaration gives none.
+    :ivar evidence: the file that declares the process.
     :ivar script: the file or script that its command runs, if that is known.
-    :ivar schedule: empty unless it is a job.
+    :ivar schedule: a cron expression; empty for a background worker.
     """
 
     name: str
@@ -119,6 +127,10 @@ class ExampleFile(msgspec.Struct, frozen=True, kw_only=True):
     """A missing configuration file, and the example of it that the project ships.
 
     Both paths are relative to the app's directory.
+
+    :ivar example: the existing file, such as ``config.example.json``.
+    :ivar path: the missing file, such as ``config.json``.
+    :ivar is_required: whether the app's code appears to need the file to start.
     """
 
     example: str
@@ -131,10 +143,15 @@ class ServingFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     It has a ``server``, a ``site``, a ``question`` for the user, or none of them.
 
-    :ivar copies: relative to the app's directory.
-    :ivar prune: whether it runs without development dependencies.
-    :ivar pages: the directory of built pages that the server doesn't send.
-    :ivar handed_pages: built pages that belong in a directory which the server publishes.
+    :ivar start: the script and interpreter of ``server``.
+    :ivar title: the framework's display name, such as ``Next.js``.
+    :ivar evidence: the file that declares the start command, if any.
+    :ivar basis: whether the start is declared by the project, or inferred.
+    :ivar copies: files to copy after the build, relative to the app's directory.
+    :ivar prune: whether the app runs without development dependencies.
+    :ivar pages: the directory of a built front end that ood has to serve itself.
+    :ivar handed_pages: a built front end to copy into the server's static directory.
+    :ivar examples: configuration files that exist only as examples.
     :ivar needs_md4: whether a package uses a hash that OpenSSL 3 has disabled.
     """
 
@@ -157,14 +174,17 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     """The findings of the source analysis on how a project is installed and built.
 
     :ivar directory: the app's directory.
-    :ivar base: that of its workspace.
+    :ivar base: the directory to install in: the workspace's root, or the app's own.
     :ivar command_directory: where ``buildCommand`` runs.
-    :ivar lacking: a runtime that isn't installed, such as Bun.
-    :ivar is_built: whether the program that settings name needs no build.
-    :ivar expected: the start, as far as the sources tell.
-    :ivar unshown_frontend: the directory of pages that an app without a home page may lack.
-    :ivar plugin_directories: those into which the app installs programs.
-    :ivar generated: source files that the app writes at its start, with the evidence.
+    :ivar question: a choice that the user must make first; the other fields are then unset.
+    :ivar lacking: a required runtime that isn't installed, such as Bun.
+    :ivar is_built: whether the configured start script can run without a build.
+    :ivar local_calls: the localhost ports that the front end's code calls.
+    :ivar api: how the app calls its API, if that is a separate app.
+    :ivar expected: how the app will be served, as far as is known before the build.
+    :ivar unshown_frontend: a likely front end's directory, to suggest if the app has no home page.
+    :ivar plugin_directories: directories into which the running app installs programs.
+    :ivar generated: maps source files that the app writes at startup to where that is configured.
     :ivar unused_commands: declared commands that ood doesn't run, by their file.
     """
 

@@ -53,7 +53,11 @@ _BUILT = re.compile(r"^(?:dist|build|lib|out)/(?:src/)?")
 
 
 def frontend_builds(root: Project, project: Project) -> Iterator[BuildCommand]:
-    """Yield the commands that install and build the front ends which a server serves."""
+    """Yield the commands that install and build the front ends which a server serves.
+
+    :param root: the whole repository.
+    :param project: the server's package.
+    """
     for directory in served_by(root, project):
         pages = Project(root.files, directory)
         is_nuxt = pages.uses("nuxt") and "generate" in pages.scripts  # its build is a server
@@ -66,7 +70,9 @@ def frontend_builds(root: Project, project: Project) -> Iterator[BuildCommand]:
 def served_by(root: Project, project: Project, among: Sequence[str] | None = None) -> list[str]:
     """Return the directories of front ends that a server serves but doesn't build itself.
 
-    :param among: their directories; by default those outside of a workspace.
+    :param root: the whole repository.
+    :param project: the server's package.
+    :param among: candidate directories; by default the nested packages, unless in a workspace.
     """
     own = workspaces.expand_scripts(project, *BUILDING)
     return [
@@ -140,7 +146,7 @@ def _is_buildable(project: Project) -> bool:
 
 
 def separate_frontend(root: Project, server: Project, detectors: Sequence[IDetector]) -> str:
-    """Return the directory of a front end whose pages the server doesn't send itself.
+    """Return the directory of a front end beside an API server that doesn't serve it.
 
     :return: empty if there is none, or if it could be one of several.
     """
@@ -177,9 +183,9 @@ def _has_pages(server: Project, detectors: Sequence[IDetector]) -> bool:
 def unserved_frontend_directory(
     project: Project, server: Server, detectors: Sequence[IDetector]
 ) -> str:
-    """Return the directory of built pages in a server's own package that it doesn't send.
+    """Return the directory of a front end that a server's package builds, but doesn't serve.
 
-    :return: relative to the root; empty if there is none.
+    :return: a path relative to the repository's root; empty if there is none.
     """
     detector = detector_of(project, detectors)
     found = detector.results(project) if detector is not None else iter(())
@@ -200,7 +206,11 @@ def _may_send_files(file: SourceFile) -> bool:
 
 
 def sibling_pages_directory(root: Project, server: Project) -> str:
-    """Return the directory of another package's built pages; empty unless there is just one."""
+    """Return the ``dist`` or ``build`` directory with an index.html in another package.
+
+    :param server: the package to leave out.
+    :return: empty unless there is exactly one such directory.
+    """
     others = (one for one in workspaces.packages(root) if one != server.directory)
     candidates = (f"{one}/{out}" for one in others for out in ("dist", "build"))
     found = [one for one in candidates if root.has(f"{one}/index.html")]
@@ -212,8 +222,8 @@ def missing_static_directory(project: Project, server: Server) -> tuple[str, boo
 
     A Dockerfile or a developer's script copies the built front end there.
 
-    :return: its path from the root, empty if there is none; and whether the server sends the start
-        page for the paths of the browser's router itself.
+    :return: the path from the repository's root, empty if there is none; and whether the server
+        itself falls back to index.html for client-side routes.
     """
     for file in index_of(project).loaded(server.script):
         pages = [path_in(page.passed_to or page) for page in file.strings(_INDEX_PAGE)]

@@ -20,7 +20,10 @@ Names = Callable[[str], Sequence[str]]
 
 
 def corrected_imports(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield the path and corrected text of each file whose imports have the wrong case."""
+    """Yield the path and corrected text of each file whose imports have the wrong case.
+
+    Scripts with a ``#!`` line are skipped, as are files beyond :data:`CHARACTERS_MAX` in total.
+    """
     names, left = cache(project.names), CHARACTERS_MAX
     for file in browser_files(project, nested=True):
         correct, text = partial(_corrected, names, posixpath.dirname(file.path)), file.text

@@ -38,8 +38,8 @@ LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "p
 class InstallArguments:
     """The command-line arguments with which a package manager installs dependencies.
 
-    :ivar everything: install everything in the lock file.
-    :ivar production: install without development dependencies.
+    :ivar everything: arguments that install all packages in the lock file.
+    :ivar production: arguments that leave out development dependencies.
     :ivar unlocked: argument replacements that apply if the lock file is missing or outdated.
     """
 
@@ -99,7 +99,7 @@ def manager_of(project: Project, programs: Collection[str] = ()) -> PackageManag
     """Return the project's package manager; None if it has no package.json.
 
     :param project: the root of the sources, where lock files are.
-    :param programs: installed managers, which decide if nothing else does.
+    :param programs: the installed programs; Bun's lock file is ignored unless Bun is among them.
     """
     if not project.has("package.json"):
         return None

@@ -94,7 +94,8 @@ def find_results(
 ) -> Iterator[Result]:
     """Yield the ways to serve the project in its current state, likeliest first.
 
-    :param conventions: whether they beat a command of the project that isn't a plain call of Node.
+    :param conventions: prefer the framework's default to the project's own start command, unless
+        that runs Node directly. Earlier versions of ood did so.
     """
     for result in _results(project, detector_of(project, detectors), conventions=conventions):
         yield replace(result, prune=result.prune and is_prunable(project, result.serving))
@@ -237,7 +238,10 @@ def started_file(project: Project) -> Serving | None:
 
 
 def missing_runtime(project: Project, programs: Collection[str]) -> str:
-    """Return "Bun" or "Deno" if the project needs it and it isn't installed; else empty."""
+    """Return "Bun" or "Deno" if the project needs it and it isn't installed; else empty.
+
+    :param programs: the names of the installed programs.
+    """
     start = next((project.scripts[name] for name in STARTS if name in project.scripts), "")
     other = _OTHER_RUNTIME.search(start)
     found = other[1] if other else "deno" if _is_deno(project) else ""
@@ -278,7 +282,7 @@ def _is_source(project: Project, serving: Serving) -> bool:
 def is_prunable(project: Project, serving: Serving) -> bool:
     """Whether a server or static site works without development dependencies.
 
-    npm may start any program, and a package that is loaded before the app must be found.
+    A server needs them if it imports or preloads one, or isn't started directly with Node.
     """
     if isinstance(serving, Site):
         return True
@@ -345,7 +349,7 @@ def _file(project: Project) -> str | None:
 
 
 def can_serve(project: Project) -> bool:
-    """Whether a package is a server that can be started, whatever scripts it has."""
+    """Whether a package uses a server framework, such as Express, and has a way to start."""
     is_started = (
         is_server(project) or project.script_file(".") or {*DEVELOPMENT} & {*project.scripts}
     )
@@ -360,7 +364,7 @@ def can_serve(project: Project) -> bool:
 
 
 def is_server(project: Project) -> bool:
-    """Whether a server's start file is in the project's root."""
+    """Whether the project's root has a conventional start file, such as server.js or index.js."""
     return any(project.has(name + end) for name in USUAL_NAMES for end in ENDINGS)
 
 

@@ -48,6 +48,8 @@ def expected_serving(project: Project, request: AnalysisRequest, *, builds: bool
     """Predict, before the build, how a project will be started or served.
 
     If the source code doesn't settle that, the result has neither ``server`` nor ``site``.
+
+    :param builds: whether a build will run, and so may create files that are missing now.
     """
     detector = serving.detector_of(project, detection.detectors())
     title, found = serving.title_of(project, detector), _result(project, request)

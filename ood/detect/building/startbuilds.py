@@ -32,7 +32,13 @@ Script = tuple[str, str]
 def start_builds(
     root: Project, project: Project, manager: PackageManager, planned: Sequence[BuildCommand]
 ) -> Iterator[BuildCommand]:
-    """Yield the build commands inside start scripts that ``planned`` doesn't already run."""
+    """Yield the build commands inside start scripts that ``planned`` doesn't already run.
+
+    The builds of workspace front ends that the app serves are included.
+
+    :param root: the whole repository.
+    :param project: the app's package.
+    """
     done = {
         script
         for build in planned

@@ -53,6 +53,8 @@ def patterns(root: Project) -> tuple[str, ...]:
 def members(root: Project, wanted: Sequence[str] = ()) -> Sequence[str]:
     """Return the directories of the packages below ``root`` that match glob patterns.
 
+    Packages in node_modules, and those beyond :data:`MEMBERS_MAX`, are left out.
+
     :param wanted: patterns; those that begin with ``!`` exclude packages.
     """
     found: dict[str, None] = {}
@@ -132,7 +134,7 @@ def started_package(root: Project) -> str:
 
 
 def build_order(root: Project, directory: str) -> Sequence[str]:
-    """Return the packages that the one in ``directory`` depends on, in build order."""
+    """Return the directories of the workspace packages that a package needs, in build order."""
     names = {
         str(project.package.get("name")): project
         for project in (Project(root.files, one) for one in members(root, patterns(root)))
