@@ -50,9 +50,11 @@ DEPLOYMENT_SECONDS_MAX = 900
 
 
 async def create_backup(context: BackupContext, progress: StepReporter) -> None:
-    """Back up all apps and the settings, and remove old backups.
+    """Back up this server's apps and settings, remove old backups, and record the outcome.
 
-    :raises OodError: the backup is incomplete.
+    Apps with ``backups`` turned off are skipped. One app's failure doesn't stop the others.
+
+    :raises OodError: backups are off, or the backup failed or is incomplete.
     """
     if context.repository == OFF:
         raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")

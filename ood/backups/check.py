@@ -34,8 +34,10 @@ class _UnrestorableError(BackupError):
 async def check_backups(context: BackupContext, progress: StepReporter) -> None:
     """Restore the newest backup of each app into a temporary directory, and test it there.
 
-    :raises OodError: an app can't be restored; the others were tested. The error may quote data.
-        The record, which read-only users see, doesn't.
+    Data that doesn't fit on the disk is only verified by checksum. The outcome is recorded.
+
+    :raises OodError: an app can't be restored; the others were still tested. The error may quote
+        the app's data, unlike the recorded message, which read-only users see.
     """
     if context.repository == OFF:
         raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
@@ -55,7 +57,7 @@ async def check_backups(context: BackupContext, progress: StepReporter) -> None:
 async def check_unattended(context: BackupContext, progress: StepReporter) -> None:
     """Test the newest backups, with errors that are safe for history and notifications.
 
-    Unlike those of :func:`check_backups`, they never quote data.
+    Unlike :func:`check_backups`, this never quotes an app's data in an error.
     """
     try:
         await check_backups(context, progress)
@@ -64,7 +66,10 @@ async def check_unattended(context: BackupContext, progress: StepReporter) -> No
 
 
 async def recheck_after_failure(context: BackupContext, progress: StepReporter) -> None:
-    """Test a new backup if the last test has failed: it reuses the data of the earlier ones."""
+    """Run a restore test on a new backup if the previous test has failed.
+
+    A new backup reuses the data of earlier ones, so it may be damaged too.
+    """
     if context.record.record.fault:
         try:
             await check_unattended(context, progress)

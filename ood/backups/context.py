@@ -93,17 +93,23 @@ class StepReporter:
 class BackupContext:
     """The dependencies and state shared by backups, restore tests and restores.
 
+    :ivar home: the state directory.
+    :ivar store: holds ood's configuration.
+    :ivar data: saves and loads apps' files and databases.
+    :ivar configure: changes the service's settings, or an app's.
+    :ivar stopping: set when ood stops.
+    :ivar users_changed: called after the web interface's users were restored.
     :ivar runs_here: returns whether an app runs on this machine of a cluster.
     :ivar check_here: raises an error if an app has to be restored on another machine.
     :ivar elsewhere: returns the other machines that have an app's databases, by engine.
     :ivar files_elsewhere: returns an app's files on other machines.
     :ivar hosted: returns the engines of an app's databases on this machine.
     :ivar is_out: returns whether this machine was removed from its cluster.
-    :ivar member: this machine's name in its cluster; empty if it is standalone.
+    :ivar wall: returns the current date and time.
+    :ivar locked: returns a context manager that excludes deployments of an app.
     :ivar is_locked: returns whether an app is being deployed, restored or moved.
-    :ivar stopping: set when ood stops.
-    :ivar users_changed: called after the web page's users were restored.
-    :ivar find_unresponsive: waits for apps to answer; returns the state of those that don't.
+    :ivar find_unresponsive: waits for apps to answer; returns a reason for each one that doesn't.
+    :ivar member: this machine's name in its cluster; empty if it is standalone.
     """
 
     home: Path

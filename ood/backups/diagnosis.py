@@ -60,7 +60,10 @@ SILENT_HINT = "check that the backup server is running and reachable"
 
 
 def diagnose_restic_failure(result: CommandResult, repository: str) -> BackupError:
-    """Translate a failed restic command's output, without :data:`NOISE`, to an error."""
+    """Translate a failed restic command's output to a specific error with a remedy.
+
+    :param result: the command's result, with progress lines and stack traces already removed.
+    """
     text = "\n".join(result.lines)
     if "wrong password or no key found" in text:
         hint = (

@@ -59,8 +59,9 @@ class TimedDiskAccess:
 
 
 class DiskReserve:
-    """Reserves disk space for the apps during a backup.
+    """Stops a backup or restore before it uses up the disk space that apps need.
 
+    :param mounts: accesses the repository's disk with a timeout.
     :param scratch: directory for temporary copies of apps.
     :param repository: directory of the backups; None if they are remote, or aren't written.
     """

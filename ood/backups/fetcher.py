@@ -28,8 +28,8 @@ FETCHED = ".fetched"
 class BackupFetcher:
     """Downloads one app's backup, or that of the settings, into a local directory.
 
-    :ivar directory: empty, and private.
-    :raises BackupError: a piece is missing.
+    :ivar directory: the destination, which must be empty and private.
+    :raises BackupError: a restic snapshot with the app's files or dumps is missing.
     """
 
     context: BackupContext

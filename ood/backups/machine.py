@@ -25,8 +25,8 @@ PROCESSES_KEPT = 8
 class MachineRecord(msgspec.Struct, frozen=True, kw_only=True):
     """The stored state that identifies this machine and its locks in a backup repository.
 
-    :ivar seed: random, and in no backup.
-    :ivar processes: the last restic processes that may have left a lock.
+    :ivar seed: a random value from which the machine's ID is derived; it is never backed up.
+    :ivar processes: the PIDs of recent restic processes, which may have left a lock.
     """
 
     seed: str = ""
@@ -36,7 +36,7 @@ class MachineRecord(msgspec.Struct, frozen=True, kw_only=True):
 class MachineIdentity:
     """Identifies this machine and its restic processes in a shared backup repository.
 
-    :param path: the file with its record.
+    :param path: the file that stores the :class:`MachineRecord`.
     """
 
     def __init__(self, path: Path) -> None:

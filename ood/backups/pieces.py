@@ -44,8 +44,10 @@ class PieceUploader:
 
     Each upload becomes a separate restic snapshot, a :class:`BackupPiece`.
 
-    :param earlier: what this machine has in the repository.
-    :param saved: the directory in which the app is being saved.
+    :param time: the backup's timestamp.
+    :param earlier: this machine's existing backups, from which unchanged files are reused.
+    :param saved: the temporary directory with the rest of the app's backup.
+    :param directory: restic's working directory while it reads the app's files.
     """
 
     def __init__(

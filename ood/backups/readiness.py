@@ -23,7 +23,10 @@ GIVEN_UP = "errored"
 async def find_unresponsive_apps(
     clock: IReactorTime, status_of: Callable[[str], AppStatus], apps: Sequence[str]
 ) -> dict[str, str]:
-    """Wait for restored apps to come up; return the reason for each one that doesn't."""
+    """Wait for restored apps to come up; return the reason for each one that doesn't.
+
+    Stopped apps, jobs and proxy apps are ignored. The wait ends after :data:`START_SECONDS`.
+    """
     deadline = clock.seconds() + START_SECONDS
     before: dict[str, set[int | None]] = {}
     while True:

@@ -28,6 +28,7 @@ class Repositories:
     """Opens and creates backup repositories, and stores their recovery keys.
 
     :param home: the state directory.
+    :param renames: returns this machine's renames of apps, oldest first.
     """
 
     def __init__(

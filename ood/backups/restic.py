@@ -69,8 +69,9 @@ def escape_pattern(path: str) -> str:
 class Restic:
     """A client for one restic repository, with a method for each command.
 
-    :param key: the file with its recovery key.
+    :param key: the file with the repository's recovery key.
     :param cache: directory for restic's cache of remote repositories.
+    :param renames: this machine's renames of apps, so that backups are listed under current names.
     """
 
     def __init__(
@@ -303,6 +304,7 @@ class ResticLock(msgspec.Struct, frozen=True):
 def is_stale_lock(lock: ResticLock, now: datetime, *, runs: bool | None) -> bool:
     """Whether the process that has locked a restic repository is gone.
 
-    :param runs: whether a restic has the lock's process id; None if it may be another machine's.
+    :param runs: whether the lock's PID is a running restic. None if the lock may be another
+        machine's; then its age decides.
     """
     return now - lock.time > REFRESHED_WITHIN if runs is None else not runs

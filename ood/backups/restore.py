@@ -42,6 +42,9 @@ async def restore(
 ) -> RestoreResult:
     """Restore the requested apps and settings, and wait until the apps answer.
 
+    ``order`` may instead ask for a single path, or for extraction into a directory. If several apps
+    are requested, their failures are listed in the result, and a retry skips the restored ones.
+
     :raises OodError: there is no such backup, or the only requested app failed.
     """
     progress("reading the backups")

@@ -26,11 +26,13 @@ class BackupSchedule:
 
     :param path: file with the state of the schedule.
     :param record: state of the backups.
+    :param events: receives the notifications about failures and recovery.
     :param seed: determines the time of the nightly backup.
     :param possible: returns whether restic is installed.
-    :param ready: waits until a backup may begin.
     :param make: creates a backup.
     :param check: tests the newest backup.
+    :param wall: returns the current date and time.
+    :param ready: waits until a backup may begin.
     """
 
     log = Logger()

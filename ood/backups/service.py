@@ -61,6 +61,7 @@ class Backups(TaskService):
     :param configure: changes settings.
     :param status_of: returns an app's state.
     :param seed: determines the time of the nightly backups.
+    :param users_changed: called after the web interface's users were restored.
     :param runs_here: returns whether an app runs on this machine of a cluster.
     :param ready: waits until this machine's data is known to be current, for the nightly work.
     :param check_here: raises an error if an app has to be restored on another machine.
@@ -69,8 +70,9 @@ class Backups(TaskService):
     :param hosted: returns the engines of an app's databases on this machine.
     :param is_out: returns whether this machine was removed from its cluster.
     :param member: this machine's name in its cluster; empty if it is standalone.
-    :param actions: the history, for the nightly work; the API records the rest.
-    :param users_changed: called after the web page's users were restored.
+    :param locked: returns a context manager that excludes deployments of an app.
+    :param is_locked: returns whether an app is being deployed, restored or moved.
+    :param actions: the history of actions, in which scheduled backups and tests are recorded.
     :param renames: returns this machine's renames of apps, oldest first.
     :ivar lock: held during a backup, a test or a restore.
     """

@@ -25,7 +25,7 @@ def format_recovery_key(secret: bytes) -> str:
 def parse_recovery_key(text: str) -> str:
     """Extract a backup's recovery key from pasted or typed text.
 
-    A password that ood hasn't generated is the first line that isn't empty.
+    If the text has no key in ood's format, its first non-empty line is taken as the password.
     """
     lines = (line.lstrip("\ufeff").strip().removeprefix(LABEL) for line in text.splitlines())
     keys = [line.strip() for line in lines if line.strip()]

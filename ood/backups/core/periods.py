@@ -31,8 +31,9 @@ _WORDS = re.compile(r"([0-9]+)(?:st|nd|rd|th)?|([a-z]+)")
 class BackupPeriod:
     """A time range or name prefix by which a user selects backups.
 
-    :ivar prefix: the beginning of their names.
-    :ivar begin: the earliest time; ``end`` is the first time that is too late.
+    :ivar prefix: the beginning of the backups' names, such as ``20261224-02``.
+    :ivar begin: the start of the range, inclusive.
+    :ivar end: the end of the range, exclusive.
     """
 
     prefix: str = ""
@@ -55,6 +56,8 @@ def backup_name(time: datetime) -> str:
 
 def parse_period(text: str, now: datetime) -> BackupPeriod:
     """Parse a user's choice of backup: a name or prefix, a year, month, day, or time.
+
+    Empty text selects all backups; a time selects that day's backups up to then.
 
     :param now: in the machine's time zone, which applies to everything but names.
     :raises InvalidError: it is none of these, or is ambiguous.

@@ -27,12 +27,14 @@ RESUMED_WITHIN = timedelta(days=7)
 
 
 class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
-    """A restore that has failed in part, or was interrupted.
+    """The progress of a failed or interrupted restore, stored so that a retry can resume it.
 
+    :ivar time: when the restore last made progress.
+    :ivar place: the backup repository.
     :ivar sites: the apps that were requested; empty for all.
-    :ivar machine: the machine whose backups it used.
-    :ivar done: the snapshots that it has restored.
-    :ivar attempts: the occasions on which it has restored them.
+    :ivar machine: the machine whose backups are being restored.
+    :ivar done: the IDs of the restic snapshots that are already restored.
+    :ivar attempts: for each attempt, the name of its snapshots of the replaced data.
     """
 
     time: datetime
@@ -51,19 +53,21 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     """The times and results of recent backups and restore tests, stored on disk.
 
     :ivar since: when backups were enabled.
-    :ivar wanted: whether a user has enabled them.
-    :ivar place: the backup repository that was initialized for them.
-    :ivar tried: start of the last backup; for ``good`` and ``checked`` see
-        :class:`~ood.model.data.backups.BackupStatus`.
+    :ivar wanted: whether a user has enabled backups explicitly.
+    :ivar place: the initialized backup repository.
+    :ivar tried: when the last backup started.
+    :ivar good: when the last successful backup started.
+    :ivar checked: when a restore test last succeeded.
     :ivar begun: whether a backup was started and hasn't ended.
     :ivar failures: failed attempts since the last good one, or since this night's first.
-    :ivar error: why the last backup failed; ``fault`` is why its test failed.
+    :ivar error: why the last backup failed; ``hint`` is the remedy.
+    :ivar fault: why the last restore test failed; ``fault_hint`` is the remedy.
     :ivar notified: whether the user was notified of the problem.
     :ivar gaps: what the newest backup of each app lacks; the empty name is for the settings.
     :ivar deleted: apps that were deleted since the last backup.
     :ivar saved: each app's last good backup; None if an earlier ood has made the last backup.
-    :ivar errors: message and hint for each app that the last backup didn't save; ``faults`` has
-        them for those that failed the last test.
+    :ivar errors: the message and hint for each app that the last backup didn't save.
+    :ivar faults: the message and hint for each app that failed the last restore test.
     :ivar only_read: apps whose backup the last test had no room to restore.
     """
 
@@ -107,6 +111,8 @@ def backup_state(record: BackupRecord, repository: str, now: datetime, *, instal
     """Return the overall state of backups, such as good, late or failed.
 
     See :data:`~ood.model.data.backups.BACKUP_STATES`.
+
+    :param installed: whether restic is installed.
     """
     if repository == OFF:
         return OFF

@@ -28,7 +28,8 @@ def with_present_names(
 ) -> RepositoryContents:
     """Return a backup repository's contents with renamed apps under their current names.
 
-    :param own: this machine's renames, which include those since its last backup.
+    :param here: this machine.
+    :param own: all renames of apps on this machine, including those since its last backup.
     """
     known = [(found.origin, found.renames) for found in contents.snapshots]
     latest: Mapping[str, Sequence[Rename]] = {

@@ -27,8 +27,8 @@ DELETED_AFTER = timedelta(days=366)
 class BackupOrigin(NamedTuple):
     """The machine that has made a backup.
 
-    :ivar name: its host name, which may change, and which others may have as well.
-    :ivar id: identifies it; empty in snapshots of earlier versions of ood.
+    :ivar name: the host name, which may change and needn't be unique.
+    :ivar id: a unique, stable ID; empty in backups made by earlier versions of ood.
     """
 
     name: str
@@ -60,6 +60,8 @@ class BackupPiece(NamedTuple):
     :ivar machine: the ID of the machine that has made it.
     :ivar path: where a dump belongs in the saved app; empty for files.
     :ivar bytes: its size, if that was known beforehand.
+    :ivar id: restic's snapshot ID; empty until the piece is read back from the repository.
+    :ivar renames: all renames of apps on that machine before the backup.
     """
 
     name: str
@@ -76,14 +78,17 @@ class ResticSnapshot(NamedTuple):
     """A restic snapshot with the backup of one app, or of ood's settings.
 
     :ivar app: name of the app; empty for the settings.
-    :ivar apps: names of all apps; only with the settings.
-    :ivar part_of: the app to which this one belongs; may be empty.
-    :ivar is_last: whether the app was deleted after it, or lost its directory.
-    :ivar is_partial: whether it lacks the app's own directory.
-    :ivar member: its machine's name in a cluster, which may not be the host name; else empty.
-    :ivar needs: the names of its pieces; ``pieces`` are those that the repository has.
-    :ivar digest: identifies the files that were read in place; may be empty.
-    :ivar renames: those on its machine before it; see :mod:`ood.backups.core.renames`.
+    :ivar apps: in a snapshot of the settings, the names of all apps.
+    :ivar part_of: the parent app, if this app is a component.
+    :ivar is_last: whether retention rules must keep the snapshot, because the app was later deleted
+        or lost its directory.
+    :ivar is_partial: whether the snapshot lacks the app's own directory.
+    :ivar member: the machine's name in its cluster, not always its host name; else empty.
+    :ivar needs: the names of the auxiliary snapshots that hold the app's files and dumps.
+    :ivar pieces: the auxiliary snapshots in ``needs`` that the repository still has.
+    :ivar digest: a fingerprint of the files in ``pieces``, for reusing them; may be empty.
+    :ivar renames: the renames of apps on the machine before this backup.
+    :ivar later_renames: the renames since then, already applied to the names above.
     """
 
     id: str
@@ -120,7 +125,9 @@ class ResticSnapshot(NamedTuple):
 class RepositoryContents(NamedTuple):
     """All of ood's restic snapshots in a backup repository.
 
-    :ivar is_complete: False if restic has skipped a snapshot, which may need any of the pieces.
+    :ivar snapshots: the main snapshots, of apps and of the settings.
+    :ivar pieces: the auxiliary snapshots with apps' files and database dumps.
+    :ivar is_complete: False if restic couldn't read a snapshot; no piece is then safe to remove.
     """
 
     snapshots: list[ResticSnapshot]
@@ -155,7 +162,10 @@ def piece_tags(piece: BackupPiece) -> tuple[str, ...]:
 
 
 def reference_tags(pieces: Sequence[BackupPiece], digest: str) -> tuple[str, ...]:
-    """Return the restic tags that link an app's snapshot to its auxiliary snapshots."""
+    """Return the restic tags that link an app's snapshot to its auxiliary snapshots.
+
+    :param digest: a fingerprint of the app's files, by which a later backup can reuse them.
+    """
     values = {"needs": "/".join(piece.name for piece in pieces), "digest": digest}
     return tuple(f"{key}={value}" for key, value in values.items() if value)
 
@@ -221,7 +231,7 @@ def _parse_piece(plain: Mapping[str, Any]) -> BackupPiece | None:
 
 
 def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
-    """Parse one of restic's snapshots; return None if it isn't of an app or the settings."""
+    """Parse an entry of ``restic snapshots --json``; None unless it is an app or the settings."""
     tags, named = _tags(plain)
     if TAG not in tags or not named.keys() & {"site", "sites"}:
         return None
@@ -247,7 +257,7 @@ class MachineBackups:
     """The restic snapshots that one machine has made in a backup repository.
 
     :ivar origin: the machine, with its latest host name.
-    :ivar label: its name for users: the host name, and the ID if it has a namesake.
+    :ivar label: the name shown to users: the host name, plus the ID if the name is ambiguous.
     :ivar snapshots: newest first.
     """
 
@@ -263,7 +273,7 @@ class MachineBackups:
 def group_by_machine(snapshots: Iterable[ResticSnapshot]) -> list[MachineBackups]:
     """Group snapshots by machine, the most recently active first.
 
-    Snapshots without an ID also count for each machine that went on under their host name.
+    Older snapshots without a machine ID also count for each later machine with their host name.
     """
     groups: dict[BackupOrigin, list[ResticSnapshot]] = {}
     for snapshot in sorted(snapshots, key=lambda snapshot: snapshot.time, reverse=True):
@@ -288,7 +298,7 @@ def group_by_machine(snapshots: Iterable[ResticSnapshot]) -> list[MachineBackups
 
 
 def group_into_backups(snapshots: Sequence[ResticSnapshot]) -> list[BackupSet]:
-    """Group snapshots into backups, newest first."""
+    """Group restic snapshots by time and machine into the backups that users see, newest first."""
     labels = {machine.origin.id: machine.label for machine in group_by_machine(snapshots)}
     found: dict[tuple[datetime, str], list[BackedUpApp]] = {}
     for snapshot in snapshots:
@@ -309,13 +319,16 @@ def group_into_backups(snapshots: Sequence[ResticSnapshot]) -> list[BackupSet]:
 
 
 def newest_of_deleted_apps(own: Sequence[ResticSnapshot], deleted: Container[str]) -> list[str]:
-    """Return the newest snapshot of each of the ``deleted`` apps."""
+    """Return the ID of the newest restic snapshot of each of the ``deleted`` apps.
+
+    :param own: this machine's snapshots.
+    """
     oldest_first = sorted(own, key=lambda snapshot: snapshot.time)
     return list({found.app: found.id for found in oldest_first if found.app in deleted}.values())
 
 
 def newest_complete_backup(snapshots: Iterable[ResticSnapshot], app: str) -> ResticSnapshot | None:
-    """Return an app's newest restic snapshot that isn't partial, or None."""
+    """Return an app's newest restic snapshot that doesn't lack the app's directory, or None."""
     whole = (found for found in snapshots if found.app == app and not found.is_partial)
     return max(whole, key=lambda found: found.time, default=None)
 
@@ -323,7 +336,11 @@ def newest_complete_backup(snapshots: Iterable[ResticSnapshot], app: str) -> Res
 def irreplaceable_backups(
     own: Sequence[ResticSnapshot], apps: Container[str]
 ) -> list[ResticSnapshot]:
-    """Return the last complete backup of each app whose newest backup is partial."""
+    """Return the last complete backup of each app whose newest one lacks the app's directory.
+
+    :param own: this machine's restic snapshots.
+    :param apps: the apps that still exist; others are ignored.
+    """
     newest = {found.app: found for found in sorted(own, key=lambda found: found.time)}
     lacking = (app for app, found in newest.items() if found.is_partial and app in apps)
     return [whole for app in lacking if (whole := newest_complete_backup(own, app))]
@@ -332,9 +349,12 @@ def irreplaceable_backups(
 def expired_backups(
     own: Sequence[ResticSnapshot], apps: Container[str], now: datetime
 ) -> list[str]:
-    """Return the IDs of year-old snapshots that restic's retention rules would keep.
+    """Return the IDs of year-old snapshots to remove, which restic's retention rules would keep.
 
     These belong to deleted apps, or were tagged as an app's last and are no longer needed.
+
+    :param own: this machine's restic snapshots.
+    :param apps: the apps that still exist.
     """
     recent = {snapshot.app for snapshot in own if now - snapshot.time < DELETED_AFTER}
     needed = irreplaceable_backups(own, apps)

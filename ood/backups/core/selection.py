@@ -24,10 +24,11 @@ LIST_HINT = "to list the backups: ood backup list"
 class RestoreSelection:
     """The restic snapshots that were chosen for a restore.
 
-    :ivar apps: in the order in which they are to be restored.
-    :ivar settings: None if only apps are requested, or if there are none.
+    :ivar machine: the machine whose backups are used.
+    :ivar apps: one snapshot per app, in the order in which they are to be restored.
+    :ivar settings: the snapshot of ood's settings; None if it is missing or wasn't requested.
     :ivar missing: apps that existed, but have no backup.
-    :ivar notes: for the user.
+    :ivar notes: messages about newer backups that other machines have made.
     """
 
     machine: MachineBackups

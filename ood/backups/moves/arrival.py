@@ -176,7 +176,12 @@ def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:
 
 
 async def undo_arrival(name: str, context: MoveContext, file: RecordFile[MoveRecord]) -> None:
-    """Roll back an unfinished move of an app to this machine."""
+    """Roll back an unfinished move of an app to this machine.
+
+    The received data is removed, but data left by an earlier app with this name is kept.
+
+    :param file: the stored state of the move.
+    """
     await context.data.settled(name)
     if file.record.occasion:
         await context.data.unload(name, file.record.occasion)

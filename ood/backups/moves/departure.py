@@ -27,9 +27,10 @@ KEPT = fields_where(App, lambda key: key.forwarded)
 
 
 def forwarding_settings(name: str, app: App, upstream: str) -> App:
-    """Return the settings of an app that forwards requests to its new machine.
+    """Return the settings that turn a moved app into a proxy to its new server, ``upstream``.
 
-    Address rules stay, since the new machine may take every visitor for this one.
+    IP access rules are kept, because the new server may see only this server's address. An app that
+    serves no HTTP is just stopped.
     """
     if not app.serves_http:
         # As a component, it would be started again with its app.

@@ -17,7 +17,7 @@ from ood.model.data.moves import CHANGED, UNCHANGED
 def write_transfer_lists(first: Path, last: Path, directory: Path) -> None:
     """Write the lists of changed and unchanged paths between two snapshots of an app.
 
-    Blocks on the disk.
+    A file is unchanged if both snapshots have a hard link to it. Blocks on the disk.
 
     :param directory: directory for the lists.
     """

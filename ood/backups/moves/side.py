@@ -26,8 +26,8 @@ from ood.model.data.moves import ABANDON, MoveState, MoveStep
 class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The state of an app's move between servers, stored for recovery after a crash.
 
-    :ivar state: the last step that matters after a crash.
-    :ivar occasion: name of the occasion on which the app is loaded here.
+    :ivar state: the last step that matters for recovery: ``receive``, ``expect`` or ``leave``.
+    :ivar occasion: the name by which loading the app here can be undone; empty before the load.
     :ivar kept: whether a deleted app with this name has left data, which must be kept.
     :ivar upstreams: where requests are forwarded after the move.
     """
@@ -44,8 +44,11 @@ class MoveContext:
 
     :ivar directory: directory for records, and for data in transit.
     :ivar snapshot_directory: directory with snapshots of apps on this machine.
+    :ivar store: holds ood's configuration.
+    :ivar data: saves and loads apps' files and databases.
     :ivar ports: returns the ports for HTTP and HTTPS.
     :ivar start: starts an app, and waits until it is online.
+    :ivar locked: returns a context manager that excludes deployments of an app.
     """
 
     clock: IReactorTime
