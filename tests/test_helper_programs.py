@@ -224,7 +224,7 @@ class OtherUserTests(PrivatePythonCase):
             str: ("postgres", zipped, "^None"),
             UnpackRequest: (UnpackRequest(str(target)), zipped, "^None"),
             NodeRequest: (node, b"", "refused"),
-            PostgresJob: (PostgresJob(restore="", digest=True), SQL.encode(), "^Answer"),
+            PostgresJob: (PostgresJob(restore="", digest=True), SQL.encode(), "^DumpJobResult"),
             MariadbRequest: (MariadbRequest(Inspect()), SQL.encode(), "^DumpJobResult"),
             MongodbJob: (mongodb, b"", "^MongoDB: "),
             tuple[Action, MongodbJob]: (("check", mongodb), b"", "^MongoDB: "),

@@ -28,7 +28,7 @@ class NoStore:
 
     def keep(self, *_: object) -> None: ...
 
-    forget = keep_joining = forget_joining = lead = keep
+    forget = keep_joining = forget_joining = become_current = keep
 
 
 class NoAnalysis:
