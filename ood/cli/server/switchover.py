@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any, TypeVar, cast
 
 from twisted.internet.task import deferLater
@@ -12,6 +13,7 @@ from ood.cli.connection.access import ApiError, find_access, service_pid
 from ood.cli.connection.client import NEW_VERSION, connect
 from ood.cli.connection.requests import Request
 from ood.cli.console.progress import ProgressLine
+from ood.cli.server.previous_files import previous_files, showing_installed_files
 from ood.cli.session import Invocation, run_coroutine
 from ood.common.clock import MonotonicClock
 from ood.common.paths import ADDRESS_FILE
@@ -101,20 +103,40 @@ class ServiceSwitcher:
 
         :raises ApiError: the old version refuses, and keeps running.
         """
-        before = self._announced()
         try:
-            await self._request_upgrade()
+            if previous_files(service_pid(self._home)) is None:
+                await self._replace_service(BUSY_SECONDS_MAX)
+            else:
+                await self._leave_previous_files()
         except OodError as error:
             if isinstance(error, ApiError) and error.code in REFUSALS:
                 raise
             return False
-        timer = StallTimer(service_pid(self._home), self._clock.seconds)
-        while self._announced() == before and not timer.has_expired():
-            await deferLater(self._reactor, RETRY_SECONDS)
         return True
 
-    async def _request_upgrade(self) -> None:
-        deadline = self._clock.seconds() + BUSY_SECONDS_MAX
+    async def _leave_previous_files(self) -> None:
+        """Upgrade a service that still sees its own version's files, which it keeps while busy."""
+        try:
+            await self._replace_service(0, to_installed=True)
+        except ApiError as error:
+            if error.code != ConflictError.code:
+                raise
+            # Only an accepted upgrade shows that it is idle, so the first is to its own version.
+            await self._replace_service(BUSY_SECONDS_MAX)
+            await self.wait_until_up()
+            await self._replace_service(BUSY_SECONDS_MAX, to_installed=True)
+
+    async def _replace_service(self, busy_seconds: float, *, to_installed: bool = False) -> None:
+        """Have the service execute the files that it sees, and wait for its successor."""
+        before, pid = self._announced(), service_pid(self._home)
+        with showing_installed_files(pid) if to_installed else nullcontext():
+            await self._request_upgrade(busy_seconds)
+        timer = StallTimer(pid, self._clock.seconds)
+        while self._announced() == before and not timer.has_expired():
+            await deferLater(self._reactor, RETRY_SECONDS)
+
+    async def _request_upgrade(self, busy_seconds: float) -> None:
+        deadline = self._clock.seconds() + busy_seconds
         with ProgressLine(self._err, self._clock, "waiting for ood to accept the update"):
             while True:
                 try:

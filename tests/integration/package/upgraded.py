@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import subprocess
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -97,6 +98,32 @@ def upgrade(install: Callable[[], None]) -> dict[str, object]:
     return {"missing": missing, "failures": load.failures, "changed": changed, "said": said}
 
 
+def occupy(seconds: int) -> subprocess.Popen[bytes]:
+    """Start a command as an app, during which the service refuses upgrades."""
+    command = ["ood", "run", "site", "--", "sh", "-c", f"echo; exec sleep {seconds}"]
+    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+    assert process.stdout.readline()
+    return process
+
+
+def check_busy_service_keeps_its_files() -> None:
+    """Upgrade while a command outlasts the wait, and again while one ends during it."""
+    from_package(PACKAGED[-1])
+    run("ood", "init", "site", *APPS["site"])
+    run("ood", "start", "site")
+    before = own_files()
+    with occupy(3600) as command:
+        said = run("dpkg", "--install", f"{GIVEN}/now.deb")
+        command.terminate()
+    assert "the old version keeps running" in said, said
+    assert own_files() == before
+    with occupy(20) as command:
+        run("ood", "install")
+    assert command.returncode == 0
+    assert own_files() != before
+    assert "site" in answering()
+
+
 def main() -> None:
     """Print the outcome of each release's upgrade."""
     prepare()
@@ -109,6 +136,7 @@ def main() -> None:
     write_sites()
     for install in (from_pip, *(partial(from_package, commit) for commit in PACKAGED)):
         print(json.dumps(upgrade(install)), flush=True)
+    check_busy_service_keeps_its_files()
 
 
 if __name__ == "__main__":
