@@ -379,10 +379,3 @@ class InvalidError(OodError):
     def __init__(self, faults: list[Fault], hint: Hint = "") -> None:
         super().__init__("; ".join(str(fault) for fault in faults), hint)
         self.faults = tuple(faults)
-
-    def name_app(self, name: str) -> None:
-        """Also name the app in the commands that set a valid value."""
-        super().name_app(name)
-        for fault in self.faults:
-            named = replace(fault, allowed=_with_app(fault.allowed, name))
-            self.message = self.message.replace(str(fault), str(named))

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.connection.access import ApiError
-from ood.errors import Fault, InvalidError, OodError, Remedy, mask_credentials
+from ood.errors import OodError, Remedy, mask_credentials
 
 
 class RemedyTests(SynchronousTestCase):
@@ -36,12 +36,6 @@ class RemedyTests(SynchronousTestCase):
         error.name_app("shop")
         self.assertEqual(error.message, quoted)
         self.assertEqual(error.remedies, (Remedy(quoted, f"ood config -a shop -s x {quoted}"),))
-
-    def test_app_is_named_in_the_allowed_values_but_not_in_the_refused_one(self) -> None:
-        error = InvalidError([Fault("key", "ood start APP is wrong", "ood password APP USER")])
-        error.name_app("shop")
-        expected = "key: ood start APP is wrong; allowed: ood password shop USER"
-        self.assertEqual(error.message, expected)
 
 
 class LoginTests(SynchronousTestCase):

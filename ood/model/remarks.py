@@ -56,7 +56,7 @@ def reason_code(worker: Mapping[str, Any]) -> str:
 
 
 def advice_code(advice: Mapping[str, Any]) -> str:
-    """Return the code of a piece of advice in JSON; empty if it has none."""
+    """Return the code of a piece of advice; for older services, derive it from the text."""
     return str(advice["code"]) if "code" in advice else _legacy_code(advice["text"])
 
 

@@ -193,7 +193,7 @@ class ProcessTree:
 
 
 def signal_targets(processes: Iterable[Process], root: int) -> list[Process]:
-    """Return the processes that get the stop signal: the app's own, and shells above it.
+    """Descend through shells and package managers; return the app's process and the shells.
 
     A package manager gets none: it would forward the signal, and an app that gets two may cut its
     clean-up short. A shell or package manager with several children gets the signal itself.

@@ -161,7 +161,7 @@ class ProvidingTests(ReleasesCase):
         self.app = structs.replace(self.app, cwd="")
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
-        self.assertIn("ood found no environment variable from which the app reads", error.hint)
+        self.assertIn("ood found no environment variable from which the app reads", error.message)
         self.assertIn("--env NAME='{postgres.url}'", error.hint)
 
     @run
@@ -181,7 +181,7 @@ class ProvidingTests(ReleasesCase):
         self.app = structs.replace(self.app, cwd="")
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
-        self.assertIn("(ood.json) point DATABASE_URL at a database other", error.hint)
+        self.assertIn("(ood.json) point DATABASE_URL at a database other", error.message)
         self.assertIn("change that value to {postgres.url}", error.hint)
 
     @run

@@ -190,7 +190,7 @@ def check_privileges(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that no certificate is missing or about to expire."""
+    """Report each certificate's state, unless it is already listed as a problem."""
     listed = facts.problem_subjects("certificate")
     for one in facts.certificates:
         if one["name"] in listed:
@@ -220,7 +220,7 @@ def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[st
 
 
 def check_app_states(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Report started apps that are unhealthy, or need a restart to apply new settings."""
+    """Report unhealthy apps that no listed problem covers, and pending restarts."""
     common = _unused_error_pages(facts)
     unexplained = {
         status["name"] for status in apps_without_problems(facts.statuses, facts.problems)

@@ -116,9 +116,9 @@ def parse_number(text: str | int) -> float | int:
     """Parse a number; return 0 for invalid text, leaving errors to the service's validation."""
     try:
         value = float(text)
-    except ValueError:
+        return int(value) if value == int(value) else value
+    except (ValueError, OverflowError):
         return 0
-    return int(value) if value == int(value) else value
 
 
 def check_field_value(statement: Statement) -> str | float:

@@ -20,7 +20,7 @@ from ood.text.dotenv import parse_dotenv
 
 
 def keep_env_files(saved: SavedAppDirectory, home: Path, clone: App) -> set[str]:
-    """Remove env files from a saved app, so that refreshing its clone keeps the clone's own.
+    """Delete env files from the original's export, so that a refresh leaves the clone its own.
 
     An env file stays only if it is in the release and nobody has changed it in the clone.
 

@@ -7,7 +7,7 @@ BUILD, MIGRATION, START = "the build", "the release command", "its start"
 
 
 class DataRisk(Enum):
-    """The risk that a deployment stage poses to the app's data."""
+    """What may change an app's data during a deployment: nothing, its start, or a migration."""
 
     NONE = auto()
     START = auto()

@@ -310,7 +310,7 @@ def complete_order(app: App, order: DeployOrder) -> DeployOrder:
 def configure_for_release(
     name: str, app: App, release: Release | None, order: DeployOrder | None = None
 ) -> tuple[App, tuple[str, ...]]:
-    """Return ``app`` switched to ``release``, and the release's settings that a user overrules.
+    """Apply a release's settings; return the app, and the settings that the user overrides.
 
     :param release: None means the app's own directory.
     :param order: the deployment request, whose source, ref and answers, or else script, are stored

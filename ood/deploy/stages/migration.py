@@ -385,7 +385,7 @@ class MigrationStage:
         if found is None:
             return error
         cause, remedy = found
-        return _DiagnosedError(error.message, remedy, error.log).with_details(cause)
+        return _DiagnosedError(f"{error.message}; {cause}", remedy, error.log)
 
     def _unset(self, error: ReleaseError) -> tuple[str, Remedy] | None:
         missing = self._situation.facts.variables.missing({*self._steps.context.env, *self._env})
@@ -400,7 +400,7 @@ class MigrationStage:
 
 
 class _DiagnosedError(ReleaseError):
-    """A failed migration whose detail and first remedy come from the facts about the app."""
+    """A failed migration whose cause and first remedy come from the facts about the app."""
 
 
 def _shows(error: ReleaseError, text: str) -> bool:
@@ -411,7 +411,7 @@ def _summary(error: ReleaseError) -> str:
     """Return a failure's message, with the first line of output that names an error."""
     message = without_colours(error.message).rstrip(".")
     if isinstance(error, _DiagnosedError):
-        message = "; ".join((message, *error.details, *map(str, error.remedies[:1])))
+        message = "; ".join((message, *map(str, error.remedies[:1])))
     lines = (without_colours(line).strip().rstrip(".") for line in error.log)
     errors = [line for line in lines if "error:" in line.lower() and line not in message]
     return ": ".join((message, *errors[:1]))

@@ -257,7 +257,7 @@ def _user(name: str, value: Any) -> tuple[str, str]:
         raise ValueError("is not a valid user name")
     if not isinstance(value, str) or not HASH.fullmatch(value):
         # never the value itself: it may be a password
-        raise ValueError("is not a password hash")
+        raise ValueError("is not a password hash; use: ood password APP USER")
     return name, value
 
 

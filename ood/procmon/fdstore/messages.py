@@ -36,7 +36,7 @@ class Forget(msgspec.Struct, frozen=True, tag=True):
 
 
 class Lead(msgspec.Struct, frozen=True, tag=True):
-    """Gives the descriptor store the socket on which to listen for the next service."""
+    """Carries the socket on which a restarted service reclaims the workers' descriptors."""
 
 
 class Stopping(msgspec.Struct, frozen=True, tag=True):

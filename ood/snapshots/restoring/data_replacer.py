@@ -172,7 +172,7 @@ class DataReplacer:
             if work.directories:
                 await self.releases.repair(name, parse_app_settings(name, work.after))
         except OodError as error:
-            notes += (error.message, *map(str, error.remedies))
+            notes += (error.message, *error.details, *map(str, error.remedies))
         notes += await self._resume_app(name, work, work.after)
         if work.trees is None:
             await self._clean(name, replace(work, staged=(), made=()))

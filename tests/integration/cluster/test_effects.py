@@ -24,7 +24,7 @@ require('http').createServer((request, response) => {
 """
 KNOWN = """
 import json
-from ood.events.bus import KINDS
+from ood.events import KINDS
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 print(json.dumps([sorted(APP_KEYS), sorted(SETTINGS_KEYS), sorted(KINDS)]))
 """

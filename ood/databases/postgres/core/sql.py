@@ -186,7 +186,7 @@ def literal(text: str) -> str:
 
 
 def auxiliary_name(purpose: str, name: str) -> str:
-    """Return the name of ood's helper role or database for an app's role or database.
+    """Return a name for a role or database of ood's own; apps' names never have its hyphens.
 
     No app's name has a hyphen, and the hash tells apart long names that begin alike.
     """
