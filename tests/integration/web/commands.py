@@ -194,8 +194,11 @@ class Commands(WebPageCase):
             if (route.request.post_data_json or {}).get("overwrite") == ["shop"]:
                 result = RestoreResult(time="", sites=("shop",))
             else:
-                failed = {"shop": str(DataLossRiskError("no copy can be kept"))}
-                result = RestoreResult(time="", sites=(), failed=failed, unsafe=("shop",))
+                error = DataLossRiskError("no copy can be kept")
+                failed, causes = {"shop": str(error)}, {"shop": error.message}
+                result = RestoreResult(
+                    time="", sites=(), failed=failed, causes=causes, unsafe=("shop",)
+                )
             route.fulfill(body=msgspec.json.encode({"result": result}) + b"\n")
 
         page = self.browser.page()
