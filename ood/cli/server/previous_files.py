@@ -21,7 +21,9 @@ _MOUNT = re.compile(rf"/(ood\.[^/ ]*) {PREFIX} ")
 def previous_files(pid: int | None) -> Path | None:
     """Return the directory that the service ``pid`` sees instead of the installed package."""
     try:
-        found = _MOUNT.search(Path(f"/proc/{pid}/mountinfo").read_text(errors="replace"))
+        found = _MOUNT.search(
+            Path(f"/proc/{pid}/mountinfo").read_text(encoding="utf-8", errors="replace")
+        )
     except OSError:
         return None
     return PREFIX.with_name(found[1]) if found else None
