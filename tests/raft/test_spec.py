@@ -104,7 +104,7 @@ class SpecificationTests(SynchronousTestCase):
         """The specification allows every step of some simulated histories."""
         for seed in range(1, self.traces + 1):
             steps = actions(seed)
-            self.assertGreater(len(steps), 100)
+            self.assertIn("Advance", [step[0] for step in steps], f"seed {seed} commits nothing")
             self.assertIn("No error has been found", judge(steps), f"seed {seed}")
 
     def test_wrong_traces_are_refused(self) -> None:

@@ -115,6 +115,7 @@ class Judge(Wire):
     """A backend connection that parses requests with h11 and answers them.
 
     :ivar raw: all bytes received.
+    :ivar heads: the bytes of each request's head.
     :ivar told: the complete requests, as parsed by h11.
     :ivar problem: h11's error, if it rejected the input.
     """
@@ -122,6 +123,8 @@ class Judge(Wire):
     def __init__(self, *, early: bool) -> None:
         super().__init__()
         self.raw = b""
+        self.heads: list[bytes] = []
+        self._head_start = 0
         self.told: list[Told] = []
         self.problem: str | None = None
         self._early = early
@@ -148,6 +151,7 @@ class Judge(Wire):
         while (event := self._h11.next_event()) not in (h11.NEED_DATA, h11.PAUSED):
             if isinstance(event, h11.Request):
                 self._request, self._body = event, b""
+                self.heads.append(self.raw[self._head_start : self._parsed_bytes()])
                 if self._early:
                     self._answer(event)
             elif isinstance(event, h11.Data):
@@ -155,7 +159,11 @@ class Judge(Wire):
             elif isinstance(event, h11.EndOfMessage):
                 self._complete(event)
 
+    def _parsed_bytes(self) -> int:
+        return len(self.raw) - len(self._h11.trailing_data[0])
+
     def _complete(self, end: h11.EndOfMessage) -> None:
+        self._head_start = self._parsed_bytes()
         assert self._request is not None
         request, self._request = self._request, None
         self.told.append(_from_h11(request, self._body, end.headers))
@@ -310,6 +318,6 @@ class OracleTestCase(ProxyTestCase):
             error = None
         assert error in OK_AT_THE_END, f"Node refuses {raw!r}: {error}"
         assert by_node == told, f"Node reads {by_node}\nh11 reads {told}\nof {raw!r}"
-        for one in re.findall(rb"(?s)(?:\A|\r\n)([A-Z]+ [^\r\n]* HTTP/1\.1\r\n.*?)\r\n\r\n", raw):
+        for one in judge.heads:
             assert not _BARE.search(one), f"a bare line end or NUL in {one!r}"
         return judge.told

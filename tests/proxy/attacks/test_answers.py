@@ -56,6 +56,15 @@ CASES = {
     "a list of equal lengths": Case(
         HEAD + b"Content-Length: 2, 2\r\n\r\nok", 200, b"ok", reused=True
     ),
+    "a length and an empty element": Case(
+        HEAD + b"Content-Length: 2,\r\n\r\nok", 200, b"ok", reused=True
+    ),
+    "chunks and an invalid length": Case(
+        HEAD + b"Content-Length: x\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+        200,
+        b"ok",
+        reused=True,
+    ),
     "a list of lengths": Case(HEAD + b"Content-Length: 2, 3\r\n\r\nokk", 502),
     "a status that nobody knows": Case(
         b"HTTP/1.1 999 No\r\nContent-Length: 2\r\n\r\nok", 999, b"ok", reused=True
@@ -275,6 +284,21 @@ def mutated(draw: st.DrawFn) -> bytes:
     return data
 
 
+def without_ignored_lengths(answer: bytes) -> bytes:
+    """Remove the lengths that a recipient may ignore, and h11 refuses.
+
+    These are empty list elements (RFC 9110 5.6.1.2), and any beside chunks (RFC 9112 6.3).
+    """
+    head, end, rest = answer.partition(b"\r\n\r\n")
+    is_chunked = b"\r\ntransfer-encoding:" in head.lower()
+
+    def kept(field: re.Match[bytes]) -> bytes:
+        values = [] if is_chunked else filter(bytes.strip, field[1].split(b","))
+        return b"".join(b"\r\nContent-Length:" + value for value in values)
+
+    return re.sub(rb"(?i)\r\ncontent-length:([^\r\n]*)", kept, head) + end + rest
+
+
 class FuzzTests(AnswersTestCase):
     """Whatever an app sends, its client gets exactly one response or a clear failure."""
 
@@ -299,7 +323,8 @@ class FuzzTests(AnswersTestCase):
             if whole and status != 502:
                 # late bytes may complete an unfinished response
                 readings = [
-                    heard(data, method, alone=False)[:2] for data in (answer, answer + late)
+                    heard(without_ignored_lengths(data), method, alone=False)[:2]
+                    for data in (answer, answer + late)
                 ]
                 assert (status, body) in readings, (found, answer, late)
 
