@@ -873,3 +873,14 @@ class ProgramSettings(
             group=Group.SOURCE,
         ),
     ] = ()
+    diagnostics: Annotated[
+        bool,
+        Key(
+            kinds.BOOLEAN,
+            "Whether ood keeps statistics by route, groups errors, looks for the causes of "
+            "slowness and leaks, and watches new releases.",
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            group=Group.WORKERS,
+        ),
+    ] = True

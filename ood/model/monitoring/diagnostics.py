@@ -1,0 +1,98 @@
+"""What ood has measured about an app's routes, errors, time and memory."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+import msgspec
+
+DiagnosisKind = Literal["failing", "regression", "slow", "leak"]
+EvidenceKind = Literal["error", "cpu", "http", "query", "lock", "server", "allocation", "note"]
+
+
+class CodeLocation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A position in an app's code.
+
+    :ivar function: empty if it has no name.
+    :ivar file: relative to the app's directory, if it is inside.
+    :ivar line: from 1; 0 if unknown.
+    :ivar column: from 1; 0 if unknown.
+    """
+
+    function: str = ""
+    file: str
+    line: int = 0
+    column: int = 0
+
+
+class RouteStats(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The requests for one route in a period.
+
+    :ivar route: method and path pattern, such as ``POST /checkout/:id``.
+    :ivar errors: responses with a status of 500 or more.
+    :ivar client_errors: responses with a status of 400 to 498.
+    :ivar abandoned: requests whose client left before the response began.
+    :ivar failed_clients: a lower bound for the number of clients that got the errors.
+    :ivar seconds: the sum of the durations.
+    """
+
+    route: str
+    requests: int = 0
+    errors: int = 0
+    client_errors: int = 0
+    abandoned: int = 0
+    failed_clients: int = 0
+    seconds: float = 0.0
+    p50_ms: float | None = None
+    p95_ms: float | None = None
+
+
+class ErrorGroup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """All occurrences of one error.
+
+    :ivar message: with the error's type; secrets are masked.
+    :ivar location: the innermost frame in the app's own code.
+    :ivar routes: the routes that failed with it.
+    :ivar first_seen: RFC 3339 in UTC, as is ``lastSeen``.
+    :ivar first_release: the release in which it first appeared; empty if the app has none.
+    """
+
+    message: str
+    location: CodeLocation | None = None
+    count: int
+    routes: tuple[str, ...] = ()
+    first_seen: str
+    last_seen: str
+    first_release: str = ""
+
+
+class DiagnosisEvidence(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """One measurement that supports a diagnosis.
+
+    :ivar text: one line for people, without the location.
+    """
+
+    kind: EvidenceKind
+    text: str
+    location: CodeLocation | None = None
+
+
+class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """One way in which an app is failing, slow or leaking.
+
+    :ivar route: empty if it concerns the whole app.
+    :ivar summary: one sentence for people.
+    :ivar evidence: the most important first.
+    :ivar time: when it was last observed, RFC 3339 in UTC.
+    :ivar advice: what ``command`` is for, such as "To go back"; empty without one.
+    :ivar machine: in a cluster, the member that has measured it.
+    """
+
+    kind: DiagnosisKind
+    route: str = ""
+    summary: str
+    evidence: tuple[DiagnosisEvidence, ...] = ()
+    time: str
+    advice: str = ""
+    command: str = ""
+    machine: str = ""
