@@ -17,6 +17,7 @@ from ood.interfaces import IStore
 from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs
 from ood.traffic.access import AccessLogs
+from ood.traffic.routes.statistics import RouteStatistics
 from ood.traffic.traffic import Traffic
 
 
@@ -30,6 +31,7 @@ class RecordsSubsystem:
         self.rename_journal = RenameJournal(base.home.path / RENAMES_FILE, store)
         self.logs = Logs(base.home.logs, base.clock, deferToThread)
         self.access = AccessLogs(base.home.logs, base.clock, deferToThread)
+        self.routes = RouteStatistics()
         self.traffic = Traffic(base.clock, self.access.of)
         self.unfinished_clones = UnfinishedClones(base.home.path, deferToThread)
         self.problems = ProblemService(

@@ -32,8 +32,13 @@ class RouteStats(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar errors: responses with a status of 500 or more.
     :ivar client_errors: responses with a status of 400 to 498.
     :ivar abandoned: requests whose client left before the response began.
-    :ivar failed_clients: a lower bound for the number of clients that got the errors.
-    :ivar seconds: the sum of the durations.
+    :ivar failed_clients: a lower bound for the number of clients that got the errors, without
+        crawlers. Like the next three fields, it is only known for recent requests.
+    :ivar failed_visitors: those of them that the app has also answered successfully.
+    :ivar failed_scanners: those of them whose other requests mostly got a 4xx.
+    :ivar failing_since: when the current series of errors began, RFC 3339 in UTC; empty if none.
+    :ivar seconds: the sum of the durations, each from the end of the request to the head of the
+        response.
     """
 
     route: str
@@ -42,6 +47,9 @@ class RouteStats(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     client_errors: int = 0
     abandoned: int = 0
     failed_clients: int = 0
+    failed_visitors: int = 0
+    failed_scanners: int = 0
+    failing_since: str = ""
     seconds: float = 0.0
     p50_ms: float | None = None
     p95_ms: float | None = None

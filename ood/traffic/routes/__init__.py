@@ -1,0 +1,1 @@
+"""Request statistics by route, client and crawler."""
