@@ -88,6 +88,7 @@ nav:
           - reference/snapshots.md
       - Monitoring and security:
           - reference/monitoring.md
+          - reference/diagnostics.md
           - reference/notifications.md
           - reference/metrics.md
           - reference/security.md

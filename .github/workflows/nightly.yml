@@ -29,6 +29,7 @@ jobs:
           - databases
           - debian
           - deployments
+          - diagnostics
           - kernel
           - long
           - orms

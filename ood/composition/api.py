@@ -19,6 +19,7 @@ from ood.api.site import Api, ApiSite, WebInterfaceFiles
 from ood.common.background import collect_in_slices
 from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
 from ood.composition.assembly import Subsystems
+from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.composition.foundation import SharedResources
 from ood.control.databases.provisioning import DatabaseAdmin
 from ood.control.incidents.commands import IncidentCommands
@@ -38,7 +39,9 @@ from ood.interfaces import Histogram, IClusterFounder, Metric
 from ood.model.monitoring.resources import MachineUsage
 
 
-def make_api(subsystems: Subsystems, usage: Callable[[], MachineUsage]) -> Api:
+def make_api(
+    subsystems: Subsystems, usage: Callable[[], MachineUsage], diagnostics: DiagnosticsSubsystem
+) -> Api:
     """Create the HTTP API, with the web interface and ``/metrics``, on top of the subsystems."""
     base, store, controller = subsystems.base, subsystems.store, subsystems.controller
     services = subsystems.network.balancer.resource(

@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from ood.composition.assembly import Subsystems
-from ood.composition.monitoring import MonitoringSubsystem
 from ood.control.apps.statuses import UNSAVED
+from ood.model.monitoring.problems import ProblemSource
 from ood.problems import state_sources
 from ood.problems.apps import AppStatusSource
 from ood.proxy.ipc.state import COMMON
 
 
-def add_problem_sources(subsystems: Subsystems, monitoring: MonitoringSubsystem) -> None:
+def add_problem_sources(subsystems: Subsystems, monitors: dict[str, ProblemSource]) -> None:
     """Register every monitoring check with the list of problems.
 
     The order matters: of an app's symptoms, the one from the earliest source is shown.
     """
     _add_known(subsystems)
     subsystems.records.problems.add("the notifications", subsystems.notifier.troubles)
-    for name, source in monitoring.sources.items():
+    for name, source in monitors.items():
         subsystems.records.problems.add(name, source)
 
 

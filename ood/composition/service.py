@@ -21,6 +21,7 @@ from ood.common.home import StateDirectory
 from ood.common.paths import PUBLIC_API_SOCKET
 from ood.composition.api import api_services, make_api
 from ood.composition.assembly import Subsystems
+from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.composition.monitoring import MonitoringSubsystem
 from ood.composition.problems import add_problem_sources
 from ood.composition.upgrade import InPlaceUpgrade
@@ -144,13 +145,15 @@ def make_service(subsystems: Subsystems) -> OodService:
         last=last,
     )
     monitoring = MonitoringSubsystem(subsystems)
-    add_problem_sources(subsystems, monitoring)
-    subsystems.api = make_api(subsystems, monitoring.usage)
+    diagnostics = DiagnosticsSubsystem(subsystems)
+    add_problem_sources(subsystems, monitoring.sources | diagnostics.sources)
+    subsystems.api = make_api(subsystems, monitoring.usage, diagnostics)
     subsystems.public = PublicListener(
         subsystems.api, base.home.path / PUBLIC_API_SOCKET, base.reactor, base.clock
     )
     for subsystem in (
         *_services(subsystems),
+        diagnostics.service,
         *api_services(base, subsystems.api),
         subsystems.public,
     ):

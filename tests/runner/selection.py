@@ -69,6 +69,7 @@ GROUPS = {
     "certificates": Group("integration.certs"),
     "web": Group("integration.web", jobs=3),
     "alerts": Group("integration.alerts"),
+    "diagnostics": Group("integration.diagnostics", jobs=2),
     "attacks": Group("integration.proxy.test_attacks integration.proxy.test_h2_attacks", jobs=2),
     "service": Group("integration"),
     "unit": Group("*"),
