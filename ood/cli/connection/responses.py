@@ -251,6 +251,7 @@ if TYPE_CHECKING:
         deployedStart: NotRequired[list[str]]
         sourceAnalysis: NotRequired[bool | None]
         skipDetected: NotRequired[list[str]]
+        diagnostics: NotRequired[bool]
         upstreams: list[AppUpstream]
         balance: str
         healthInterval: int
@@ -678,6 +679,12 @@ if TYPE_CHECKING:
         hint: str
         details: NotRequired[list[str]]
         remedies: NotRequired[list[Remedy]]
+        verdict: NotRequired[ReleaseVerdict | None]
+
+    class ReleaseVerdict(TypedDict):
+        state: str
+        summary: str
+        rollback: str
 
     class Plans(TypedDict):
         plans: dict[str, Plan]

@@ -9,6 +9,7 @@ import msgspec
 
 from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
+from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.plan import Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.security.vulnerabilities import PackageFix
@@ -252,6 +253,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar hint: details and remedies in one line; builds by older versions have only this.
     :ivar details: further facts about the failure.
     :ivar remedies: what to do about it, the likeliest first.
+    :ivar verdict: how its release compares with the previous one; null if it wasn't watched.
     """
 
     name: str
@@ -267,6 +269,7 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     hint: str = ""
     details: tuple[str, ...] = ()
     remedies: tuple[Remedy, ...] = ()
+    verdict: ReleaseVerdict | None = None
 
 
 def release_directory(apps: str, name: str, release: str) -> str:
