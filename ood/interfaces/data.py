@@ -19,6 +19,7 @@ from ood.model.logins import (
     Login,
     ServerProfile,
 )
+from ood.model.monitoring.sessions import SessionSample
 
 if TYPE_CHECKING:
     from ood.interfaces.backups import IPieceUploader
@@ -222,6 +223,13 @@ class IActivityEngine(Interface):
 
     def activity(login: Login) -> Awaitable[int]:
         """Return a counter of the server that the app's work raises, and ood's queries don't."""
+
+
+class ISessionSamplingEngine(Interface):
+    """A database engine that can tell what an app's sessions are doing."""
+
+    def sample_sessions(login: Login, count: int, pause: float) -> Awaitable[list[SessionSample]]:
+        """Take ``count`` samples, ``pause`` seconds apart, through one connection."""
 
 
 class IPasswordRotationEngine(Interface):

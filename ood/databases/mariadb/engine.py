@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -30,12 +31,14 @@ from ood.databases.clients import (
     open_dump,
     undo_on_failure,
 )
+from ood.databases.core.sessions import MARIADB_TOKENS, parse_sessions
 from ood.databases.dumps.output import DumpOutput, IDumpStreamingEngine
 from ood.databases.dumps.retry import dump_until_schema_stable
 from ood.databases.logins import PASSWORD_BYTES, new_login, unused_database_name
 from ood.databases.mariadb import dumps
 from ood.databases.mariadb.core import catalog as objects
 from ood.databases.mariadb.core import sql
+from ood.databases.mariadb.core.sessions import sample_sessions
 from ood.databases.mariadb.core.translation import EventPolicy
 from ood.databases.mariadb.dumps import DumpMetadata, MariadbSession, client_command
 from ood.databases.mariadb.server import (
@@ -56,8 +59,10 @@ from ood.interfaces.data import (
     IMeasuringEngine,
     IPasswordRotationEngine,
     IRetainingEngine,
+    ISessionSamplingEngine,
 )
 from ood.model.logins import ClientProgram, Login
+from ood.model.monitoring.sessions import SessionSample
 
 STAGED = "staged"
 """Directory for the records of staged loads."""
@@ -86,6 +91,7 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
     IMeasuringEngine,
     IServerIdentityEngine,
     IDescribingEngine,
+    ISessionSamplingEngine,
 )
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     """Creates, dumps and loads apps' databases on a MariaDB server."""
@@ -238,6 +244,12 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         tables = (await session.catalog()).names("BASE TABLE", "SYSTEM VERSIONED")
         rows = await session.query(sql.count_rows(tables, limit), COUNT_SECONDS)
         return dict(zip(tables, map(int, rows), strict=True))
+
+    async def sample_sessions(self, login: Login, count: int, pause: float) -> list[SessionSample]:
+        # Row locks show only to a user who sees all apps' statements, so no app may do that.
+        run = MariadbSession(self._clients, login).query if login.external else self._admin.run
+        lines = await run(sample_sessions(login, count, pause))
+        return await deferToThread(parse_sessions, lines, MARIADB_TOKENS)
 
     async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
         session = await self._inspector(login)

@@ -9,6 +9,7 @@ from pwd import struct_passwd
 
 from msgspec.structs import replace
 from twisted.internet.defer import DeferredLock
+from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 from zope.interface import implementer
 
@@ -27,12 +28,14 @@ from ood.databases.clients import (
     client_user,
     undo_on_failure,
 )
+from ood.databases.core.sessions import POSTGRES_TOKENS, parse_sessions
 from ood.databases.dumps.output import DumpOutput, IDumpStreamingEngine
 from ood.databases.logins import new_login, unused_database_name
 from ood.databases.postgres.background_dump import BackgroundDump
 from ood.databases.postgres.core import sql
 from ood.databases.postgres.core.digest import differing_objects
 from ood.databases.postgres.core.properties import SCHEMAS, DumpMetadata
+from ood.databases.postgres.core.sessions import sample_sessions
 from ood.databases.postgres.dumps import DUMP, PostgresDump, write_metadata
 from ood.databases.postgres.server import (
     ADMINISTRATOR,
@@ -56,8 +59,10 @@ from ood.interfaces.data import (
     IMeasuringEngine,
     IPasswordRotationEngine,
     IRetainingEngine,
+    ISessionSamplingEngine,
 )
 from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
+from ood.model.monitoring.sessions import SessionSample
 from ood.text.jsontext import parse_json
 
 __all__ = [
@@ -88,6 +93,7 @@ DIFFERENCES_MAX = 5
     IRetainingEngine,
     IMeasuringEngine,
     IServerIdentityEngine,
+    ISessionSamplingEngine,
 )
 class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     """Creates, dumps and loads apps' databases on a PostgreSQL server."""
@@ -319,6 +325,10 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             self._for_ood(login), sql.count_rows(LOCK_SECONDS, limit), COUNT_SECONDS
         )
         return dict(parse_json(line.encode()) for line in lines)
+
+    async def sample_sessions(self, login: Login, count: int, pause: float) -> list[SessionSample]:
+        lines = await self._query(self._for_ood(login), sample_sessions(count, pause))
+        return await deferToThread(parse_sessions, lines, POSTGRES_TOKENS)
 
     async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
         lines = await self._query(self._for_ood(login), sql.COLUMN_TYPES)

@@ -1,0 +1,1 @@
+"""Slow queries and lock waits, from the database servers' own views."""

@@ -1,0 +1,1 @@
+"""Turns samples of database sessions into evidence, without I/O."""
