@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ood.composition.assembly import Subsystems
+from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.service import DiagnosticsService
 from ood.model.monitoring.problems import ProblemSource
 
@@ -17,3 +18,6 @@ class DiagnosticsSubsystem:
     def __init__(self, subsystems: Subsystems) -> None:
         self.service = DiagnosticsService(subsystems.store)
         self.sources: dict[str, ProblemSource] = {}
+        self.locations = LocationResolver(
+            subsystems.runtime.context, subsystems.store, subsystems.runtime.releases.placed
+        )

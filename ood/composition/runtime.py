@@ -104,7 +104,7 @@ class RuntimeSubsystem:
             url=public_url,
         )
         self.effective = EffectiveDocument(base.overrides, self.releases.placed)
-        context = MonitorContext(
+        self.context = context = MonitorContext(
             base.reactor,
             base.clock,
             base.home.run,
