@@ -13,5 +13,8 @@ module.exports = [
     // ESLint doesn't see that JSX uses a component.
     rules: { 'no-unused-vars': ['error', { varsIgnorePattern: '^[A-Z][a-z]' }] },
   },
-  { files: ['ood/procmon/**/*.cjs'], languageOptions: { ecmaVersion: 2015 } }, // for Node 6
+  {
+    files: ['ood/procmon/preload/{files,fileuse,realpaths}.cjs'],
+    languageOptions: { ecmaVersion: 2015 }, // these are also loaded into Node 6
+  },
 ];

@@ -21,6 +21,8 @@ LAST_MOMENT_MS = 253_402_300_799_000
 """The end of the year 9999 since the epoch: later times can't be formatted."""
 ACCESS_PREFIX = b'{"ood":"access",'
 """Beginning of this message, the only frequent one."""
+REPLY_PREFIX = b'{"ood":"reply",'
+"""Beginning of a :class:`ReplyPiece`. An invalid one is ignored: diagnostics never end a worker."""
 SLOW_REQUESTS_MAX = 16
 """Slow requests in a message; the preload module sends half as many."""
 FAILED_MAX = 32
@@ -192,6 +194,18 @@ class PreloadUnsupported(msgspec.Struct, frozen=True):
     why: Annotated[str, Meta(max_length=1024)] = ""
 
 
+class ReplyPiece(msgspec.Struct, frozen=True):
+    """A part of a worker's reply to :func:`encode_ask`.
+
+    :ivar data: JSON, or the reason if the request has ``failed``.
+    """
+
+    id: Count
+    data: bytes
+    more: bool = False
+    failed: bool = False
+
+
 _KINDS: Mapping[str, type[msgspec.Struct]] = {
     **handoffmessages.KINDS,
     "hello": Hello,
@@ -203,6 +217,7 @@ _KINDS: Mapping[str, type[msgspec.Struct]] = {
     "stats": ProcessStats,
     "drained": DrainComplete,
     "left": ReadyToStop,
+    "reply": ReplyPiece,
     "work": ActivityReport,
     "unfit": PreloadUnsupported,
     "access": AccessLogBatch,
@@ -290,6 +305,11 @@ WORK = b'{"ood":"work"}\n'
 """Report the time since the last visitor, and any background work."""
 LEAVE = b'{"ood":"leave"}\n'
 """The stop signal comes next: send final messages."""
+
+
+def encode_ask(number: int, request: msgspec.Struct) -> bytes:
+    """Encode the message that calls the function which the tag of ``request`` names."""
+    return _encode({"ood": "ask", "id": number, "request": request}) + b"\n"
 
 
 def encode_channel_request(number: int) -> bytes:

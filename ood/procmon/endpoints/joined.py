@@ -16,6 +16,7 @@ from ood.net.handoffmessages import InvalidMessageError, check_protocol
 from ood.net.messagecost import MessageCost
 from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
+from ood.procmon.endpoints.calls import PreloadCalls
 from ood.procmon.endpoints.listening_servers import is_loopback_host
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
 from ood.procmon.upgrade import UNKNOWN, ListeningServer, SavedEndpoint
@@ -59,6 +60,7 @@ class JoinedEndpoint(HandoffEndpoint):
         super().__init__(backend, owner, port, clock, handoffs)
         self._send = handoffs.send
         self.pid = pid
+        self.calls = PreloadCalls(clock, handoffs.send)
         self.stats = join.ProcessStats()
         self.request_stats = ProcessRequestStats(backend, traffic)
         self._rate = 0.0
@@ -133,6 +135,7 @@ class JoinedEndpoint(HandoffEndpoint):
         self.handoffs.close()
         super().close()
         self.request_stats.end()
+        self.calls.close()
         self._requested_channels.clear()
 
     @property
@@ -221,7 +224,7 @@ class JoinedEndpoint(HandoffEndpoint):
             if not self.handoffs.take(message):
                 self._dispatch(message)
         except InvalidMessageError:
-            if not maybe_truncated:
+            if not maybe_truncated and not line.startswith(join.REPLY_PREFIX):
                 raise
 
     def acknowledged(self) -> None:
@@ -259,6 +262,8 @@ class JoinedEndpoint(HandoffEndpoint):
                 self.work = message
             case join.ConnectionCount(n=number):
                 self._counted(number)
+            case join.ReplyPiece():
+                self.calls.received(message)
             case join.AppReady():
                 self.owner.ready()
             case join.PreloadUnsupported(why=why):

@@ -84,6 +84,13 @@ class Member {
       case 'work':
         if (this.requests.idle !== null) this.join.send({ ood: 'work', ...this.requests.idle.report() });
         break;
+      case 'ask':
+        try {
+          require('./diagnostics.cjs').answer(this, message);
+        } catch {
+          // Loading fails when the app is out of descriptors; ood's request then times out.
+        }
+        break;
       case 'leave':
         this.leave();
         break;
