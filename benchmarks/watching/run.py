@@ -1,8 +1,6 @@
 """What this ood costs while idle, beside another that runs at the same time.
 
-python benchmarks/watching/run.py [COMMIT] [--seconds N] [--json]
-
-The other is COMMIT or, by default, the last commit without its sources of problems.
+python benchmarks/watching/run.py COMMIT [--seconds N] [--json]
 
 Needs root, as ``benchmarks/idle/run.py`` does, and an ood that runs this working tree.
 """
@@ -29,11 +27,6 @@ from tests.support.ood import wait_until  # noqa: E402 - needs the path above
 
 SETTLE_SECONDS = 40
 """Time for every source to have looked, and for the work of starting to end."""
-WITHOUT_SOURCES = {
-    "problems.py": "def add_sources(parts, watching): ...",
-    "watching.py": "class Watching:\n    def __init__(self, parts): self.usage = lambda: None",
-}
-"""Replacements for the files in ``ood/composition`` that import and start the sources."""
 
 
 def start(stack: ExitStack, tree: Path) -> FreshOod:
@@ -55,19 +48,16 @@ def seconds_used(processes: list[psutil.Process]) -> float:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("commit", nargs="?")
+    parser.add_argument("commit")
     parser.add_argument("--seconds", type=int, default=120)
     parser.add_argument("--json", action="store_true")
     arguments = parser.parse_args()
     with ExitStack() as stack:
         earlier = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         earlier.chmod(0o755)
-        commit = arguments.commit or "HEAD"
-        command = ["git", "-C", str(ROOT), "archive", commit, "ood", "twisted"]
+        command = ["git", "-C", str(ROOT), "archive", arguments.commit, "ood", "twisted"]
         archive = subprocess.run(command, check=True, capture_output=True).stdout
         subprocess.run(["tar", "-x", "-C", str(earlier)], input=archive, check=True)
-        for name, text in () if arguments.commit else WITHOUT_SOURCES.items():
-            (earlier / "ood/composition" / name).write_text(text)
         services = {"earlier": start(stack, earlier), "this": start(stack, ROOT)}
         time.sleep(SETTLE_SECONDS)
         processes = {name: own_processes(ood.pid) for name, ood in services.items()}
