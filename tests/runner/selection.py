@@ -54,7 +54,7 @@ GROUPS = {
         integration.databases databases.test_dump_output.*ServerTests
         databases.test_clone_servers"""
     ),
-    "deployments": Group("integration.clones integration.deployments"),
+    "deployments": Group("integration.clones integration.deployments deploy.test_reuse"),
     "backups": Group(
         """integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site
         compat.test_cloned_site compat.test_clone_move"""
@@ -96,7 +96,7 @@ NOT_QUICK = """
     backups.test_backups backups.test_restore cli.test_remote cluster.features.test_apps
     cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_replicated
     store.test_cluster databases.test_service databases.test_redis sandbox deploy.test_mirrors
-    deploy.test_nodes deploy.test_releases deploy.test_reuse
+    deploy.test_nodes deploy.test_releases
     """
 """Left out of "unit" at the quick level: these run servers or builds, and take half of its time."""
 NAMES = (*GROUPS, *LISTS, QUICK)
