@@ -32,6 +32,7 @@ from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
+from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
 from ood.api.operations.plans import PlanHandlers
@@ -59,6 +60,7 @@ from ood.interfaces import IBuilds, ICertificateAdmin, IController, IStatsHistor
 from ood.interfaces.backups import IBackups, IMoves
 from ood.interfaces.clones import IClones
 from ood.interfaces.data import IDatabaseAdmin
+from ood.interfaces.diagnostics import IDiagnostics
 from ood.interfaces.incidents import IIncidentCommands
 from ood.interfaces.problems import IProblems
 from ood.interfaces.renames import IRenames
@@ -139,6 +141,7 @@ class Api:
         storage: IStorageReports | None = None,
         moves: IMoves | None = None,
         problems: IProblems | None = None,
+        diagnostics: IDiagnostics | None = None,
         usage: Callable[[], MachineUsage] | None = None,
         page: WebInterfaceFiles = NO_FILES,
         events: EventBus | None = None,
@@ -167,6 +170,7 @@ class Api:
         self._downloads = Downloads(page.uploads, clock)
         self.address_handlers = FloatingIpHandlers()
         self.cluster_handlers = ClusterHandlers(cluster)
+        self.diagnostics_handlers = DiagnosticsHandlers(controller, diagnostics)
         self._groups = (
             MonitoringHandlers(
                 controller,
@@ -177,6 +181,7 @@ class Api:
                 actions=actions,
             ),
             problem_handlers,
+            self.diagnostics_handlers,
             AppHandlers(controller),
             ReleaseHandlers(controller),
             SnapshotHandlers(controller, snapshots, storage, clock),

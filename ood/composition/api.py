@@ -75,6 +75,7 @@ def make_api(
         clones=subsystems.cloning.clones,
         renames=subsystems.renames,
         problems=subsystems.records.problems,
+        diagnostics=diagnostics.service,
         usage=usage,
         databases=DatabaseAdmin(
             store,

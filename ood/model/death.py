@@ -118,6 +118,7 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar refusals: the operations that the sandbox has denied, newest first.
     :ivar needs: the databases, tables and logins that the app lacks, each with its remedy.
     :ivar symptoms: otherwise, the signs that it fails while it runs.
+    :ivar last_errors: the symptoms that only quote the last error in the app's log.
     """
 
     deaths: tuple[DeathReport, ...] = ()
@@ -126,3 +127,4 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     refusals: tuple[SandboxDenial, ...] = ()
     needs: tuple[str, ...] = ()
     symptoms: tuple[str, ...] = ()
+    last_errors: tuple[str, ...] = ()

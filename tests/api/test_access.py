@@ -44,7 +44,7 @@ FOR_VIEWERS = {
     *("get_session", "get_version", "watch_events"),
     *("list_apps", "list_actions", "list_problems", "list_traffic"),
     *("get_app", "get_audit", "get_history", "get_traffic", "read_log", "search_log"),
-    *("list_builds", "list_copies", "list_deaths", "list_releases"),
+    *("list_builds", "list_copies", "list_deaths", "list_releases", "get_diagnostics"),
 }
 FOR_DEVELOPERS = {
     *("deploy_app", "rollback_app", "restart_app", "change_app", "get_effect"),

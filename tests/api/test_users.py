@@ -37,6 +37,7 @@ FOR_VIEWERS = {
     "get_backups",
     "get_certificate",
     "get_cluster",
+    "get_diagnostics",
     "get_history",
     "get_session",
     "get_terms",

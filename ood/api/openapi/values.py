@@ -38,6 +38,7 @@ from ood.model.deployment.release import BUILD_STATES, Build, DeployOrder, Relea
 from ood.model.deployment.renames import RenameResult
 from ood.model.logins import ClientProgram, ConnectionUsage, Database
 from ood.model.monitoring.actions import CHANNELS, OUTCOMES, Action
+from ood.model.monitoring.diagnostics import AppDiagnostics
 from ood.model.monitoring.notify import TargetStatus
 from ood.model.monitoring.problems import ProblemList
 from ood.model.monitoring.resources import MachineUsage
@@ -63,6 +64,7 @@ def struct_schemas() -> Schema:
         [
             Action,
             AddressStatus,
+            AppDiagnostics,
             AppStatus,
             AppStorage,
             AuditReport,

@@ -8,6 +8,7 @@ from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
+from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
 from ood.api.operations.plans import PlanHandlers
@@ -22,6 +23,7 @@ from ood.api.operations.web_interface import WebInterfaceHandlers
 GROUPS = (
     MonitoringHandlers,
     ProblemHandlers,
+    DiagnosticsHandlers,
     AppHandlers,
     ReleaseHandlers,
     SnapshotHandlers,

@@ -357,6 +357,7 @@ if TYPE_CHECKING:
         refusals: NotRequired[list[Refusal]]
         needs: NotRequired[list[str]]
         symptoms: NotRequired[list[str]]
+        lastErrors: NotRequired[list[str]]
         silent: NotRequired[list[str]]
 
     class DeathReport(TypedDict):
@@ -483,6 +484,41 @@ if TYPE_CHECKING:
         freeBytes: int
         totalInodes: int
         freeInodes: int
+
+    class AppDiagnostics(TypedDict):
+        enabled: bool
+        diagnoses: list[Diagnosis]
+        errors: list[ErrorGroup]
+
+    class Diagnosis(TypedDict):
+        kind: str
+        route: str
+        summary: str
+        evidence: list[DiagnosisEvidence]
+        time: str
+        advice: str
+        command: str
+        machine: str
+
+    class DiagnosisEvidence(TypedDict):
+        kind: str
+        text: str
+        location: CodeLocation | None
+
+    class CodeLocation(TypedDict):
+        function: str
+        file: str
+        line: int
+        column: int
+
+    class ErrorGroup(TypedDict):
+        message: str
+        location: CodeLocation | None
+        count: int
+        routes: list[str]
+        firstSeen: str
+        lastSeen: str
+        firstRelease: str
 
     class ChangedStatus(AppStatus):
         changed: bool

@@ -71,6 +71,10 @@ def unsilence_problem(problem: str) -> Request[responses.Problem]:
     return Request("DELETE", f"/problems/{segment(problem)}/silence")
 
 
+def get_diagnostics(app: str) -> Request[responses.AppDiagnostics]:
+    return Request("GET", app_path(app, "diagnostics"))
+
+
 def get_app_config(app: str) -> Request[responses.App]:
     return Request("GET", app_path(app, "config"))
 

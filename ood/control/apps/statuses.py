@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterator, Mapping
+from itertools import chain
 from shlex import quote
 
 import msgspec
@@ -123,8 +124,12 @@ class AppStatuses:
     async def diagnose(self, name: str) -> DeathList:
         deaths = self.deaths(name)
         needs, symptoms = await self._readiness.check_with_components(name)
+        last = {} if needs else await self._readiness.last_errors(name)
         return msgspec.structs.replace(
-            deaths, needs=tuple(needs), symptoms=tuple(map(str, symptoms))
+            deaths,
+            needs=tuple(needs),
+            symptoms=tuple(chain(*last.values(), map(str, symptoms))),
+            last_errors=tuple(last.get(name, ())),
         )
 
     def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:

@@ -28,14 +28,10 @@ REFUSALS = frozenset(
 """Kinds of errors with which a server turns an app away."""
 
 
-async def logged_error_warnings(
-    deps: Dependencies, name: str, *, with_any: bool = False
-) -> list[str]:
+async def logged_error_warnings(deps: Dependencies, name: str) -> list[str]:
     """Return a warning if an app's current workers have logged a database error.
 
     An error about a missing table or column is ignored if that exists by now.
-
-    :param with_any: if there is no database error, report the last error of any kind.
     """
     placed, first_start = _running(deps, name), deps.first_start
     if placed is None:
@@ -43,10 +39,19 @@ async def logged_error_warnings(
     log = await first_start.workers_log(name, deps.apps.find(name))
     cause = first_start.logged_cause(name, placed, log)
     if cause is None:
-        error = last_error(log) if with_any else ""
-        return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
+        return []
     is_mended = await _is_missing(deps, name, cause, log) is False
     return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
+
+
+async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
+    """Quote the last error that an app's current workers have logged, unless ood can explain it."""
+    placed, first_start = _running(deps, name), deps.first_start
+    if placed is None:
+        return []
+    log = await first_start.workers_log(name, deps.apps.find(name))
+    error = last_error(log) if first_start.logged_cause(name, placed, log) is None else ""
+    return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
 
 
 async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> list[str]:

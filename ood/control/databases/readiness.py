@@ -13,7 +13,11 @@ from ood.control.databases.checks import (
     unready_reasons,
     unusable_database_warnings,
 )
-from ood.control.databases.log_errors import logged_error_warnings, unresolved_log_errors
+from ood.control.databases.log_errors import (
+    last_logged_error,
+    logged_error_warnings,
+    unresolved_log_errors,
+)
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.outcome import ReadinessVerdict, SwitchMode, check_after_switch
@@ -95,10 +99,17 @@ class ReadinessChecker:
         found = ReadinessVerdict([], [])
         for name in self._local_apps(parent):
             causes = await self.check(name)
-            warnings = [] if causes else await self._doubts(name, with_any=True)
+            warnings = [] if causes else await self._doubts(name)
             found.causes.extend(_attributed(parent, name, causes))
             found.warnings.extend(_attributed(parent, name, warnings))
         return found._replace(warnings=[]) if found.causes else found
+
+    async def last_errors(self, parent: str) -> dict[str, list[str]]:
+        """Quote the last logged error of an app and of each component, by their names."""
+        return {
+            name: _attributed(parent, name, await last_logged_error(self._deps, name))
+            for name in self._local_apps(parent)
+        }
 
     async def check(self, name: str) -> list[str]:
         """Return and remember why an app is not ready: only what is declared or observed."""
@@ -110,8 +121,8 @@ class ReadinessChecker:
             self.unready.pop(name, None)
         return causes
 
-    async def _doubts(self, name: str, *, with_any: bool = False) -> list[str]:
-        logged = await logged_error_warnings(self._deps, name, with_any=with_any)
+    async def _doubts(self, name: str) -> list[str]:
+        logged = await logged_error_warnings(self._deps, name)
         return [*logged, *await missing_database_warnings(self._deps, name)]
 
     async def logged_errors(self, name: str) -> list[str]:

@@ -104,3 +104,16 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     advice: str = ""
     command: str = ""
     machine: str = ""
+
+
+class AppDiagnostics(msgspec.Struct, frozen=True, kw_only=True):
+    """An app's diagnoses and errors.
+
+    :ivar enabled: the app's setting ``diagnostics``.
+    :ivar diagnoses: the most urgent first.
+    :ivar errors: the most recent first.
+    """
+
+    enabled: bool = True
+    diagnoses: tuple[Diagnosis, ...] = ()
+    errors: tuple[ErrorGroup, ...] = ()

@@ -36,6 +36,7 @@ class DocumentTests(SeenCase):
             ("/apps/shop", "AppStatus"),
             ("/apps/shop/log", "Log"),
             ("/apps/shop/deaths", "DeathList"),
+            ("/apps/shop/diagnostics", "AppDiagnostics"),
             ("/machines", "MachineList"),
         ):
             answer = self.ask(self.one, path)

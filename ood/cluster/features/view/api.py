@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any
 from urllib.parse import urlencode
 
@@ -15,6 +16,7 @@ from ood.api.metrics import MetricsResource
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
 from ood.api.operation import Operation
 from ood.api.operations import OPERATIONS
+from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, requested_hours
 from ood.api.responses import WebRequest, json_response
 from ood.api.router import Handler, Route, Router
@@ -36,9 +38,11 @@ from ood.common.background import collect_in_slices
 from ood.common.leafresource import LeafResource
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.control.logs.search import LogSearch
+from ood.diagnostics.merging import merge_machines
 from ood.interfaces import IController, IStatsHistory
 from ood.model.cluster.members import runs_on
 from ood.model.monitoring.actions import Action
+from ood.model.monitoring.diagnostics import AppDiagnostics
 from ood.model.monitoring.traffic import AppTraffic, sum_traffic
 from ood.model.security.sandbox import SandboxStatus
 
@@ -189,6 +193,14 @@ class ClusterRouter(LeafResource):
         return found.render(request)
 
 
+async def _get_diagnostics(
+    local: DiagnosticsHandlers, others: FanoutClient, request: WebRequest, app: str
+) -> AppDiagnostics:
+    here = await local.get_diagnostics(request, app)
+    answers = await others.ask(app_path(app, "diagnostics"))
+    return merge_machines({others.me: here, **msgspec.convert(answers, dict[str, AppDiagnostics])})
+
+
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Extend this machine's API to all machines."""
     clock, controller = deps.clock, deps.controller
@@ -247,6 +259,8 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     merged = [(operations[name], getattr(handlers, name)) for name in EVERYWHERE]
     merged += [(operations[name], getattr(problems, name)) for name in ON_PROBLEMS]
     merged += [(machines, checkup.everywhere), (search_log, search.everywhere)]
+    diagnostics = partial(_get_diagnostics, deps.api.diagnostics_handlers, others)
+    merged.append((operations["get_diagnostics"], diagnostics))
     shared = ClusterRouter(merged, root.inner, lambda: bool(others.all_names()))
     root.inner = ClusterRouter([(operations[EVENTS], handlers.watch_events)], shared)
     metrics = root.mounts["metrics"].resource

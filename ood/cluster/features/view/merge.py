@@ -183,7 +183,7 @@ def merge_deaths(reports: Mapping[str, Plain]) -> Plain:
         "refusals": _newest(reports, "refusals"),
         **{
             key: sorted({text for report in reports.values() for text in report.get(key, ())})
-            for key in ("needs", "symptoms")
+            for key in ("needs", "symptoms", "lastErrors")
         },
     }
 

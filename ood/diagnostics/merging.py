@@ -1,0 +1,50 @@
+"""Combines the results of several monitors, and of a cluster's members."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from ood.model.monitoring.diagnostics import AppDiagnostics, CodeLocation, Diagnosis, ErrorGroup
+
+KINDS_BY_URGENCY = ("regression", "failing", "slow", "leak")
+
+
+def merge_diagnoses(diagnoses: Sequence[Diagnosis]) -> tuple[Diagnosis, ...]:
+    """Sort by urgency, and omit a failing route if a regression already reports its error."""
+    explained = {
+        diagnosis.route
+        for diagnosis in diagnoses
+        if diagnosis.kind == "regression" and any(e.kind == "error" for e in diagnosis.evidence)
+    }
+    kept = (d for d in diagnoses if d.kind != "failing" or d.route not in explained)
+    return tuple(sorted(kept, key=lambda diagnosis: KINDS_BY_URGENCY.index(diagnosis.kind)))
+
+
+def merge_machines(reports: Mapping[str, AppDiagnostics]) -> AppDiagnostics:
+    """Label each diagnosis with its machine, and add up equal errors."""
+    diagnoses = [
+        replace(diagnosis, machine=machine)
+        for machine in sorted(reports)
+        for diagnosis in reports[machine].diagnoses
+    ]
+    return AppDiagnostics(
+        enabled=any(report.enabled for report in reports.values()),
+        diagnoses=merge_diagnoses(diagnoses),
+        errors=_sum_errors(group for report in reports.values() for group in report.errors),
+    )
+
+
+def _sum_errors(groups: Iterable[ErrorGroup]) -> tuple[ErrorGroup, ...]:
+    sums: dict[tuple[str, CodeLocation | None], ErrorGroup] = {}
+    for group in sorted(groups, key=lambda group: group.first_seen):
+        key = group.message, group.location
+        earlier = sums.get(key, replace(group, count=0))
+        sums[key] = replace(
+            earlier,
+            count=earlier.count + group.count,
+            routes=tuple(dict.fromkeys((*earlier.routes, *group.routes))),
+            last_seen=max(earlier.last_seen, group.last_seen),
+        )
+    return tuple(sorted(sums.values(), key=lambda group: group.last_seen, reverse=True))
