@@ -146,7 +146,9 @@ def make_service(subsystems: Subsystems) -> OodService:
     )
     monitoring = MonitoringSubsystem(subsystems)
     diagnostics = DiagnosticsSubsystem(subsystems)
-    add_problem_sources(subsystems, monitoring.sources | diagnostics.sources)
+    add_problem_sources(
+        subsystems, diagnostics.first_sources | monitoring.sources | diagnostics.sources
+    )
     subsystems.api = make_api(subsystems, monitoring.usage, diagnostics)
     subsystems.public = PublicListener(
         subsystems.api, base.home.path / PUBLIC_API_SOCKET, base.reactor, base.clock
@@ -159,7 +161,7 @@ def make_service(subsystems: Subsystems) -> OodService:
     ):
         subsystem.setServiceParent(service)  # type: ignore[no-untyped-call]
     if subsystems.cluster is not None:
-        _connect(subsystems, subsystems.cluster, service, first)
+        _connect(subsystems, subsystems.cluster, service, first, diagnostics)
     subsystems.in_place = InPlaceUpgrade(
         subsystems.clock,
         base.home,
@@ -298,6 +300,7 @@ def _connect(
     cluster: ClusterSubsystem | DamagedCluster,
     service: OodService,
     first: list[Callable[[], Awaitable[None]]],
+    diagnostics: DiagnosticsSubsystem,
 ) -> None:
     """Connect the subsystems to their counterparts on other machines."""
     from ood.cluster.features import dependencies as cluster_dependencies  # noqa: PLC0415 - only members load it
@@ -331,6 +334,7 @@ def _connect(
         problems=subsystems.records.problems,
         permit=subsystems.runtime.monitor.set_permits,
         withdraw=withdraw,
+        release_traffic=diagnostics.release_traffic,
         pushes=subsystems.network.pushes,
         previews=subsystems.cloning.previews,
         preview_queue=subsystems.cloning.preview_queue,

@@ -23,6 +23,7 @@ from ood.control.apps.workers import WorkerCommands
 from ood.control.clones.cloner import Cloner
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
+from ood.control.deploying.auto_rollback import AutoRollback
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.disk_cleanup import DiskCleanup
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
@@ -32,6 +33,7 @@ from ood.control.housekeeping.storage import StorageReports
 from ood.control.logs.reading import LogReader
 from ood.control.machines import Machines
 from ood.control.notifications import NotificationChannels
+from ood.events.action_log import ActionLog
 from ood.interfaces import IController
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model.data.backups import BackupStatus
@@ -108,7 +110,7 @@ class Controller:
     def _bind_queries(self) -> None:
         logs = LogReader(self._deps)
         self.configuration = self.settings.show
-        self.releases = self.deployments.listed
+        self.releases = self.release_commands.listed
         self.copies = self.snapshots.listed
         self.status = self._statuses.listed
         self.statuses = self._statuses.all
@@ -141,6 +143,9 @@ class Controller:
         self, home: StateDirectory, runner: Runner, backups: Callable[[], BackupStatus]
     ) -> StorageReports:
         return StorageReports(home, self._deps, runner, is_locked=self.is_locked, backups=backups)
+
+    def make_auto_rollback(self, actions: ActionLog) -> AutoRollback:
+        return AutoRollback(self._deps, self.deployments, self.readiness, actions)
 
     def make_cloner(
         self, home: StateDirectory, archives: IAppArchives, databases: IDatabases

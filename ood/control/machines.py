@@ -163,6 +163,10 @@ class Machines:
         """Return the machines that run ood 0.1, beside which no later setting can be stored."""
         return () if self.cluster is None else self.cluster.outdated()
 
+    def has_one_version(self) -> bool:
+        """Whether all machines run the same ood, and so can read every setting."""
+        return self.cluster is None or self.cluster.has_one_version()
+
     def unreached(self, name: str) -> Sequence[str | Remark]:
         """Return the machines that a command didn't reach."""
         return () if self.cluster is None else self.cluster.missed(name)

@@ -79,6 +79,7 @@ _ORDER = RequestBody(
         "fresh": _SWITCH,
         "repeat": _SWITCH,
         "verify": _SWITCH,
+        "wait": _SWITCH,
         "snapshot": json_type(
             nullable(TEXT),
             ", ".join(SNAPSHOT_CHOICES),
@@ -220,7 +221,7 @@ class ReleaseHandlers(AppChangeHandlers):
         errors=(409, 502),
         role=Role.DEVELOPER,
         scope=Scope.APP,
-        open_keys=("ref", "build", "ifNew", "security", "fresh", "repeat", "verify"),
+        open_keys=("ref", "build", "ifNew", "security", "fresh", "repeat", "verify", "wait"),
         place=RunsOn.DATA,
         file="source",
         action=ActionTemplate("Deploy {app}", outcomes.of_deployment),

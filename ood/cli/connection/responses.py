@@ -316,6 +316,8 @@ if TYPE_CHECKING:
         rehearse: NotRequired[str]
         backups: NotRequired[bool]
         backupExclude: NotRequired[list[str]]
+        releaseWatch: NotRequired[int]
+        autoRollback: NotRequired[bool]
         maintenance: AppMaintenance | None
         running: bool
         release: str | None
@@ -552,6 +554,7 @@ if TYPE_CHECKING:
         unusedDatabases: NotRequired[list[str]]
         plan: NotRequired[Plan]
         buildSettings: NotRequired[str]
+        verdict: NotRequired[ReleaseVerdict]
 
     class NodeChoice(TypedDict):
         version: str
@@ -596,6 +599,11 @@ if TYPE_CHECKING:
         command: str
         evidence: str
         warning: bool
+
+    class ReleaseVerdict(TypedDict):
+        state: str
+        summary: str
+        rollback: str
 
     class Deployed(TypedDict):
         app: AppStatus
@@ -716,11 +724,6 @@ if TYPE_CHECKING:
         details: NotRequired[list[str]]
         remedies: NotRequired[list[Remedy]]
         verdict: NotRequired[ReleaseVerdict | None]
-
-    class ReleaseVerdict(TypedDict):
-        state: str
-        summary: str
-        rollback: str
 
     class Plans(TypedDict):
         plans: dict[str, Plan]

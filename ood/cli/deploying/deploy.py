@@ -34,6 +34,7 @@ from ood.model.deployment.release import (
     SNAPSHOT_REQUIRED,
     UNCANCELLABLE_STEPS,
 )
+from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.plan import PlanChanges, PlanEntry
 
 T = TypeVar("T")
@@ -254,6 +255,9 @@ _no_snapshot = click.option(
 _no_verify = click.option(
     "--no-verify", is_flag=True, help="Switch to the new release even if its home page fails."
 )
+_wait = click.option(
+    "--wait", is_flag=True, help="Wait for the release's verdict, and fail if it has regressed."
+)
 
 
 @command(
@@ -279,6 +283,7 @@ _no_verify = click.option(
 )
 @_no_snapshot
 @_no_verify
+@_wait
 def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **options: Any) -> None:
     """Deploy a new release. If it doesn't work, the current release stays in use.
 
@@ -301,6 +306,7 @@ def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **opti
     directory = options.pop("directory")
     options["snapshot"] = NO_SNAPSHOT_WANTED if options.pop("no_snapshot") else None
     options["verify"] = False if options.pop("no_verify") else None
+    options["wait"] = options["wait"] or None
     # an outdated service would refuse unknown keys
     order = {key: value for key, value in options.items() if value is not None}
     if directory:
@@ -352,6 +358,7 @@ def show_webhook(session: CommandContext, hook: responses.PushHook, events: str)
 @unisolated_option
 @_no_snapshot
 @_no_verify
+@_wait
 async def update_command(session: CommandContext, app: str, **options: bool) -> None:
     """Deploy the latest version of an app's source, if anything has changed.
 
@@ -368,8 +375,9 @@ async def update_command(session: CommandContext, app: str, **options: bool) -> 
         return
     snapshot = {"snapshot": NO_SNAPSHOT_WANTED} if options.pop("no_snapshot") else {}
     verify = {"verify": False} if options.pop("no_verify") else {}
+    wait = {"wait": True} if options.pop("wait") else {}
     chosen = {option: True for option, is_given in options.items() if is_given}
-    await deploy(session, app, {**(chosen or {"ifNew": True}), **snapshot, **verify})
+    await deploy(session, app, {**(chosen or {"ifNew": True}), **snapshot, **verify, **wait})
 
 
 async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> None:
@@ -384,18 +392,37 @@ async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> N
     output.sentence(f"{app} was not updated. To update it: ood update {quote(app)}")
 
 
+def _show_releases(session: CommandContext, releases: Sequence[responses.Release]) -> None:
+    """Print the table of releases, and explain the latest verdict."""
+    verdicts = {
+        release["name"]: msgspec.convert(release["verdict"], ReleaseVerdict)
+        for release in releases
+        if "verdict" in release
+    }
+    rows = [
+        [
+            release["name"],
+            "current" if release["current"] else "",
+            release["time"][:19],
+            release["source"],
+            verdicts[release["name"]].label if release["name"] in verdicts else "",
+        ]
+        for release in releases
+    ]
+    headers = ("release", "", "time", "source", *(("verdict",) if verdicts else ()))
+    session.output.table(headers, [row[: len(headers)] for row in rows])
+    if verdict := verdicts.get(releases[0]["name"]):
+        session.output.remark(f"{releases[0]['name']}: {verdict.summary}")
+
+
 @command("releases", "ood releases example.com")
 @click.argument("app", type=APP)
 async def releases_command(session: CommandContext, app: str) -> None:
-    """Show an app's releases, newest first."""
+    """Show an app's releases with their verdicts, newest first."""
     answer = await session.client.ask(routes.list_releases(app))
     if session.output.json:
         session.output.value(answer)
     elif answer["releases"]:
-        rows = [
-            [one["name"], "current" if one["current"] else "", one["time"][:19], one["source"]]
-            for one in answer["releases"]
-        ]
-        session.output.table(("release", "", "time", "source"), rows)
+        _show_releases(session, answer["releases"])
     else:
         session.output.advise(f"{app} has no releases. To create one: ood deploy {quote(app)}")

@@ -133,6 +133,9 @@ class ClusterApps(BackgroundService):
     def outdated(self) -> list[str]:
         return machines_on_0_1(self._members.machines.values())
 
+    def has_one_version(self) -> bool:
+        return len({machine.version for machine in self._members.machines.values()}) == 1
+
     def _is_away(self, machine: str) -> bool:
         return machine not in {self._members.me, *self._members.answering}
 

@@ -23,6 +23,7 @@ from ood.control.pushes import PushHooks
 from ood.databases.service import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
+from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.events.bus import EventBus
 from ood.interfaces import IAppData, IMembers, IReplicatedStore, IStatsHistory, IStore
 from ood.problems.service import ProblemService
@@ -76,6 +77,7 @@ class FeatureDependencies:
     previews: PreviewLifecycle
     preview_queue: PreviewQueue
     secrets: AppSecrets
+    release_traffic: ReleaseTraffic
 
 
 async def _up_to_date() -> None:

@@ -24,6 +24,7 @@ from ood.cluster.features import (
     permits,
     propagation,
     pushes,
+    release_traffic,
     visitors,
 )
 from ood.cluster.features.channel import MemberChannel
@@ -53,6 +54,7 @@ FEATURES = (
     api,
     problems,
     pushes,
+    release_traffic,
     visitors,
 )
 """Modules with a function ``connect(cluster, deps)``."""

@@ -36,7 +36,7 @@ from ood.model.schema import check_app, check_settable
 
 SHARED_WITH_API = (
     *("env", "user", "node", "confine", "allowRead", "allowWrite", "installEnv"),
-    *("sourceAnalysis", "skipDetected", "snapshotRequired"),
+    *("sourceAnalysis", "skipDetected", "snapshotRequired", "autoRollback"),
 )
 """Settings of a new app that also apply to its API."""
 ONLY_FOR_API = ("releaseCommand",)
@@ -203,6 +203,8 @@ class AppCreator:
                         app = self._sandboxed(name, app, progress)
                 if "snapshotRequired" not in values and not self._machines.outdated():
                     app = msgspec.structs.replace(app, snapshot_required=True)
+                if "autoRollback" not in values and self._machines.has_one_version():
+                    app = msgspec.structs.replace(app, auto_rollback=True)
                 yield with_rotated_secrets(app, self._snapshots.former_settings(name))
             finally:
                 if name not in self._store.document.apps:

@@ -17,6 +17,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.verdicts import releases_with_verdicts, wait_for_verdict
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.security_updates import SecurityUpdates
 from ood.control.machines import Machines
@@ -26,7 +27,7 @@ from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.events.progress import reporting_tasks
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.deployment.pushes import PushHook
-from ood.model.deployment.release import DeployOrder, OnStep
+from ood.model.deployment.release import DeployOrder, OnStep, Release
 from ood.model.plan import Plan
 from ood.model.status import AppStatus
 
@@ -67,7 +68,8 @@ class ReleaseCommands:
 
         return self._deps.builds.record(name, order, report, work)
 
-    def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Deferred[AppStatus]:
+    @deferred
+    async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> AppStatus:
         async def work(report: OnStep) -> AppStatus:
             deploy = self.security.update if order.security else self._deployments.deploy
             with reporting_tasks(self._deps.clock, report) as on_step:
@@ -77,7 +79,14 @@ class ReleaseCommands:
                 self._statuses.after_command(name), switch
             )
 
-        return self._deps.builds.record(name, order, report, work)
+        progress = DeploymentProgress(report, self._deps.clock)
+        status = await self._deps.builds.record(name, order, report, work)
+        if order.wait:
+            await wait_for_verdict(self._deps, name, status.release, progress)
+        return status
+
+    def listed(self, name: str) -> list[Release]:
+        return releases_with_verdicts(self._deps, name)
 
     def plan(self, name: str) -> Plan:
         releases = self._deployments.listed(name)

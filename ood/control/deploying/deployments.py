@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 from shlex import join
 from typing import Any
@@ -17,6 +17,7 @@ from ood.common.reporting import warn_on_error
 from ood.common.waiting import Waiters
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.access_rules import ReleaseAccessRules, same_source_components
+from ood.control.deploying.events import publishing_outcome
 from ood.control.deploying.existing_app import ExistingAppTarget
 from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.pipeline import Pipeline, dry_run
@@ -30,6 +31,7 @@ from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapsho
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
+from ood.control.deploying.verdicts import RolledBackError, Switch
 from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
@@ -46,7 +48,6 @@ from ood.model.access.changes import opened_access_warnings
 from ood.model.conflicts import former_name_fault
 from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.deployment.release import (
-    OWN_DIRECTORY,
     DeployOrder,
     NothingNewError,
     OnStep,
@@ -63,6 +64,8 @@ class Deployments:
     """Deploys apps and rolls them back, one operation at a time for each app.
 
     :ivar rehearse: tries an update on a temporary clone before its migration.
+    :ivar switched: called after each deployment that has activated a release.
+    :ivar failed_migrations: the apps whose latest deployment may have migrated, and then failed.
     """
 
     rehearse: Rehearse | None = None
@@ -71,8 +74,9 @@ class Deployments:
         self._store, self._releases = deps.store, deps.releases
         self._data, self._commands = deps.data, deps.commands
         self._deps, self._interruptions = deps, deps.interruptions
-        self._clock, self._events = deps.clock, deps.events
-        self._machines = machines
+        self._clock, self._machines = deps.clock, machines
+        self.switched: Callable[[Switch], None] = lambda _: None
+        self.failed_migrations: set[str] = set()
         self._startup = StartupSnapshotPolicy(deps)
         self.restarting = self._startup.restarting
         self._busy: set[str] = set()
@@ -141,6 +145,7 @@ class Deployments:
                     )
                 await self._deploy(name, order, report, policy)
             except BaseException:
+                self.failed_migrations.update(apps if policy.may_have_migrated else ())
                 await run_shielded(self._after_failure(before, policy, note))
                 raise
             finally:
@@ -159,7 +164,23 @@ class Deployments:
             for text in self._opened(old_document, name, *components):
                 note(text)
             await run_shielded(policy.report_success(), final=True)
+            self._report_switch(name, order, apps, policy)
         return policy.migration_seconds
+
+    def _report_switch(
+        self, name: str, order: DeployOrder, before: Mapping[str, App], policy: UpdateSnapshotPolicy
+    ) -> None:
+        switch = Switch(
+            name=name,
+            order=order,
+            before=before,
+            after={app: self._app(app) for app in before},
+            may_have_migrated=policy.may_have_migrated,
+            tables=policy.watches,
+        )
+        if switch.changed:
+            self.failed_migrations -= before.keys()
+            self.switched(switch)
 
     async def dry_run_plans(
         self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
@@ -218,7 +239,7 @@ class Deployments:
             new = self._app(component).release
             if new != release:
                 with warn_on_error(f"can't undo the update of {component}", note):
-                    await self._rollback(component, release, overwrite=True)
+                    await self.roll_back_locked(component, release, overwrite=True)
                     if new is not None and new not in self.releases_in_use(component):
                         await self._releases.remove(component, new)
 
@@ -230,7 +251,7 @@ class Deployments:
         components = same_source_components(self._store.document, name)
         async with self.locked(name, *components):
             old_document = self._store.document
-            notes = await self._rollback(name, release, overwrite=overwrite)
+            notes = await self.roll_back_locked(name, release, overwrite=overwrite)
             for component in components:
                 wanted = matching_component_release(self.listed(name), self.listed(component))
                 if wanted is None and self._app(name).release and self._app(component).release:
@@ -239,7 +260,7 @@ class Deployments:
                     )
                 elif wanted not in {None, self._app(component).release}:
                     try:
-                        notes += await self._rollback(component, wanted, overwrite=overwrite)
+                        notes += await self.roll_back_locked(component, wanted, overwrite=overwrite)
                     except (
                         DataLossRiskError
                     ) as error:  # a repeated command would move the app again
@@ -256,7 +277,7 @@ class Deployments:
         """Return an app and its components to a snapshot, with its releases and data."""
         apps = [app for app, _ in apps_in_snapshot(self._deps, name, snapshot)]
         async with self.locked(name, *apps):
-            with self._publishing(name, "rollback", "rollback"):
+            with publishing_outcome(self._deps, name, "rollback", "rollback"):
                 return await run_shielded(
                     self._restore_snapshot(name, apps, snapshot, overwrite), final=True
                 )
@@ -301,7 +322,7 @@ class Deployments:
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
-        with self._publishing(name, "deploy", "deployment"):
+        with publishing_outcome(self._deps, name, "deploy", "deployment"):
             await self._deps.snapshots.resumed(name)
             await self._ensure_user(name)
             await self._machines.apply_user(name)
@@ -319,6 +340,8 @@ class Deployments:
             )
             try:
                 await Pipeline(self._releases, target, progress).run()
+            except RolledBackError as held:
+                progress.note(str(held))
             except NothingNewError:
                 if not isinstance(order, PushOrder):  # that may have been held back
                     where = f" in {order.ref}" if order.ref else ""
@@ -337,13 +360,15 @@ class Deployments:
         user = await self._data.make_user(name)
         await self._store.update(lambda document: with_app_values(document, name, user=user))
 
-    async def _rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
-        """Activate an earlier release; return remarks."""
+    async def roll_back_locked(
+        self, name: str, release: str | None, *, overwrite: bool, automatic: bool = False
+    ) -> list[str]:
+        """Activate an earlier release of one app, whose lock the caller holds; return remarks."""
         check_has_files(name, self._app(name))
         await self._deps.snapshots.resumed(name)
         names = [record.name for record in self.listed(name)]
         wanted = choose_rollback_release(name, self._app(name), names, release)
-        with self._publishing(name, "rollback", "rollback"):
+        with publishing_outcome(self._deps, name, "rollback", "rollback", automatic=automatic):
             await self._machines.apply_user(name)
             record = None if wanted is None else self.release_record(name, wanted)
 
@@ -400,39 +425,6 @@ class Deployments:
             self._busy.discard(name)
             self._tidying.discard(name)
             self._unlocked.release()
-
-    @contextmanager
-    def _publishing(self, name: str, action: str, noun: str) -> Iterator[None]:
-        """Publish the result of a block as an event."""
-        began = self._clock.seconds()
-        before = self._app(name).release or OWN_DIRECTORY
-
-        def release() -> str:
-            now = self._store.document.apps.get(name)
-            return (now.release if now is not None else None) or OWN_DIRECTORY
-
-        def publish(outcome: str, text: str, reason: str = "", **more: object) -> None:
-            elapsed_ms = round((self._clock.seconds() - began) * 1000)
-            details = {"before": before, "release": release(), "elapsedMs": elapsed_ms}
-            data = {"action": action, "outcome": outcome, "reason": reason, **details, **more}
-            self._events.publish("deploy", text, name, **data)
-
-        try:
-            yield
-        except OodError as error:
-            text = f"the {noun} of {name} failed; {release()} stays in use: {error.message}"
-            error.name_app(name)
-            publish("failed", text, error.message, **error.advice_fields())
-            raise
-        except BaseException:
-            publish("cancelled", f"the {noun} of {name} was cancelled; {release()} stays in use")
-            raise
-        app = self._store.document.apps.get(name)
-        if action == "deploy" and app is not None and app.release == before:
-            publish("succeeded", f"{name} is up to date; {release()} stays in use")
-            return
-        verb = "runs" if app is not None and app.running else "(stopped) is on"
-        publish("succeeded", f"{name} {verb} {release()} after a {noun}")
 
     def release_record(self, name: str, release: str) -> Release:
         """Return the record of a release.

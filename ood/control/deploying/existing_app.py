@@ -19,6 +19,7 @@ from ood.control.deploying.risks import MIGRATION, START, DataRisk
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import UpdateSnapshotPolicy
+from ood.control.deploying.verdicts import check_not_rolled_back
 from ood.control.machines import Machines
 from ood.control.outcome import home_page_fails, required_verification
 from ood.control.settings.provenance import configure_for_release, describe_release_settings
@@ -74,6 +75,7 @@ class ExistingAppTarget:
         return self.deps.building(self.name, self.progress.note)
 
     def fetched(self, digest: str) -> None:
+        check_not_rolled_back(self.deps, self.name, self.order, digest)
         self.policy.digests[self.name] = digest
 
     async def validate(self, release: Release) -> None:
@@ -102,6 +104,7 @@ class ExistingAppTarget:
         share = {DataRisk.NONE: HALF, DataRisk.START: A_TENTH, DataRisk.MIGRATION: ANY_ROW}[risk]
         watch = await self.deps.watch_tables(self.name, self._now(), risk is DataRisk.MIGRATION)
         self.policy.watches.setdefault(self.name, watch)
+        self.policy.may_have_migrated |= risk is DataRisk.MIGRATION
         try:
             async with watch.during(stage, self.progress.note, share):
                 yield watch

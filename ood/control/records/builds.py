@@ -16,7 +16,9 @@ import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from zope.interface import implementer
 
+from ood.common.atomic import replace_file
 from ood.common.clock import next_timestamped_name, to_rfc3339, wall_time
+from ood.deploy.core.releases import RELEASES_KEPT
 from ood.errors import (
     NotFoundError,
     OodError,
@@ -37,6 +39,7 @@ from ood.model.deployment.release import (
     OnStep,
     Step,
 )
+from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.status import AppStatus
 from ood.model.values.names import parse_app_name
 
@@ -48,6 +51,11 @@ LOG_BYTES_MAX = 4 << 20
 BuildFunction = Callable[[OnStep], Awaitable[AppStatus]]
 
 _encode = msgspec.json.Encoder().encode
+
+
+def _save(directory: Path, build: Build) -> None:
+    with suppress(OSError):
+        replace_file(directory / f"{build.name}.json", _encode(build), durable=False)
 
 
 class _Recording:
@@ -98,8 +106,7 @@ class _Recording:
         self._notify(b"")
 
     def _save(self) -> None:
-        with suppress(OSError):
-            (self._directory / f"{self.build.name}.json").write_bytes(_encode(self.build))
+        _save(self._directory, self.build)
 
     def _notify(self, line: bytes) -> None:
         for follower in tuple(self.followers):
@@ -120,6 +127,7 @@ class BuildRecorder:
         # By app and build: a security update goes on while the next build may begin.
         self._running: dict[tuple[str, str], tuple[_Recording, Deferred[AppStatus]]] = {}
         self._without_app: dict[str, Build] = {}
+        self._watched: dict[tuple[str, str], ReleaseVerdict] = {}
 
     def record(
         self, app: str, order: DeployOrder, report: OnStep, work: BuildFunction
@@ -167,8 +175,11 @@ class BuildRecorder:
         self._without_app.pop(app, None)
         began = wall_time()
         earlier = self.listed(app)
+        # A periodic update that finds nothing new must not displace the releases' verdicts.
+        judged = [build for build in earlier if build.verdict][:RELEASES_KEPT]
         for old in earlier[BUILDS_KEPT - 1 :]:
-            self._forget(old)
+            if old not in judged:
+                self._forget(old)
         build = Build(
             name=next_timestamped_name((old.name for old in earlier), began, "%Y%m%d-%H%M%S-%f"),
             app=app,
@@ -186,6 +197,29 @@ class BuildRecorder:
         for suffix in ("json", "log"):
             with suppress(OSError):
                 (self._directory / build.app / f"{build.name}.{suffix}").unlink()
+
+    # -- verdicts
+
+    def running(self, app: str) -> str:
+        """Return the name of an app's latest running build; empty if there is none."""
+        return max((name for owner, name in self._running if owner == app), default="")
+
+    def set_verdict(self, app: str, name: str, verdict: ReleaseVerdict) -> None:
+        """Record the state of a build's watch, which goes on until :meth:`end_watch`."""
+        self._watched[app, name] = verdict
+        with suppress(NotFoundError):  # it was dismissed
+            build = msgspec.structs.replace(self._find(app, name), verdict=verdict)
+            if self.is_running(app, name):
+                self._running[app, name][0].build = build
+            _save(self._directory / app, build)
+
+    def end_watch(self, app: str, name: str) -> None:
+        del self._watched[app, name]
+
+    def verdict(self, app: str, name: str) -> ReleaseVerdict | None:
+        with suppress(NotFoundError):
+            return self._watched.get((app, name)) or self._find(app, name).verdict
+        return None
 
     # -- IBuilds
 
@@ -212,6 +246,8 @@ class BuildRecorder:
                     build = msgspec.structs.replace(
                         build, state=FAILED, reason="ood exited during the build"
                     )
+                if build.verdict and (app, build.name) not in self._watched:
+                    build = msgspec.structs.replace(build, verdict=build.verdict.abandoned())
                 yield build
 
     def follow(self, app: str, name: str, report: Callable[[bytes], None]) -> bytes:

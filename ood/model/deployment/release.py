@@ -34,10 +34,11 @@ HELD_BACK = "nothing new was pushed since the rollback"
 VERIFYING = "verifying the home page"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
+WATCHING = "waiting for the verdict"
 _FORMER_STEPS = ("starting it beside the old one", "stopping the old one, then starting it")
 """How services of earlier releases report ``STARTING`` and ``REPLACING``."""
 UNCANCELLABLE_STEPS = frozenset(
-    {TAKING_SNAPSHOT, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, *_FORMER_STEPS}
+    {TAKING_SNAPSHOT, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, WATCHING, *_FORMER_STEPS}
 )
 """Steps during which a deployment continues even if the client disconnects."""
 
@@ -76,6 +77,8 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         with the error ``snapshot_failed``, and ``optional`` goes on; by default, the app's setting
         ``snapshotRequired`` decides.
     :ivar verify: false switches to the new release even if its home page fails.
+    :ivar wait: wait for the release's verdict, and fail with the error ``regression`` if it is
+        worse than the previous one, or with ``no_verdict`` if its watch ends early.
     """
 
     source: str | None = None
@@ -89,6 +92,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     repeat: bool = False
     snapshot: str | None = None
     verify: bool = True
+    wait: bool = False
 
 
 class SecurityFixOrder(DeployOrder, frozen=True, kw_only=True):
@@ -208,6 +212,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar unused_databases: engines of the app's databases that its sources don't lead to.
     :ivar plan: what its deployment has done; empty in releases of older versions.
     :ivar build_settings: identifies the administrator's settings for its plan; empty without any.
+    :ivar verdict: that of its build; absent if it wasn't watched.
     """
 
     name: str
@@ -230,6 +235,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     unused_databases: tuple[str, ...] = ()
     plan: Plan = Plan()
     build_settings: str = ""
+    verdict: ReleaseVerdict | msgspec.UnsetType = msgspec.UNSET
 
     def is_prepared_for(self, engine: str) -> bool:
         """Whether the app had this database when the release was built, and got its tables."""

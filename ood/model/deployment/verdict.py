@@ -6,14 +6,17 @@ from typing import Literal
 
 import msgspec
 
-VerdictState = Literal["watching", "passed", "regressed", "inconclusive"]
+VerdictState = Literal["watching", "passed", "regressed", "inconclusive", "interrupted"]
 RollbackState = Literal["none", "running", "done", "withheld", "failed"]
+
+WATCH_MS_MAX = 15 * 60_000
+"""Longest watch: statistics by release are kept for 15 minutes."""
 
 
 class ReleaseVerdict(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """How a deployment's release compares with the previous one.
 
-    :ivar state: ``inconclusive`` if there was too little traffic, or the watch ended early.
+    :ivar state: ``inconclusive`` as with too little traffic; ``interrupted`` if it ended early.
     :ivar summary: sentences for people: what was measured, and what became of the rollback.
     :ivar rollback: the automatic rollback; ``none`` without a regression.
     """
@@ -25,6 +28,16 @@ class ReleaseVerdict(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     @property
     def is_final(self) -> bool:
         return self.state != "watching" and self.rollback != "running"
+
+    def abandoned(self) -> ReleaseVerdict:
+        """Return the verdict that remains when its watch no longer runs."""
+        if self.state == "watching":
+            summary = "The watch ended early, as after a restart of ood."
+            return ReleaseVerdict(state="interrupted", summary=summary)
+        if self.rollback == "running":
+            summary = f"{self.summary} It was interrupted."
+            return msgspec.structs.replace(self, summary=summary, rollback="failed")
+        return self
 
     @property
     def label(self) -> str:

@@ -7,13 +7,13 @@ from ood.model.apps import program
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
 from ood.model.settings.key import Group, Key, Needs
-from ood.model.settings.snapshots import SnapshotSettings
+from ood.model.settings.release_watch import ReleaseWatchSettings
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, RELEASE
 from ood.model.values.node_versions import NODE_CHOICE, NodeChoice
 
 
-class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
+class AppSettings(ReleaseWatchSettings, frozen=True, kw_only=True):
     """All settings of an app: those that users set, and those that commands record.
 
     :ivar release: None if the app runs in ``cwd``.

@@ -14,6 +14,7 @@ COPIED = frozenset(
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),
         *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
+        *("releaseWatch", "autoRollback"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )

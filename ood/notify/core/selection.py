@@ -84,6 +84,8 @@ def wants_delayed_death(target: NotifyTarget, death: Event) -> bool:
 def _is_deployment_news(event: Event) -> bool:
     """Whether it reports a rollback or a deployment, except an update that found nothing new."""
     data = event.data
+    if data.get("automatic"):  # a problem reports it, with its cause
+        return False
     has_succeeded = (data.get("action"), data.get("outcome")) == ("deploy", "succeeded")
     return event.kind == "deploy" and not (has_succeeded and data["before"] == data["release"])
 

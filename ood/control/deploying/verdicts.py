@@ -1,0 +1,142 @@
+"""What a deployment hands to the release watch, and how verdicts affect later commands."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from itertools import count
+from shlex import join
+
+from msgspec.structs import replace
+from twisted.internet.defer import CancelledError
+from twisted.internet.task import deferLater
+
+from ood.control.dependencies import Dependencies
+from ood.control.deploying.progress import DeploymentProgress
+from ood.errors import OodError, Remedy
+from ood.model.deployment.release import WATCHING, DeployOrder, NothingNewError, Release
+from ood.model.document import App, Document
+from ood.snapshots.loss_detection.detector import LossWatch
+
+POLL_SECONDS = 1.0
+"""Interval at which a waiting deployment looks for its verdict."""
+POLLS_PER_LINE = 20
+"""A waiting deployment sends a line this often, so that no proxy closes its connection."""
+
+
+class RegressionError(OodError):
+    """The release is worse than the previous one."""
+
+    code = "regression"
+    http_status = 409
+
+
+class NoVerdictError(OodError):
+    """The release was deployed, but its watch or the wait for it ended early."""
+
+    code = "no_verdict"
+    http_status = 409
+
+
+class RolledBackError(NothingNewError):
+    """An update has fetched the source code that was rolled back automatically."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Switch:
+    """A completed deployment.
+
+    :ivar before: the app, then its components, as they were; ``after`` has them as it left them.
+    :ivar may_have_migrated: whether it had new migrations, or ran a command that may change data.
+    :ivar tables: by app, the databases before any of the new code ran.
+    """
+
+    name: str
+    order: DeployOrder
+    before: Mapping[str, App]
+    after: Mapping[str, App]
+    may_have_migrated: bool
+    tables: Mapping[str, LossWatch]
+
+    @property
+    def changed(self) -> list[str]:
+        """The apps that got a new release."""
+        return [app for app in self.before if self.before[app].release != self.after[app].release]
+
+    def is_current(self, document: Document) -> bool:
+        apps = document.apps
+        return all(
+            name in apps and apps[name].release == app.release for name, app in self.after.items()
+        )
+
+
+def releases_with_verdicts(deps: Dependencies, name: str) -> list[Release]:
+    """Return an app's releases, newest first, each with the verdict of its deployment."""
+    releases = deps.releases.listed(name, deps.store.document.app(name).release)
+    verdicts = {build.release: build.verdict for build in deps.builds.listed(name) if build.verdict}
+    return [
+        replace(release, verdict=verdicts[release.name]) if release.name in verdicts else release
+        for release in releases
+    ]
+
+
+def rolled_back_digests(deps: Dependencies, name: str) -> set[str]:
+    """Identify the source code that was rolled back automatically, also with an app's parent."""
+    apps = deps.store.document.apps
+    return {
+        release.digest
+        for app in (name, apps[name].part_of)
+        if app is not None and app in apps
+        for release in releases_with_verdicts(deps, app)
+        if release.digest and release.verdict and release.verdict.rollback == "done"
+    }
+
+
+def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, digest: str) -> None:
+    """Keep a periodic ``ood update`` from undoing an automatic rollback.
+
+    :raises RolledBackError: it would.
+    :raises RegressionError: the same, if the order asks for a verdict.
+    """
+    if not order.if_new or digest not in rolled_back_digests(deps, name):
+        return
+    app = deps.store.document.app(name)
+    releases = deps.releases.listed(name, app.release)
+    if any(release.current and release.digest == digest for release in releases):
+        return
+    text = "this version was rolled back because of errors, so it wasn't deployed again"
+    remedy = Remedy("to deploy it anyway", join(("ood", "deploy", app.part_of or name)))
+    if order.wait:
+        raise RegressionError(text, remedy)
+    raise RolledBackError(f"{text}; {remedy.text}: {remedy.command}")
+
+
+async def wait_for_verdict(
+    deps: Dependencies, name: str, release: str, progress: DeploymentProgress
+) -> None:
+    """Wait until a release's watch has ended, and report its verdict.
+
+    :raises OodError: the release has regressed, or there will be no verdict.
+    """
+    builds = deps.builds
+    watched = (build for build in builds.listed(name) if build.verdict and build.release == release)
+    if (build := next(watched, None)) is None:
+        progress.note("there is no verdict, because this release isn't watched")
+        return
+    verdict, polls = build.verdict, count()
+    while verdict is not None and not verdict.is_final:
+        if next(polls) % POLLS_PER_LINE == 0:
+            progress.step(WATCHING)
+        try:
+            await deferLater(deps.clock, POLL_SECONDS)
+        except CancelledError:
+            break
+        verdict = builds.verdict(name, build.name)
+    if verdict is not None and verdict.state == "regressed":
+        raise RegressionError(verdict.summary, Remedy("for details", join(("ood", "why", name))))
+    if verdict is None or verdict.state in {"watching", "interrupted"}:
+        raise NoVerdictError(
+            f"release {release} was deployed, but the wait ended without a verdict",
+            Remedy("to check", join(("ood", "releases", name))),
+        )
+    progress.note(f"verdict: {verdict.state}. {verdict.summary}")

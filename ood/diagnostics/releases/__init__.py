@@ -1,0 +1,1 @@
+"""Watches each new release, and rolls back one that fails."""

@@ -1,0 +1,1 @@
+"""Compares releases and describes the result, without I/O or a clock."""

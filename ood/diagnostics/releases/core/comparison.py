@@ -1,0 +1,257 @@
+"""Compares a new release's routes with those of the previous release.
+
+A route has regressed if it is clearly worse twice, in separate requests with a pause between them.
+Neither a cold start nor a brief outage elsewhere lasts that long.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Literal
+
+import msgspec
+
+from ood.model.monitoring.diagnostics import RouteStats
+
+Symptom = Literal["errors", "slow"]
+Routes = Mapping[str, RouteStats]
+
+PAUSE_SECONDS: Mapping[Symptom, float] = {"errors": 30.0, "slow": 60.0}
+"""Time between the two samples: connections are up in seconds, and caches fill more slowly."""
+ERRORS_MIN = 5
+"""Errors in a sample; fewer may be one visitor who reloads a page."""
+SHARE_MIN = 0.1
+"""Share of a route's requests that must fail; background errors stay below it."""
+BROKEN_SHARE = 0.9
+"""From this share of errors on, a route works for nobody."""
+WORSE_FACTOR = 3
+"""How many times worse a route must be, since the mix of requests varies by itself."""
+CHANCE_MAX = 0.001
+"""Probability that an unchanged route has a sample as bad; each route is tested many times."""
+CLIENTS_MIN = 3
+"""Addresses that count as several clients: one client may use both IPv4 and IPv6."""
+REQUESTS_MIN = 20
+"""Requests that give a usable median, or show that a release works."""
+SLOW_MS = 300.0
+"""Visitors don't notice a response that is faster."""
+LONG_POLL_MS = 10_000.0
+"""A route whose usual response takes longer is probably waiting on purpose."""
+
+
+class Regression(msgspec.Struct, frozen=True, kw_only=True):
+    """A route that is worse than in the previous release.
+
+    :ivar clients: how many clients got errors that the route's usual ones don't explain.
+    :ivar is_confirmed: false if there were too few requests for a second sample.
+    """
+
+    symptom: Symptom
+    before: RouteStats
+    after: RouteStats
+    clients: int = 0
+    is_confirmed: bool = True
+
+    def is_over(self, recent: RouteStats) -> bool:
+        """Whether the route's recent requests show that it works again."""
+        if recent.requests < ERRORS_MIN:
+            return False
+        if self.symptom == "slow":
+            return (recent.p50_ms or 0) < _slow_ms(self.before) / 2
+        return error_share(recent) < _failing_share(self.before) / 2
+
+
+@dataclass
+class _Trial:
+    """The samples of one route for one symptom.
+
+    :ivar origin: the route's totals when a suspicion was last refuted.
+    :ivar suspected_at: when the first sample was found to be worse.
+    :ivar mark: the totals at the start of the second sample.
+    """
+
+    origin: RouteStats
+    suspected_at: float | None = None
+    mark: RouteStats | None = None
+
+
+class ReleaseComparison:
+    """Follows the totals of one app's new release."""
+
+    def __init__(self) -> None:
+        self._trials: dict[tuple[str, Symptom], _Trial] = {}
+        self._before: Routes = {}
+        self._after: Routes = {}
+
+    def update(
+        self, now: float, before: Routes, after: Routes, *, is_server_busy: bool = False
+    ) -> list[Regression]:
+        """Return the regressions that the latest requests confirm, or confirm again.
+
+        :param after: all of the new release's requests so far.
+        :param is_server_busy: whether other work, such as a build, slows the app down.
+        """
+        self._before, self._after = before, after
+        self._trials = {
+            (route, symptom): self._trials.get((route, symptom)) or _Trial(RouteStats(route=route))
+            for route in sorted(before.keys() & after.keys())
+            for symptom in PAUSE_SECONDS
+        }
+        if is_server_busy:
+            self._trials |= {(route, "slow"): _Trial(after[route]) for route, _ in self._trials}
+        confirmed = [key for key in self._trials if self._advance(now, *key)]
+        return self._regressions(confirmed, is_confirmed=True)
+
+    def _advance(self, now: float, route: str, symptom: Symptom) -> bool:
+        trial, before, total = self._trials[route, symptom], self._before[route], self._after[route]
+        sample = _since(trial.mark or trial.origin, total)
+        is_worse = (_fails if symptom == "errors" else _is_slow)(before, sample)
+        if trial.suspected_at is None:
+            trial.suspected_at = now if is_worse else None
+        elif trial.mark is None:
+            trial.mark = total if now - trial.suspected_at >= PAUSE_SECONDS[symptom] else None
+        elif is_worse:
+            trial.mark = total
+            return True
+        elif sample.requests >= REQUESTS_MIN and error_share(sample) < _failing_share(before):
+            self._trials[route, symptom] = _Trial(total)
+        return False
+
+    def _regressions(
+        self, keys: Iterable[tuple[str, Symptom]], *, is_confirmed: bool
+    ) -> list[Regression]:
+        found = []
+        for route, symptom in keys:
+            before, origin = self._before[route], self._trials[route, symptom].origin
+            after = _since(origin, self._after[route])
+            usual = WORSE_FACTOR * error_share(before) * (after.requests - after.errors)
+            clients = max(_clients(after) - _clients(origin) - round(usual), 1)
+            is_broken = error_share(after) >= BROKEN_SHARE
+            if is_broken or (is_confirmed and (symptom == "slow" or clients >= CLIENTS_MIN)):
+                found.append(
+                    Regression(
+                        symptom=symptom,
+                        before=before,
+                        after=after,
+                        clients=clients,
+                        is_confirmed=is_confirmed,
+                    )
+                )
+        return found
+
+    def _suspects(self) -> list[tuple[str, Symptom]]:
+        return [key for key, trial in self._trials.items() if trial.suspected_at is not None]
+
+    @property
+    def has_suspects(self) -> bool:
+        return bool(self._suspects())
+
+    def unconfirmed(self) -> list[Regression]:
+        """Return the routes that failed for as long as they were requested, for the final look."""
+        failing = (key for key in self._suspects() if key[1] == "errors")
+        return self._regressions(failing, is_confirmed=False)
+
+    def doubtful(self) -> list[RouteStats]:
+        """Return the routes that mostly fail or hang, and aren't known to have done so before."""
+        return [
+            stats
+            for route, stats in self._after.items()
+            if _is_mostly_unserved(stats)
+            and (_clients(stats) or stats.abandoned >= ERRORS_MIN)
+            and not (route in self._before and _is_mostly_unserved(self._before[route]))
+        ]
+
+    @property
+    def compared_requests(self) -> int:
+        """The new release's requests for routes that the previous one has served, too."""
+        return sum(stats.requests for route, stats in self._after.items() if route in self._before)
+
+
+def error_share(stats: RouteStats) -> float:
+    """Return the share of a route's requests that got a server error."""
+    return stats.errors / stats.requests if stats.requests else 0.0
+
+
+def merge_routes(parts: Iterable[RouteStats]) -> dict[str, RouteStats]:
+    """Add up statistics with the same route, erring on the side of no regression.
+
+    One client may appear in every part, so clients aren't added.
+    """
+    groups: dict[str, list[RouteStats]] = {}
+    for part in parts:
+        groups.setdefault(part.route, []).append(part)
+    return {
+        route: RouteStats(
+            route=route,
+            requests=sum(part.requests for part in group),
+            errors=sum(part.errors for part in group),
+            abandoned=sum(part.abandoned for part in group),
+            client_errors=sum(part.client_errors for part in group),
+            seconds=sum(part.seconds for part in group),
+            failed_clients=max(map(_clients, group)),
+            p50_ms=min((part.p50_ms for part in group if part.p50_ms), default=None),
+            p95_ms=max((part.p95_ms for part in group if part.p95_ms), default=None),
+        )
+        for route, group in groups.items()
+    }
+
+
+def _clients(stats: RouteStats) -> int:
+    return stats.failed_clients - stats.failed_scanners
+
+
+def _is_mostly_unserved(stats: RouteStats) -> bool:
+    return stats.errors + stats.abandoned > stats.requests / 2
+
+
+def _since(earlier: RouteStats, total: RouteStats) -> RouteStats:
+    """Subtract the sums; percentiles and clients stay those of the total."""
+    requests = max(total.requests - earlier.requests, 0)
+    errors = min(max(total.errors - earlier.errors, 0), requests)
+    seconds = total.seconds - earlier.seconds
+    return msgspec.structs.replace(total, requests=requests, errors=errors, seconds=seconds)
+
+
+def _failing_share(before: RouteStats) -> float:
+    return max(SHARE_MIN, WORSE_FACTOR * error_share(before))
+
+
+def _fails(before: RouteStats, sample: RouteStats) -> bool:
+    return (
+        sample.errors >= ERRORS_MIN
+        and _clients(sample) > 0
+        and error_share(sample) >= _failing_share(before)
+        and _chance(before, sample) <= CHANCE_MAX
+    )
+
+
+def _chance(before: RouteStats, sample: RouteStats) -> float:
+    """Return an upper bound for the one-sided p-value of Fisher's exact test.
+
+    The tail falls faster than a geometric series, provided that the sample has the higher share.
+    """
+    first = math.exp(
+        _log_choose(sample.requests, sample.errors)
+        + _log_choose(before.requests, before.errors)
+        - _log_choose(sample.requests + before.requests, sample.errors + before.errors)
+    )
+    ratio = (sample.requests - sample.errors) * before.errors
+    return first / (1 - ratio / ((sample.errors + 1) * (before.requests - before.errors + 1)))
+
+
+def _log_choose(n: int, k: int) -> float:
+    return math.lgamma(n + 1) - math.lgamma(k + 1) - math.lgamma(n - k + 1)
+
+
+def _slow_ms(before: RouteStats) -> float:
+    return max(SLOW_MS, WORSE_FACTOR * (before.p95_ms or math.inf))
+
+
+def _is_slow(before: RouteStats, sample: RouteStats) -> bool:
+    if min(before.requests, sample.requests) < REQUESTS_MIN:
+        return False
+    if before.errors + before.client_errors > before.requests / 2:  # refusing is fast
+        return False
+    usual_ms = min(sample.p50_ms or 0, 1000 * sample.seconds / sample.requests)
+    return _slow_ms(before) <= usual_ms < LONG_POLL_MS

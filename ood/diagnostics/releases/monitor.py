@@ -1,0 +1,147 @@
+"""Starts a watch after each deployment, and reports regressions for as long as they matter."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import timedelta
+from functools import partial
+from pathlib import Path
+from shlex import quote
+
+import msgspec
+from twisted.internet.task import deferLater
+
+from ood.common.background import BackgroundService
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.recordfile import RecordFile
+from ood.control.deploying.verdicts import Switch
+from ood.diagnostics.releases.core.findings import Finding
+from ood.diagnostics.releases.traffic import TrafficQuery
+from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies
+from ood.model.monitoring.diagnostics import Diagnosis
+from ood.model.monitoring.problems import Trouble, TroubleRelation
+
+KIND = "regression"
+FILE = "regression"
+"""Name of an app's finding, in the directory of its builds."""
+REVIEW_SECONDS = 30.0
+"""Interval at which a regressed route is checked for its recovery."""
+RECOVERY_SECONDS = 180.0
+"""The period whose requests must show the recovery."""
+EXPLAINS_SECONDS = 60.0
+"""Time for which a rollback explains an app's symptoms; longer, it would hide new ones."""
+ROLLBACK_REPORTED = timedelta(days=1)
+"""Time for which a rollback stays a problem, so that it is seen although the errors are over."""
+
+
+class _Record(msgspec.Struct, frozen=True):
+    finding: Finding | None = None
+
+
+class ReleaseMonitor(BackgroundService):
+    """The source of the diagnosis and the problem ``regression``.
+
+    :param directory: where the builds of all apps are recorded.
+    """
+
+    def __init__(self, deps: WatchDependencies, directory: Path) -> None:
+        super().__init__()
+        self._deps, self._directory = deps, directory
+        self._findings: dict[str, Finding] = {}
+        self._reported_at: dict[str, float] = {}
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        for path in self._directory.glob(f"*/{FILE}"):
+            if finding := self._file(path.parent.name).record.finding:
+                self._report(path.parent.name, self._after_restart(finding))
+
+    def _after_restart(self, finding: Finding) -> Finding:
+        if finding.rollback != "running":
+            return finding
+        apps = self._deps.store.document.apps
+        releases = {name: apps[name].release for name in finding.releases if name in apps}
+        if releases.items().isdisjoint(finding.releases.items()):
+            return msgspec.structs.replace(finding, releases=releases, rollback="done")
+        return msgspec.structs.replace(
+            finding, releases=releases, rollback="failed", reason="ood exited meanwhile"
+        )
+
+    def _file(self, name: str) -> RecordFile[_Record]:
+        return RecordFile(self._directory / name / FILE, _Record)
+
+    def watch(self, switch: Switch) -> None:
+        """Begin to watch a deployment. Those without a build, such as rehearsals, are skipped."""
+        app, build = switch.after[switch.name], self._deps.builds.running(switch.name)
+        is_wanted = app.running and app.diagnostics and app.release_watch and not app.preview_of
+        changed = (switch.after[name] for name in switch.changed)
+        has_routes = any(new.is_program and new.serves_http for new in changed)
+        if self.running and build and is_wanted and has_routes:
+            watch = ReleaseWatch(self._deps, switch, build, partial(self._report, switch.name))
+            self._background.run(f"watching the release of {switch.name}", watch.run())
+
+    def _report(self, name: str, finding: Finding) -> None:
+        known = self._findings.get(name)
+        self._findings[name], self._reported_at[name] = finding, self._deps.clock.seconds()
+        self._file(name).change(finding=finding)
+        if known is None and self.running:
+            self._background.run(f"following the regression of {name}", self._follow(name))
+
+    async def _follow(self, name: str) -> None:
+        while True:
+            await deferLater(self._deps.clock, REVIEW_SECONDS)
+            finding = self._findings[name]
+            is_over = not self._applies(name, finding) or await self._has_recovered(finding)
+            if is_over and finding is self._findings[name]:
+                break
+        del self._findings[name], self._reported_at[name]
+        self._file(name).forget()
+
+    def _applies(self, name: str, finding: Finding) -> bool:
+        apps = self._deps.store.document.apps
+        if not ({name, finding.app, *finding.releases} <= apps.keys() and apps[name].diagnostics):
+            return False
+        if finding.rollback == "done" and wall_time() - finding.time >= ROLLBACK_REPORTED:
+            return False
+        is_same = all(apps[app].release == release for app, release in finding.releases.items())
+        return is_same or (finding.rollback == "running" and self._deps.deployments.is_locked(name))
+
+    async def _has_recovered(self, finding: Finding) -> bool:
+        if finding.rollback == "done":
+            return False
+        traffic, release = self._deps.traffic, finding.releases[finding.app] or ""
+        query = TrafficQuery(finding.app, finding.previous, release, RECOVERY_SECONDS)
+        route = traffic.local_name(finding.app, finding.regression.after.route)
+        recent = (await traffic.measure(query)).after.get(route)
+        return recent is not None and finding.regression.is_over(recent)
+
+    def _current(self) -> Iterator[tuple[str, Finding]]:
+        return (item for item in self._findings.items() if self._applies(*item))
+
+    def diagnoses(self, app: str) -> list[Diagnosis]:
+        return [
+            finding.diagnosis(
+                name if name in finding.releases else finding.app, to_rfc3339(finding.time)
+            )
+            for name, finding in self._current()
+            if app in {name, finding.app}
+        ]
+
+    def troubles(self) -> Iterator[Trouble]:
+        for name, finding in self._current():
+            yield Trouble(
+                kind=KIND,
+                subject=finding.app,
+                cause=f"{finding.app}: {finding.verdict().summary}",
+                command=f"ood why {quote(finding.app)}",
+                apps=tuple(dict.fromkeys((finding.app, name))),
+                relation=self._relation(name, finding),
+            )
+
+    def _relation(self, name: str, finding: Finding) -> TroubleRelation:
+        """Choose the relation with which other sources' reports of the errors send no alert."""
+        if finding.rollback == "done":
+            is_fresh = self._deps.clock.seconds() - self._reported_at[name] < EXPLAINS_SECONDS
+            return TroubleRelation.CAUSE if is_fresh else TroubleRelation.NONE
+        is_failing = finding.regression.symptom == "errors"
+        return TroubleRelation.SYMPTOM if is_failing else TroubleRelation.NONE

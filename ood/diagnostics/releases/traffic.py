@@ -1,0 +1,99 @@
+"""Collects the statistics of two releases from all machines."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+
+import msgspec
+
+from ood.diagnostics.releases.core.comparison import Routes, merge_routes
+from ood.model.monitoring.diagnostics import ErrorGroup, RouteStats
+from ood.traffic.routes.statistics import RouteStatistics
+
+
+class TrafficQuery(msgspec.Struct, frozen=True):
+    """Asks for the last ``seconds`` of an app's release, and the end of the previous release."""
+
+    app: str
+    previous: str
+    release: str
+    seconds: float
+
+
+class TrafficReply(msgspec.Struct, frozen=True):
+    """One machine's answer to a :class:`TrafficQuery`."""
+
+    before: Sequence[RouteStats]
+    after: Sequence[RouteStats]
+    errors: Sequence[ErrorGroup]
+
+
+@dataclass(frozen=True)
+class Measurement:
+    """The sum of all machines' replies.
+
+    :ivar errors: each route's most telling error.
+    :ivar missing: the machines that run the app, and haven't replied.
+    """
+
+    before: Routes
+    after: Routes
+    errors: Mapping[str, ErrorGroup]
+    missing: Sequence[str]
+
+
+AskPeers = Callable[[TrafficQuery], Awaitable[Mapping[str, TrafficReply | None]]]
+
+
+class ReleaseTraffic:
+    """Measures releases.
+
+    :ivar ask_peers: returns the other members' replies by name; None without a cluster.
+    """
+
+    ask_peers: AskPeers | None = None
+
+    def __init__(
+        self, routes: RouteStatistics, errors: Callable[[str], Sequence[ErrorGroup]]
+    ) -> None:
+        self._routes, self._errors = routes, errors
+
+    def here(self, query: TrafficQuery) -> TrafficReply:
+        return TrafficReply(
+            self._routes.of_release(query.app, query.previous),
+            self._routes.recent(query.app, query.seconds, query.release),
+            self._errors(query.app),
+        )
+
+    def local_name(self, app: str, route: str) -> str:
+        """Return a route's current name here: each machine learns the patterns by itself."""
+        method, _, path = route.partition(" ")
+        return self._routes.route_of(app, method, path)
+
+    async def measure(self, query: TrafficQuery, since: str = "") -> Measurement:
+        """Add up all machines' numbers.
+
+        :param since: errors that were last seen before this time are left out.
+        """
+        peers = await self.ask_peers(query) if self.ask_peers else {}
+        replies = [self.here(query), *filter(None, peers.values())]
+
+        local_name = partial(self.local_name, query.app)
+
+        def merged(parts: Iterable[RouteStats]) -> Routes:
+            return merge_routes(
+                msgspec.structs.replace(part, route=local_name(part.route)) for part in parts
+            )
+
+        errors = sorted(
+            (error for reply in replies for error in reply.errors if error.last_seen >= since),
+            key=lambda error: (error.first_release == query.release, error.count),
+        )
+        return Measurement(
+            merged(stats for reply in replies for stats in reply.before),
+            merged(stats for reply in replies for stats in reply.after),
+            {local_name(route): error for error in errors for route in error.routes},
+            [machine for machine, reply in peers.items() if reply is None],
+        )

@@ -1,0 +1,52 @@
+"""The settings of the watch after each deployment.
+
+A project's ``ood.json`` can't set them: a release must not turn off the protection against itself.
+"""
+
+from dataclasses import replace
+from typing import Annotated, Any
+
+from ood.model.deployment.verdict import WATCH_MS_MAX
+from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.snapshots import SnapshotSettings
+from ood.model.values import kinds
+
+
+def _watch_ms(value: Any) -> int:
+    milliseconds: int = kinds.DURATION.parse(value)
+    if milliseconds > WATCH_MS_MAX:
+        raise ValueError(f"{kinds.show_value(value)} is too long")
+    return milliseconds
+
+
+_WATCH_DURATION = replace(
+    kinds.DURATION,
+    parse=_watch_ms,
+    allowed=f"milliseconds, or a number with ms, s or m; at most {WATCH_MS_MAX // 60_000}m",
+    json_schema={**kinds.DURATION.json_schema, "maximum": WATCH_MS_MAX},
+)
+
+
+class ReleaseWatchSettings(SnapshotSettings, frozen=True, kw_only=True):
+    """An app's settings for judging new releases, and rolling them back."""
+
+    release_watch: Annotated[
+        int,
+        Key(
+            _WATCH_DURATION,
+            "How long ood compares a new release's routes with the previous release; 0 turns this "
+            "off.",
+            needs=Needs.NOTHING,
+            group=Group.SOURCE,
+        ),
+    ] = 5 * 60_000
+    auto_rollback: Annotated[
+        bool,
+        Key(
+            kinds.BOOLEAN,
+            "Whether ood returns to the previous release if a new one makes a route fail, and that "
+            "is safe. ood init turns this on for apps with a source.",
+            needs=Needs.NOTHING,
+            group=Group.SOURCE,
+        ),
+    ] = False
