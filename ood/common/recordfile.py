@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -89,7 +89,10 @@ class RecordList(Generic[R]):
         _write(self._path, list(self._records), durable=False)
 
     def amend(self, change: Callable[[R], R]) -> None:
-        self._records = deque(map(change, self._records), self._length)
+        self.replace(map(change, self._records))
+
+    def replace(self, records: Iterable[R]) -> None:
+        self._records = deque(records, self._length)
         _write(self._path, list(self._records), durable=False)
 
     def forget(self) -> None:

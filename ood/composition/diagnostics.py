@@ -2,9 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
+
+from ood.common.paths import ERRORS_DIRECTORY
 from ood.composition.assembly import Subsystems
+from ood.diagnostics.errors.capture import ErrorCapturer
+from ood.diagnostics.errors.monitor import ErrorMonitor
+from ood.diagnostics.errors.recorder import ErrorRecorder
 from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.service import DiagnosticsService
+from ood.diagnostics.workers import node_processes
 from ood.model.monitoring.problems import ProblemSource
 
 
@@ -21,3 +28,15 @@ class DiagnosticsSubsystem:
         self.locations = LocationResolver(
             subsystems.runtime.context, subsystems.store, subsystems.runtime.releases.placed
         )
+        self.errors = self.service.add(_error_monitor(subsystems, self.locations))
+        self.sources["the apps' routes"] = self.errors.troubles
+
+
+def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> ErrorMonitor:
+    store, runtime, records = subsystems.store, subsystems.runtime, subsystems.records
+    directory = subsystems.base.home.path / ERRORS_DIRECTORY
+    recorder = ErrorRecorder(directory, store, locations, subsystems.state.masker.masked)
+    runtime.context.watch_output = recorder.watch_output
+    processes = partial(node_processes, runtime.monitor)
+    capturer = ErrorCapturer(processes, records.routes, recorder, locations)
+    return ErrorMonitor(subsystems.clock, store, capturer, runtime.releases, records.problems)

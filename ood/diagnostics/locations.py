@@ -40,6 +40,7 @@ UNRELEASED_CACHE_SECONDS = 60.0
 """Lifetime of cached positions for an app without releases, whose files may change."""
 
 _PACKAGE = re.compile(r"(?:.*/)?node_modules/((?:@[^/]+/)?[^/]+)")
+_RELATIVE = re.compile(r"[^/:][^:]*\.[cm]?[jt]sx?")
 _decode = msgspec.json.Decoder(list[CodeLocation | None]).decode  # noqa: TID251 - bounded
 
 
@@ -90,11 +91,11 @@ class LocationResolver:
         """
         settings = self._store.document.apps.get(app)
         if settings is None:
-            return [[_describe(_with_path(frame), ()) for frame in stack] for stack in stacks]
+            return [[_describe(frame, ()) for frame in stack] for stack in stacks]
         settings = self._placed(app, structs.replace(settings, release=release or settings.release))
         code = self._context.sandboxer.code_directory(app, settings)
         roots = [os.path.realpath(path) for path in (settings.cwd, code)]
-        frames = {frame: _with_path(frame) for stack in stacks for frame in stack}
+        frames = {frame: _with_path(frame, roots[0]) for stack in stacks for frame in stack}
         own = [frame for frame in frames.values() if frame.line > 0 and _is_own(frame.file)]
         async with self._lock:
             found = await self._originals(app, settings, roots, own[:FRAMES_MAX])
@@ -139,7 +140,9 @@ class LocationResolver:
             return _decode(os.pread(reply, REPLY_BYTES_MAX, 0))
 
 
-def _with_path(frame: CodeLocation) -> CodeLocation:
+def _with_path(frame: CodeLocation, cwd: str) -> CodeLocation:
+    if _RELATIVE.fullmatch(frame.file):  # as in the log of Next.js
+        return structs.replace(frame, file=os.path.normpath(f"{cwd}/{frame.file}"))
     if not frame.file.startswith("file://"):
         return frame
     path = frame.file.removeprefix("file://").partition("?")[0]

@@ -122,9 +122,9 @@ class ProblemService(MultiService):
         """Return the problems that affected an app at the last poll."""
         return tuple(self._by_app.get(name, ()))
 
-    def explains(self, name: str) -> bool:
-        """Return whether a problem says why an app fails."""
-        return self._ledger.explains(name)
+    def explains(self, name: str, *, besides: str = "") -> bool:
+        """Return whether a problem, of another kind than ``besides``, says why an app fails."""
+        return self._ledger.explains(name, besides=besides)
 
     def silence(self, problem: str, seconds: float) -> Problem:
         until = self._now() + timedelta(seconds=seconds) if seconds else None

@@ -47,6 +47,7 @@ class MonitorContext:
         one that is about to take its place, and whether the app has no others.
     :ivar inherited: the service's own environment.
     :ivar preload_path: path of the preload module's entry file, once it is installed.
+    :ivar watch_output: called with an app, a worker's settings, and lines that it has written.
     :ivar proxy: the proxy, once it is set.
     :ivar permits: None on a standalone machine.
     :ivar public_ports: ports for clients' connections.
@@ -72,6 +73,7 @@ class MonitorContext:
     between_workers: Callable[[str, App, App, bool], Awaitable[None]]
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
     preload_path: str = ""
+    watch_output: Callable[[str, App, list[str]], None] | None = None
     proxy: IProxy | None = None
     permits: StartPermits | None = None
     public_ports: frozenset[int] = frozenset()

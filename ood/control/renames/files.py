@@ -27,6 +27,7 @@ RECORDS = (
     f"{paths.ASSETS_DIRECTORY}/{{}}.json",
     f"{paths.AUDITS_DIRECTORY}/{{}}.json",
     f"{paths.ALERTS_DIRECTORY}/{{}}.json",
+    f"{paths.ERRORS_DIRECTORY}/{{}}.json",
     f"{paths.MOVES_DIRECTORY}/{{}}.json",
     f"{paths.SNAPSHOTS_DIRECTORY}/{LOADED}/{{}}.json",
     f"{KEYS_DIRECTORY}/{{}}.{PUSH}",

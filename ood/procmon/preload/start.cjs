@@ -9,7 +9,17 @@ const { Servers } = require('./servers.cjs');
 const REFUSALS = 3;
 const LOOPBACK = /^(::ffff:)?127\.|^::1$/;
 
+let threads = 0;
+
+/** Whether the app has ever started a worker thread, other than Node's own for module hooks. */
+function hasStartedThreads() {
+  return threads > 0;
+}
+
 function start(env) {
+  process.on('worker', (worker) => {
+    if (!worker || worker.constructor.name !== 'InternalWorker') threads++;
+  });
   const node = internals.load();
   let member = null;
   const port = Number(env.PORT);
@@ -82,4 +92,4 @@ function defineSend(onReady) {
   };
 }
 
-module.exports = { start };
+module.exports = { hasStartedThreads, start };

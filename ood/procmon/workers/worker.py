@@ -9,7 +9,6 @@ import signal
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping
-from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -108,9 +107,8 @@ class Worker:
         self.was_online = False
         self.tree = ProcessTree(clock, self.pid, record.began, token=self.token, group=group)
         self.endpoints = WorkerEndpoints(app, self, record.own_port or record.app.env_port)
-        watch = partial(app.refusals.watch, self.settings)
         self._output = WorkerOutput(
-            clock, context.logs, app.name, self.instance, watch, prefix=app.log_prefix
+            clock, context.logs, app.name, self.instance, self._watch_output, prefix=app.log_prefix
         )
         self.evidence = CrashEvidence(
             clock, context.oom, reports, self._output.tail, context.runtime
@@ -456,6 +454,11 @@ class Worker:
             out_of_memory=self._consumer.killed or at_limit,
             refusal=self.app.refusals.last_in(self.settings, evidence.log),
         )
+
+    def _watch_output(self, lines: list[str]) -> None:
+        self.app.refusals.watch(self.settings, lines)
+        if (watch := self.app.context.watch_output) is not None:
+            watch(self.app.name, self.settings, lines)
 
     TRANSITIONS: ClassVar[Mapping[tuple[str, str], tuple[str, Callable[..., None]]]] = {
         # state, event: next state, action

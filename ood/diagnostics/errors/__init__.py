@@ -1,0 +1,1 @@
+"""Groups the errors of apps, and finds the routes that keep failing."""

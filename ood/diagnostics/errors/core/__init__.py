@@ -1,0 +1,1 @@
+"""Rules for errors and failing routes, without I/O."""

@@ -1,0 +1,279 @@
+"""Reports the routes that keep failing, each with its errors."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from shlex import quote
+from typing import Protocol
+
+from twisted.internet.interfaces import IReactorTime
+
+from ood.common.background import BackgroundService
+from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
+from ood.common.speed import monitoring_clock
+from ood.diagnostics.errors.capture import ErrorCapturer
+from ood.diagnostics.errors.core.captures import GROUPS_MAX, REPEAT_SECONDS, CaptureSchedule
+from ood.diagnostics.errors.core.failing import (
+    WINDOWS_SECONDS,
+    FailingRoute,
+    Windows,
+    update_failing_routes,
+)
+from ood.interfaces import IReleases, IStore
+from ood.model.deployment.release import Release
+from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup, RouteStats
+from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, with_full_stop
+
+KIND = "route"
+CHECK_SECONDS = 5.0
+
+
+class KnownProblems(Protocol):
+    def unresolved(self) -> Sequence[Problem]: ...
+
+    def explains(self, name: str, *, besides: str = "") -> bool: ...
+
+
+@dataclass
+class _AppState:
+    """An app with recent errors.
+
+    :ivar releases: the current one and the one before it, once a route fails.
+    :ivar cause: the text of its problem.
+    """
+
+    release: str
+    failing: dict[str, FailingRoute] = field(default_factory=dict)
+    captures: CaptureSchedule = field(default_factory=CaptureSchedule)
+    is_capturing: bool = False
+    releases: Sequence[Release] | None = None
+    cause: str = ""
+
+
+class ErrorMonitor(BackgroundService):
+    """Follows the errors and failing routes of the apps on this machine."""
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        store: IStore,
+        capturer: ErrorCapturer,
+        releases: IReleases,
+        problems: KnownProblems,
+    ) -> None:
+        super().__init__()
+        self._clock = monitoring_clock(clock)
+        self._store, self._releases, self._problems = store, releases, problems
+        self._capturer, self._recorder, self._routes = capturer, capturer.recorder, capturer.routes
+        self._apps: dict[str, _AppState] = {}
+        self._checking: set[str] = set()
+        for problem in problems.unresolved():
+            if problem.kind == KIND:
+                self._resume(problem)
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        periodic = PeriodicCall(self._clock, CHECK_SECONDS, self._check_all)
+        periodic.start()
+        self.on_stop(periodic.stop, self._store.subscribe(self._recorder.converge))
+
+    def groups(self, app: str) -> Sequence[ErrorGroup]:
+        """Return an app's error groups, the most recently seen first."""
+        records = self._recorder.of(app).records if self._recorder.is_enabled(app) else []
+        return [
+            ErrorGroup(
+                message=group.message,
+                location=group.location,
+                count=group.count,
+                routes=tuple(dict.fromkeys(self._renamed(app, route) for route in group.routes)),
+                first_seen=group.first_seen,
+                last_seen=group.last_seen,
+                first_release=group.first_release,
+            )
+            for group in reversed(records)
+        ]
+
+    def diagnoses(self, app: str) -> Sequence[Diagnosis]:
+        state = self._apps.get(app)
+        if state is None or state.release != self._release(app):
+            return ()
+        current = (route for route, failing in state.failing.items() if failing.is_current)
+        return [self._diagnose(app, state, route) for route in current]
+
+    def troubles(self) -> Iterator[Trouble]:
+        """Yield one trouble for each app with failing routes, which are its ``codes``."""
+        for name, state in self._apps.items():
+            routes = tuple(route for route, failing in state.failing.items() if failing.is_problem)
+            if routes and state.cause and self._release(name) is not None:
+                yield Trouble(
+                    kind=KIND,
+                    subject=name,
+                    cause=state.cause,
+                    command=f"ood why {quote(name)}",
+                    apps=(name,),
+                    relation=TroubleRelation.SYMPTOM,
+                    codes=routes,
+                )
+
+    def _resume(self, problem: Problem) -> None:
+        """Keep a problem from before ood's restart until its routes are seen to work."""
+        state = self._apps[problem.subject] = _AppState("", cause=problem.cause)
+        now = self._clock.seconds()
+        for route in problem.all_codes:
+            stats = RouteStats(route=route, requests=2, errors=1)  # the real share is unknown
+            state.failing[route] = FailingRoute(stats, now, now, is_problem=True, is_current=False)
+
+    def _release(self, name: str) -> str | None:
+        """Return an app's release; None if it isn't to be monitored."""
+        app = self._store.document.apps.get(name)
+        return (app.release or "") if app and app.diagnostics and app.running else None
+
+    def _renamed(self, app: str, route: str) -> str:
+        method, _, pattern = route.partition(" ")
+        return self._routes.route_of(app, method, pattern)
+
+    def _check_all(self) -> None:
+        active = self._routes.active_apps(WINDOWS_SECONDS[0])
+        for name in {*active, *self._apps, *self._recorder.pending} - self._checking:
+            self._checking.add(name)
+            self._background.run(f"checking the errors of {name}", self._check(name))
+
+    async def _check(self, name: str) -> None:
+        try:
+            await self._check_routes(name)
+            await self._recorder.group_logged(name)
+        finally:
+            self._checking.discard(name)
+
+    async def _check_routes(self, name: str) -> None:
+        release, state = self._release(name), self._apps.pop(name, None)
+        if release is None:
+            if state is not None and state.is_capturing:
+                await self._capturer.poll(name, state.release, {})
+            return
+        latest = self._routes.recent(name, WINDOWS_SECONDS[0], release)
+        has_errors = any(stats.errors for stats in latest)
+        if state is None and not has_errors:
+            return
+        state = self._refreshed(name, release, state or _AppState(release))
+        if has_errors or state.failing or state.captures.routes:
+            self._apps[name] = state
+        if not (has_errors or state.failing or state.is_capturing):
+            return
+        longer = (self._routes.recent(name, seconds, release) for seconds in WINDOWS_SECONDS[1:])
+        windows = [{stats.route: stats for stats in window} for window in (latest, *longer)]
+        self._judge(name, state, windows)
+        due = state.captures.due(self._clock.seconds(), windows, CHECK_SECONDS)
+        if due or state.is_capturing:
+            state.is_capturing = bool(due)
+            await self._capturer.poll(name, release, due)
+
+    def _refreshed(self, name: str, release: str, state: _AppState) -> _AppState:
+        """Follow a change of release or of routes' names, and drop outdated captures."""
+        failing = {self._renamed(name, route): one for route, one in state.failing.items()}
+        if state.release != release:
+            problems = {route: one for route, one in failing.items() if one.is_problem}
+            for one in problems.values():
+                one.is_current = one.has_worked = False
+            return _AppState(release, problems, cause=state.cause)
+        state.captures.routes = {
+            self._renamed(name, route): capture
+            for route, capture in state.captures.routes.items()
+            if route in state.failing or self._clock.seconds() - capture.began < REPEAT_SECONDS
+        }
+        state.failing = failing
+        return state
+
+    def _judge(self, name: str, state: _AppState, windows: Windows) -> None:
+        is_explained = self._problems.explains(name, besides=KIND)
+        state.failing = update_failing_routes(
+            state.failing, self._clock.seconds(), windows, is_explained=is_explained
+        )
+        if not state.failing:
+            return
+        if state.releases is None:
+            listed = self._releases.listed(name, state.release)
+            state.releases = [one for one in listed if one.name <= state.release][:2]
+        for stats in self._routes.of_release(name, state.release):
+            if (failing := state.failing.get(stats.route)) and failing.is_current:
+                failing.note_release(stats)
+        routes = [
+            route for route, one in state.failing.items() if one.is_problem and one.is_current
+        ]
+        if routes:
+            state.cause = _describe_problem(
+                name, self._diagnose(name, state, routes[0]), routes[1:]
+            )
+
+    def _diagnose(self, name: str, state: _AppState, route: str) -> Diagnosis:
+        failing, culprit = state.failing[route], self._culprit(name, state, route)
+        summary = f"{route} fails: {failing.stats.errors} of {failing.stats.requests} requests"
+        failed_at = wall_time() - timedelta(seconds=self._clock.seconds() - failing.failed_at)
+        return Diagnosis(
+            kind="failing",
+            route=route,
+            summary=f"{summary}, since {_describe_deployment(culprit)}."
+            if culprit
+            else f"{summary}.",
+            evidence=tuple(self._evidence(name, state, route, failed_at)),
+            time=to_rfc3339(failed_at),
+            advice="To go back" if culprit else "",
+            command=f"ood rollback {quote(name)}" if culprit else "",
+        )
+
+    def _culprit(self, name: str, state: _AppState, route: str) -> Release | None:
+        """Return the current release, if the route's failure began with it."""
+        if state.releases is None or len(state.releases) < 2:
+            return None
+        current, previous = state.releases
+        capture = state.captures.routes.get(route)
+        if capture and any(group.first_release == previous.name for group in capture.groups):
+            return None
+        if any(one.kind == "database" and name in one.apps for one in self._problems.unresolved()):
+            return None
+        before = (one for one in self._routes.of_release(name, previous.name) if one.route == route)
+        return current if any(map(state.failing[route].began_after, before)) else None
+
+    def _evidence(
+        self, name: str, state: _AppState, route: str, failed_at: datetime
+    ) -> Iterator[DiagnosisEvidence]:
+        capture = state.captures.routes.get(route)
+        if capture and capture.groups:
+            for group in capture.groups:
+                yield DiagnosisEvidence(kind="error", text=group.message, location=group.location)
+            return
+        since = to_rfc3339(failed_at - timedelta(seconds=WINDOWS_SECONDS[0]))
+        logged = (
+            group
+            for group in self.groups(name)
+            if group.last_seen >= since
+            and group.first_seen <= to_rfc3339(failed_at + timedelta(seconds=WINDOWS_SECONDS[0]))
+            and (not group.routes or route in group.routes)
+        )
+        for error in sorted(logged, key=lambda group: -group.count)[:GROUPS_MAX]:
+            text = f"Logged at about the same time: {error.message}"
+            yield DiagnosisEvidence(kind="note", text=text, location=error.location)
+        if capture and capture.response:
+            status, location = capture.response
+            text = f"The app sends status {status}; no error was observed with these requests"
+            yield DiagnosisEvidence(kind="note", text=text, location=location)
+
+
+def _describe_deployment(release: Release) -> str:
+    title = f'"{release.commit.message}"' if release.commit else f"release {release.name}"
+    time = datetime.fromisoformat(release.time.replace("Z", "+00:00")).astimezone()
+    day = "" if time.date() == wall_time().astimezone().date() else f" on {time:%Y-%m-%d}"
+    return f"{title} was deployed{day} at {time:%H:%M}"
+
+
+def _describe_problem(name: str, diagnosis: Diagnosis, others: Sequence[str]) -> str:
+    sentences = [f"On {name}, {diagnosis.summary}"]
+    for evidence in diagnosis.evidence[:1]:
+        place = evidence.location
+        text = f"{evidence.text} ({place.file}:{place.line})" if place else evidence.text
+        sentences.append(with_full_stop(text))
+    if others:
+        sentences.append(f"Also failing: {', '.join(others)}.")
+    return " ".join(sentences)

@@ -1,0 +1,250 @@
+'use strict';
+/** Captures the errors of failed requests for a short time; see ood/diagnostics/errors/capture.py. */
+const { channel } = require('diagnostics_channel');
+const { current, follow } = require('./context.cjs');
+
+/** Limits of a reply, which must match ood's. */
+const REQUESTS_PER_ROUTE = 3;
+const REQUESTS_MAX = 30;
+const ERRORS_MAX = 4;
+const TEXT_LENGTH = 8000;
+/** Express logs an error just after its response. Also how long before it a callback's error may have been thrown. */
+const SETTLE_MILLISECONDS = 50;
+/** Pauses on exceptions between two calls from ood; each takes some milliseconds. */
+const PAUSES_MAX = 30;
+/** Enough to get from a response's head through a framework to the app's code. */
+const ORIGIN_FRAMES = 20;
+
+const { performance, setTimeout, clearTimeout } = globalThis;
+const fastifyErrors = channel('tracing:fastify.request.handler:error');
+
+/**
+ * @typedef {{method: string, path: string, ended?: unknown}} Context
+ * @typedef {{pattern: RegExp, wantsExceptions: boolean, taken: number}} Route
+ * @typedef {{reported: string[], thrown: string[], origin: string}} Findings
+ */
+
+/** @type {Capture | null} */
+let running = null;
+
+/**
+ * Return a function that never throws into the app.
+ * @template {any[]} A
+ * @param {(...args: A) => void} call
+ * @returns {(...args: A) => void}
+ */
+function guarded(call) {
+  return (...args) => {
+    try {
+      call(...args);
+    } catch {
+      // This request goes unexplained.
+    }
+  };
+}
+
+/**
+ * Call `before` ahead of each call of a method; return a function that undoes this, unless it was wrapped again since.
+ * @param {any} object
+ * @param {string} name
+ * @param {(first: any) => void} before
+ */
+function tap(object, name, before) {
+  const original = object[name];
+  const wasOwn = Object.hasOwn(object, name);
+  const observe = guarded(before);
+  /** @type {(this: unknown, ...args: unknown[]) => unknown} */
+  const tapped = function (...args) {
+    observe(args[0]);
+    return Reflect.apply(original, this, args);
+  };
+  object[name] = tapped;
+  return () => {
+    if (object[name] !== tapped) return;
+    if (wasOwn) object[name] = original;
+    else delete object[name];
+  };
+}
+
+/**
+ * Return a pattern for at least the requests of a route such as `GET /items/:id`; ood sorts out the others.
+ * @param {string} route
+ */
+function patternOf(route) {
+  const [start] = route.split('*');
+  const parts = start.split('/').map((part) => (/[:%]/.test(part) ? '[^/]*' : part.replace(/\W/g, '\\$&')));
+  return new RegExp(`^${parts.join('/')}${start === route ? '/?$' : ''}`);
+}
+
+/**
+ * @param {string[]} stacks
+ * @param {string} stack
+ */
+function remember(stacks, stack) {
+  const text = stack.slice(0, TEXT_LENGTH);
+  if (!stacks.includes(text) && stacks.push(text) > ERRORS_MAX) stacks.shift();
+}
+
+function currentStack() {
+  const limit = Error.stackTraceLimit;
+  Error.stackTraceLimit = ORIGIN_FRAMES;
+  try {
+    return String(new Error().stack).slice(0, TEXT_LENGTH);
+  } finally {
+    Error.stackTraceLimit = limit;
+  }
+}
+
+class Capture {
+  constructor() {
+    /** @type {Route[]} */
+    this.routes = [];
+    /** @type {WeakMap<object, Findings>} by context, and by request */
+    this.findings = new WeakMap();
+    /** @type {object[]} */
+    this.failed = [];
+    /** @type {{at: number, stack: string} | null} the last exception outside any request */
+    this.stray = null;
+    /** @type {ReturnType<typeof import('./exceptions.cjs').observeExceptions>} */
+    this.exceptions = null;
+    this.pauses = 0;
+    this.suspects = 0; // requests in flight whose exceptions are wanted
+    /** @type {NodeJS.Timeout | undefined} */
+    this.lease = undefined;
+    /** @type {(() => void)[]} */
+    this.cleanups = [];
+  }
+
+  start() {
+    const onFastify = guarded((/** @type {any} */ { request, error }) => this.onReport(request.raw, error.stack));
+    const onThread = guarded(() => this.closeDebugger());
+    this.cleanups.push(follow({ request: guarded(this.onRequest.bind(this)) }));
+    for (const stream of [process.stdout, process.stderr]) {
+      this.cleanups.push(tap(stream, 'write', (chunk) => this.onReport(current(), chunk)));
+    }
+    fastifyErrors.subscribe(onFastify);
+    process.on('worker', onThread);
+    this.cleanups.push(
+      () => fastifyErrors.unsubscribe(onFastify),
+      () => process.off('worker', onThread),
+    );
+  }
+
+  /**
+   * @param {Record<string, boolean>} routes
+   * @param {number} seconds
+   */
+  renew(routes, seconds) {
+    clearTimeout(this.lease);
+    this.lease = setTimeout(() => this.stop(), seconds * 1000).unref();
+    this.pauses = 0;
+    this.routes = Object.keys(routes).map((name) => ({ pattern: patternOf(name), wantsExceptions: routes[name], taken: 0 }));
+    if (!Object.values(routes).includes(true)) this.closeDebugger();
+    else this.exceptions ??= require('./exceptions.cjs').observeExceptions((stack) => this.onException(stack));
+  }
+
+  stop() {
+    running = null;
+    clearTimeout(this.lease);
+    for (const cleanup of [() => this.closeDebugger(), ...this.cleanups]) guarded(cleanup)();
+  }
+
+  closeDebugger() {
+    this.exceptions?.close();
+    this.exceptions = null;
+  }
+
+  arm() {
+    this.exceptions?.arm(this.suspects > 0 && this.pauses < PAUSES_MAX);
+  }
+
+  /**
+   * @param {Context} context
+   * @param {import('http').IncomingMessage} request
+   * @param {import('http').ServerResponse} response
+   */
+  onRequest(context, request, response) {
+    const { method, path } = context;
+    const route = this.routes.find((one) => one.taken < REQUESTS_PER_ROUTE && one.pattern.test(`${method} ${path}`));
+    if (!route) return;
+    /** @type {Findings} */
+    const found = { reported: [], thrown: [], origin: '' };
+    const began = performance.now();
+    const withExceptions = route.wantsExceptions;
+    this.findings.set(context, found).set(request, found);
+    tap(response, 'writeHead', (status) => {
+      if (status < 500) return;
+      if (found.thrown.length === 0) found.thrown = this.takeStray(began);
+      if (withExceptions) found.origin = currentStack();
+    });
+    const settle = () => {
+      const errors = found.thrown.length > 0 ? found.thrown : found.reported;
+      const failure = { method, path, status: Number(response.statusCode), errors, origin: found.origin, withExceptions };
+      if (this.failed.length < REQUESTS_MAX) this.failed.push(failure);
+    };
+    const onClose = () => {
+      this.suspects -= Number(withExceptions);
+      this.arm();
+      const isWanted = response.statusCode >= 500 && route.taken++ < REQUESTS_PER_ROUTE;
+      if (isWanted) setTimeout(guarded(settle), SETTLE_MILLISECONDS).unref();
+    };
+    response.once('close', guarded(onClose));
+    this.suspects += Number(withExceptions);
+    this.arm();
+  }
+
+  /**
+   * @param {object | null | undefined} owner a context or a request
+   * @param {unknown} text
+   */
+  onReport(owner, text) {
+    const found = owner && this.findings.get(owner);
+    if (found && typeof text === 'string' && text.includes('    at ')) remember(found.reported, text);
+  }
+
+  /** @param {string} stack */
+  onException(stack) {
+    this.pauses++;
+    this.arm();
+    if (!stack) return;
+    const context = current();
+    if (context && !context.ended) {
+      remember(this.findings.get(context)?.thrown ?? [], stack);
+      return;
+    }
+    const at = performance.now();
+    const text = stack.slice(0, TEXT_LENGTH);
+    const { stray } = this;
+    const isAmbiguous = stray !== null && at - stray.at < SETTLE_MILLISECONDS && stray.stack !== text;
+    this.stray = { at, stack: isAmbiguous ? '' : text };
+  }
+
+  /**
+   * Return the only exception that was just thrown outside any request, as by a pooled database connection.
+   * @param {number} since
+   */
+  takeStray(since) {
+    const { stray } = this;
+    this.stray = null;
+    return stray?.stack && stray.at >= Math.max(since, performance.now() - SETTLE_MILLISECONDS) ? [stray.stack] : [];
+  }
+}
+
+/**
+ * Start, renew or end the capture; return the failed requests since the previous call.
+ * @param {{routes: Record<string, boolean>, seconds: number}} request
+ */
+function capture({ routes, seconds }) {
+  const requests = running?.failed.splice(0) ?? [];
+  if (Object.keys(routes).length === 0) {
+    running?.stop();
+    return { requests };
+  }
+  const isNew = running === null;
+  running ??= new Capture();
+  running.renew(routes, seconds); // first, so that the lease also ends a start that fails
+  if (isNew) running.start();
+  return { requests };
+}
+
+module.exports = { capture };
