@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from functools import partial
 
+from ood.composition.release_watch import make_release_monitor
+from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.common.paths import ERRORS_DIRECTORY
 from ood.composition.assembly import Subsystems
 from ood.diagnostics.errors.capture import ErrorCapturer
@@ -20,6 +22,7 @@ class DiagnosticsSubsystem:
 
     :ivar sources: of problems, by name. Problem IDs are derived from these names, so they must not
         change.
+    :ivar first_sources: those whose symptoms say more than the general count of an app's errors.
     """
 
     def __init__(self, subsystems: Subsystems) -> None:
@@ -40,3 +43,6 @@ def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> Error
     processes = partial(node_processes, runtime.monitor)
     capturer = ErrorCapturer(processes, records.routes, recorder, locations)
     return ErrorMonitor(subsystems.clock, store, capturer, runtime.releases, records.problems)
+        self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
+        releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
+        self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
