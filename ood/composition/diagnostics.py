@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from functools import partial
 
-from ood.composition.release_watch import make_release_monitor
-from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.common.paths import ERRORS_DIRECTORY
 from ood.composition.assembly import Subsystems
+from ood.composition.release_watch import make_release_monitor
 from ood.diagnostics.errors.capture import ErrorCapturer
 from ood.diagnostics.errors.monitor import ErrorMonitor
 from ood.diagnostics.errors.recorder import ErrorRecorder
 from ood.diagnostics.locations import LocationResolver
+from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.diagnostics.service import DiagnosticsService
 from ood.diagnostics.workers import node_processes
 from ood.model.monitoring.problems import ProblemSource
@@ -33,6 +33,9 @@ class DiagnosticsSubsystem:
         )
         self.errors = self.service.add(_error_monitor(subsystems, self.locations))
         self.sources["the apps' routes"] = self.errors.troubles
+        self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
+        releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
+        self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
 
 
 def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> ErrorMonitor:
@@ -43,6 +46,3 @@ def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> Error
     processes = partial(node_processes, runtime.monitor)
     capturer = ErrorCapturer(processes, records.routes, recorder, locations)
     return ErrorMonitor(subsystems.clock, store, capturer, runtime.releases, records.problems)
-        self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
-        releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
-        self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
