@@ -52,7 +52,7 @@ GROUPS = {
         databases.test_postgres_staged_load databases.test_mariadb
         databases.test_mariadb_dumps.LoadTests databases.test_mongodb.ServerTests
         integration.databases databases.test_dump_output.*ServerTests
-        databases.test_clone_servers"""
+        databases.test_clone_servers databases.test_sessions.*ServerTests"""
     ),
     "deployments": Group("integration.clones integration.deployments deploy.test_reuse"),
     "backups": Group(

@@ -30,7 +30,7 @@ from ood.problems.sources.checks import (
     shared_machine_paths,
 )
 from ood.problems.sources.core.growth import GrowthForecast
-from ood.problems.sources.core.words import format_size, join_names, needed_by_clause
+from ood.problems.sources.core.words import join_names, needed_by_clause
 from ood.problems.sources.volumes import (
     APPS,
     MOUNTS,
@@ -42,6 +42,7 @@ from ood.problems.sources.volumes import (
 )
 from ood.problems.wording import display_name
 from ood.text.durations import rough_duration
+from ood.text.sizes import format_size
 
 KIND = "disk"
 LOOK_SECONDS = 10.0

@@ -16,11 +16,11 @@ from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
 from ood.problems.sources import stuck_workers
 from ood.problems.sources.checks import shared_machine_paths
-from ood.problems.sources.core.words import format_size
 from ood.procmon.app import NodeApp
 from ood.system import machine
 from ood.system.oomkiller import OomKiller
 from ood.system.resources import ResourceUsage
+from ood.text.sizes import format_size
 
 MEMORY, OUT_OF_MEMORY, PROCESSOR = "memory", "out-of-memory", "processor"
 LOOK_SECONDS = 15.0

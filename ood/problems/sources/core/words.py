@@ -1,4 +1,4 @@
-"""Names and sizes in the causes of problems."""
+"""Names in the causes of problems."""
 
 from __future__ import annotations
 
@@ -18,9 +18,3 @@ def join_names(names: Sequence[str]) -> str:
 def needed_by_clause(apps: Sequence[str]) -> str:
     """Return the end of a sentence about something that ``apps`` depend on."""
     return f"; {join_names(apps)} {'needs' if len(apps) == 1 else 'need'} it." if apps else "."
-
-
-def format_size(count: float) -> str:
-    if count >= 1 << 30:
-        return f"{count / (1 << 30):.1f} GB"
-    return f"{count / (1 << 20):.0f} MB" if count >= 1 << 20 else f"{count / 1024:.0f} KB"

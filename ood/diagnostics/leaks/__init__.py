@@ -1,0 +1,1 @@
+"""Finds memory that keeps growing after garbage collection."""

@@ -1,0 +1,1 @@
+"""Decides what is a leak and when to look closer, without I/O."""
