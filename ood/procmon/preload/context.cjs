@@ -1,0 +1,98 @@
+'use strict';
+/** Tells for which request code is running. The hooks slow every promise down, so use them only briefly. */
+const { createHook, executionAsyncResource } = require('async_hooks');
+const { channel } = require('diagnostics_channel');
+const { pathOf } = require('./flight.cjs');
+
+/** @typedef {import('http').IncomingMessage} Request */
+/** @typedef {import('http').ServerResponse} Response */
+/**
+ * Sockets and timers may keep this for long, so it doesn't refer to the request.
+ * @typedef {{method: string, path: string, ended: boolean}} Context
+ */
+/**
+ * @typedef {object} Observer
+ * @property {(context: Context, request: Request, response: Response) => void} [request] before the app sees it
+ * @property {(context: Context, id: number, type: string, trigger: number, resource: object) => void} [created]
+ * @property {(context: Context | undefined, resource: object) => void} [before] a callback begins
+ * @property {() => void} [after]
+ * @property {(id: number) => void} [resolved] a promise has settled
+ */
+
+const kContext = Symbol('ood.context');
+const requests = channel('http.server.request.start');
+/** @type {Set<Observer>} */
+const observers = new Set();
+
+/**
+ * Return a function that ignores errors: in a hook or subscriber, one would end the process.
+ * @template {any[]} A
+ * @param {(...args: A) => void} hook
+ * @returns {(...args: A) => void}
+ */
+function guarded(hook) {
+  return (...args) => {
+    try {
+      hook(...args);
+    } catch {
+      // Only a measurement is lost.
+    }
+  };
+}
+
+/** @returns {Context | undefined} */
+function current() {
+  return /** @type {any} */ (executionAsyncResource())[kContext];
+}
+
+/**
+ * Make an async resource's callbacks belong to a request.
+ * @param {any} resource
+ * @param {Context | undefined} context
+ */
+function assign(resource, context) {
+  resource[kContext] = context;
+}
+
+const hook = createHook({
+  init: guarded((id, type, trigger, resource) => {
+    const context = current();
+    if (context === undefined) return;
+    assign(resource, context);
+    for (const observer of observers) observer.created?.(context, id, type, trigger, resource);
+  }),
+  before: guarded(() => {
+    for (const observer of observers) observer.before?.(current(), executionAsyncResource());
+  }),
+  after: guarded(() => {
+    for (const observer of observers) observer.after?.();
+  }),
+  promiseResolve: guarded((id) => {
+    for (const observer of observers) observer.resolved?.(id);
+  }),
+});
+
+const onRequest = guarded((/** @type {any} */ { request, response }) => {
+  const context = { method: String(request.method), path: pathOf(request.url), ended: false };
+  assign(executionAsyncResource(), context);
+  for (const observer of observers) observer.request?.(context, request, response);
+});
+
+/**
+ * Follow the requests that begin from now on; return a function that ends this.
+ * @param {Observer} observer
+ */
+function follow(observer) {
+  if (observers.size === 0) {
+    hook.enable();
+    requests.subscribe(onRequest);
+  }
+  observers.add(observer);
+  return () => {
+    if (!observers.delete(observer) || observers.size > 0) return;
+    hook.disable();
+    requests.unsubscribe(onRequest);
+  };
+}
+
+module.exports = { assign, current, follow, guarded };
