@@ -10,11 +10,14 @@ from ood.composition.release_watch import make_release_monitor
 from ood.diagnostics.errors.capture import ErrorCapturer
 from ood.diagnostics.errors.monitor import ErrorMonitor
 from ood.diagnostics.errors.recorder import ErrorRecorder
+from ood.diagnostics.leaks.monitor import LeakMonitor
 from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.diagnostics.service import DiagnosticsService
 from ood.diagnostics.workers import node_processes
 from ood.model.monitoring.problems import ProblemSource
+from ood.problems.sources.machine import OUT_OF_MEMORY
+from ood.system import machine
 
 
 class DiagnosticsSubsystem:
@@ -33,6 +36,8 @@ class DiagnosticsSubsystem:
         )
         self.errors = self.service.add(_error_monitor(subsystems, self.locations))
         self.sources["the apps' routes"] = self.errors.troubles
+        leaks = self.service.add(_leak_monitor(subsystems, self.locations))
+        self.sources["memory leaks"] = leaks.troubles
         self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
         releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
         self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
@@ -46,3 +51,18 @@ def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> Error
     processes = partial(node_processes, runtime.monitor)
     capturer = ErrorCapturer(processes, records.routes, recorder, locations)
     return ErrorMonitor(subsystems.clock, store, capturer, runtime.releases, records.problems)
+
+
+def _leak_monitor(subsystems: Subsystems, locations: LocationResolver) -> LeakMonitor:
+    runtime, problems = subsystems.runtime, subsystems.records.problems
+    return LeakMonitor(
+        subsystems.clock,
+        subsystems.store,
+        runtime.monitor,
+        locations,
+        free_bytes=lambda: machine.free_bytes_with_swap() - runtime.memory.reserve_bytes,
+        is_reported=lambda app: any(
+            (problem.kind, problem.subject) == (OUT_OF_MEMORY, app)
+            for problem in problems.unresolved()
+        ),
+    )

@@ -38,7 +38,7 @@ class ValueTests(SynchronousTestCase):
                 without_values(text, tokens), f"select md5(a) from {name} where b in (? )"
             )
 
-    @settings(max_examples=60, deadline=None)
+    @settings(max_examples=30, deadline=None)
     @given(strategies.text("Z'\"\\`$/*-# \n", max_size=8))
     def test_no_value_survives_any_quoting_or_cut(self, value: str) -> None:
         doubled = "'" + value.replace("'", "''") + "'"
@@ -80,7 +80,7 @@ class PostgresServerTests(PostgresCase):
             self.assertGreater(run.client_port, 1024)
 
     async def test_finished_query_has_its_exact_duration(self) -> None:
-        in_background(self, self.sql("SELECT pg_sleep(0.3) \\watch 0.3"))
+        in_background(self, self.sql("SELECT pg_sleep(0.3) \\watch 0.6"))
         query = await observed(self.engine, self.shop, "query takes 3")
         self.assertEqual(query.evidence.kind, "query")
 

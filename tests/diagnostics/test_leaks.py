@@ -59,7 +59,7 @@ class Worker:
             used=used,
             live=self.live,
             collections=self.collections,
-            pause_ms=1.5 * used.heap / MB,
+            pause_ms=2.5 * used.heap / MB,
             sampling=self.sampling,
         )
         connections = self.requests * self.connections_per_request
@@ -134,7 +134,7 @@ class DetectionTests(SynchronousTestCase):
         for seed in SEEDS:
             worker = Worker(seed, leaking(30, most=180))
             self.assertTrue(worker.leaks_within(5))
-            worker.run(10)
+            worker.run(14)
             self.assertFalse(worker.leaks_within(20), seed)
 
     def test_leak_outlasts_a_pause_in_traffic_and_a_new_process(self) -> None:

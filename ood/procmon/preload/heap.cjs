@@ -12,7 +12,7 @@ const SWEEP_MILLISECONDS = 50;
 /** Average allocation between two samples: 4 MB of growth give about 30. */
 const SAMPLE_BYTES = 128 * 1024;
 /** Pause of a blocking collection for a megabyte of small objects, and of large arrays or strings. */
-const SMALL_MILLISECONDS = 1.5;
+const SMALL_MILLISECONDS = require('node:os').availableParallelism?.() === 1 ? 4 : 2.5;
 const LARGE_MILLISECONDS = 0.4;
 /** Limits of a reply; must match ood/diagnostics/leaks/allocations.py. */
 const MAX_STACKS = 50;

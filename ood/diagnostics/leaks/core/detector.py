@@ -30,7 +30,7 @@ COLLECTED_BYTES_PER_SECOND = 10 * MB
 """Spaces requested collections by the heap's size, which keeps them below 4 % of a CPU."""
 COLLECTED_BYTES_MAX = 512 * MB
 """A larger heap is left to V8, since even an incremental collection ends with a pause."""
-PAUSE_MS_MAX = 150.0
+PAUSE_MS_MAX = 180.0
 """Longest expected pause for reading a profile; leaves a margin to 200 ms."""
 LAST_CHANCE_SHARE = 0.85
 """At this share of that pause, the profile of a mere suspect is read while it still can be."""

@@ -27,6 +27,8 @@ STEADY_SHARE = 0.4
 """Each part grows by at least this share of the average rate."""
 UNSLOWED_SHARE = 0.7
 """The last part grows by at least this share of the first one's rate; a cache fills ever slower."""
+RISING_TRAFFIC = 1.15
+"""With this multiple of the first half's request rate, a cache seems to fill at a steady pace."""
 STOPPED_SHARE = 0.25
 """Growth has stopped if it is below this share of the leak's rate for half of its window."""
 QUIET_SECONDS = 6 * 3600.0
@@ -121,7 +123,7 @@ class Trend:
             del self._points[:-1]
 
     def _append(self, point: Point) -> None:
-        """Add a point. Earlier ones are lowered to it, since memory that was freed hadn't leaked."""
+        """Add a point. Earlier ones are lowered to it, since freed memory hadn't leaked."""
         kept: list[Point] = []
         for old, following in pairwise([*self._points, point]):
             age = point.seconds - old.seconds
@@ -138,7 +140,8 @@ class Trend:
             fits = SPAN_SHARE_MIN <= (last.seconds - start.seconds) / seconds <= SPAN_SHARE_MAX
             if fits and last.size - start.size >= max(least, self._bytes_min):
                 points = self._points[self._points.index(start) :]
-                if _is_steady(points, _seconds) or _is_steady(points, _requests):
+                follows_time = _is_steady(points, _seconds) and not _has_rising_traffic(points)
+                if follows_time or _is_steady(points, _requests):
                     return start
         return None
 
@@ -157,6 +160,12 @@ def _requests(point: Point) -> float:
 
 def _nearest(points: Sequence[Point], axis: Callable[[Point], float], value: float) -> Point:
     return min(points, key=lambda point: abs(axis(point) - value))
+
+
+def _has_rising_traffic(points: Sequence[Point]) -> bool:
+    middle = _nearest(points, _seconds, (points[0].seconds + points[-1].seconds) / 2)
+    early, late = middle.minus(points[0]), points[-1].minus(middle)
+    return late.requests * early.seconds > RISING_TRAFFIC * early.requests * late.seconds
 
 
 def _is_steady(points: Sequence[Point], axis: Callable[[Point], float]) -> bool:
