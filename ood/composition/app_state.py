@@ -57,6 +57,7 @@ class AppStateSubsystem:
             base.clock,
             records.traffic,
             self.apps.usage,
+            routes=records.routes,
             in_thread=deferToThread,
         )
         self.builds = BuildRecorder(

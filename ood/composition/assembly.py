@@ -87,7 +87,12 @@ class Subsystems:
         fdstore.keep_listening([sock.fileno() for sock in visitors])
         self.cluster = self._find_cluster()
         self.store: IStore = self.cluster.store if self.cluster else base.file
-        self.records = RecordsSubsystem(base, self.store, controller=lambda: self.controller)
+        self.records = RecordsSubsystem(
+            base,
+            self.store,
+            controller=lambda: self.controller,
+            secrets=lambda app: self.state.masker.secrets(app),  # noqa: PLW0108 - created later
+        )
         self._make_notifier()
         self._make_serving(launch, open_files)
         self._make_commands()

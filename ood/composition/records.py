@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 
 from twisted.internet.threads import deferToThread
 
 from ood.common.paths import ACTIONS_FILE, HOME_PAGES_FILE, PROBLEMS_FILE, RENAMES_FILE
+from ood.common.speed import monitoring_clock
 from ood.composition.foundation import SharedResources
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
@@ -25,14 +26,19 @@ class RecordsSubsystem:
     """The services that keep records: logs, traffic, problems and the history of actions."""
 
     def __init__(
-        self, base: SharedResources, store: IStore, *, controller: Callable[[], Controller]
+        self,
+        base: SharedResources,
+        store: IStore,
+        *,
+        controller: Callable[[], Controller],
+        secrets: Callable[[str], Collection[str]],
     ) -> None:
         self._store, self._controller = store, controller
         self.rename_journal = RenameJournal(base.home.path / RENAMES_FILE, store)
         self.logs = Logs(base.home.logs, base.clock, deferToThread)
         self.access = AccessLogs(base.home.logs, base.clock, deferToThread)
-        self.routes = RouteStatistics()
-        self.traffic = Traffic(base.clock, self.access.of)
+        self.routes = RouteStatistics(monitoring_clock(base.clock), secrets)
+        self.traffic = Traffic(base.clock, self.access.of, self.routes.count)
         self.unfinished_clones = UnfinishedClones(base.home.path, deferToThread)
         self.problems = ProblemService(
             base.home.path / PROBLEMS_FILE,

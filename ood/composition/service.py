@@ -205,6 +205,7 @@ def _converge(subsystems: Subsystems, document: Document) -> None:
     subsystems.renames.files.converge(document)
     subsystems.runtime.sandboxer.hide(document)
     subsystems.records.traffic.converge(effective)
+    subsystems.records.routes.converge(document)
     subsystems.public.converge(effective)
     subsystems.network.certificates.converge(
         subsystems.public.with_web_interface(effective.only_http_apps())

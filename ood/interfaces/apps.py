@@ -15,6 +15,7 @@ from ood.model.data.persistent_files import WrittenPaths
 from ood.model.death import DeathList
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
+from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic
 from ood.model.plan import Plan
 from ood.model.status import AppStatus, LogLine, StatsHistory
@@ -106,6 +107,11 @@ class IStatsHistory(Interface):
         """Return the history of ``app`` for the last ``hours``; it may be empty.
 
         Fails with :class:`~ood.errors.UnavailableError` if it can't be read.
+        """
+
+    def routes(app: str, seconds: int) -> Deferred[RouteTraffic]:
+        """Return an app's requests in the last ``seconds`` by route, client and crawler. Fails as
+        :meth:`history` does.
         """
 
     def traffic(app: str | None) -> Deferred[list[AppTraffic]]:

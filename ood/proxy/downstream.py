@@ -59,7 +59,7 @@ from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.static.conditional import http_date
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart

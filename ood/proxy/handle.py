@@ -28,7 +28,7 @@ from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler
 from ood.proxy.rules.app_rules import MaintenanceHold
 from ood.proxy.static.choice import file_handler
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 
 def handle_request(
@@ -100,6 +100,8 @@ def _apply_rules(
     :param waited: the maintenance windows and password checks already waited for, once each.
     """
     rules, peer = context.rules, downstream.peer
+    if waited and downstream.stats is not None:
+        downstream.stats.restart_wait()
     app = rules.renamed.get(app, app)
     verdict = rules.decide(app, request, peer, again=bool(waited))
     if isinstance(verdict, LocalReply):

@@ -43,6 +43,7 @@ class TrafficAggregator:
                 self._add(entry.worker(instance), counts)
             for path, status, times in app.failing:
                 entry.count_notable(path.encode(), status, times)
+            entry.count_samples(app.samples)
 
     def _add(self, tally: RequestCounts, counts: m.ResponseCounts) -> None:
         tally.add(

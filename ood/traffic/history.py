@@ -21,16 +21,21 @@ from ood.common.clock import wall_time
 from ood.common.sqlitefile import SqliteFile
 from ood.interfaces import IStatsHistory
 from ood.model.apps.former_names import Rename
+from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import (
     HOURS,
     WEEK_DAYS,
     AppTraffic,
+    FailureKey,
     RequestTotals,
     top_failing_paths,
 )
 from ood.model.status import HistoryPoint, StatsHistory, history_step_seconds
 from ood.traffic import histogram, historyfile
 from ood.traffic.historyfile import HOUR, MINUTE, QUARTER, MinuteRow, PeriodStarts
+from ood.traffic.routes.history import ROUTE_TABLES, RouteHistory
+from ood.traffic.routes.segments import without_tokens
+from ood.traffic.routes.statistics import RouteStatistics
 from ood.traffic.traffic import AppRequestStats, Traffic
 
 APPS_A_TURN = 20
@@ -77,11 +82,15 @@ class TrafficHistory(Service):
         traffic: Traffic,
         usage: Usage,
         *,
+        routes: RouteStatistics | None = None,
         in_thread: InThread = maybeDeferred,
         seconds: Callable[[], float] = lambda: wall_time().timestamp(),
         zone: tzinfo | None = None,
     ) -> None:
-        self._file = SqliteFile(path, "the traffic history", historyfile.TABLES, in_thread)
+        tables = (*historyfile.TABLES, *ROUTE_TABLES)
+        self._path = path
+        self._file = SqliteFile(path, "the traffic history", tables, in_thread)
+        self._routes = RouteHistory(self._file, clock, routes or RouteStatistics(clock))
         self._zone = zone
         self._clock = clock
         self._traffic = traffic
@@ -97,6 +106,8 @@ class TrafficHistory(Service):
     def startService(self) -> None:
         """Start recording at each full minute."""
         self.running = True
+        if self._path.exists():
+            _ = self._pending.track(self._lock.run(self._routes.load))
         self._wait()
 
     def stopService(self) -> Deferred[None]:
@@ -119,6 +130,7 @@ class TrafficHistory(Service):
 
     async def rename(self, rename: Rename) -> None:
         await self._file.write(lambda file: historyfile.rename_app(file, rename.old, rename.new))
+        await self._lock.run(self._routes.rename, rename)
 
     def _wait(self) -> None:
         left = MINUTE - self._seconds() % MINUTE
@@ -139,6 +151,7 @@ class TrafficHistory(Service):
                 lazy = self._rows(begin, with_usage=not last)
                 rows = [*lazy] if last else await collect_in_slices(self._clock, lazy, APPS_A_TURN)
                 await self._write(begin, [row for row in rows if row], last=last)
+                await self._routes.save(begin, at_once=last)
         except Exception:
             self.log.failure("recording traffic history failed")
         finally:
@@ -165,7 +178,8 @@ class TrafficHistory(Service):
         def work(database: Connection) -> None:
             database.executemany(historyfile.ADD, rows)
             for app, counts in failing.items():
-                historyfile.add_failing_paths(database, app, periods.today, counts)
+                masked = ((without_tokens(path), status, times) for path, status, times in counts)
+                historyfile.add_failing_paths(database, app, periods.today, masked)
             if not last and (begin + MINUTE) % QUARTER == 0:
                 historyfile.compact(database, begin + MINUTE, periods.week, apps)
 
@@ -203,6 +217,11 @@ class TrafficHistory(Service):
         row = _row(before, before.now(), int(self._since), self._usage(app))
         return row and historyfile.point_from_row(max(self._seconds() - self._since, 1), *row[1:])
 
+    def routes(self, app: str, seconds: int) -> Deferred[RouteTraffic]:
+        """Return an app's requests in the last ``seconds`` by route, client and crawler."""
+        now = int(self._seconds())
+        return self._pending.track(self._lock.run(self._routes.report, app, now, seconds))
+
     def traffic(self, app: str | None) -> Deferred[list[AppTraffic]]:
         """Return the requests of all apps, or those of one with its failing paths."""
         return self._pending.track(Deferred.fromCoroutine(self._totals(app)))
@@ -235,7 +254,9 @@ class TrafficHistory(Service):
             ]
         )
         entry = self._traffic.find(totals.app)
-        unsaved = Counter({} if entry is None else entry.failing.counts)
+        unsaved: Counter[FailureKey] = Counter()
+        for (path, status), times in entry.failing.counts.items() if entry else ():
+            unsaved[without_tokens(path), status] += times
         return replace(totals, failing_paths=top_failing_paths(today + unsaved, week + unsaved))
 
 

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.clock import wall_time
 from ood.model.document import Document
-from ood.net.stream import FilePart
 from ood.traffic import histogram
 from ood.traffic.failures import FailingPaths
 from ood.traffic.records import OFF, RequestRecord
+from ood.traffic.routes.sampler import Sampler
+from ood.traffic.routes.samples import TEXT_LENGTH_MAX, RequestSample
 
 HANDOFF = "handoff"
 """Value of ``via`` for requests that workers answer directly; the preload module counts them."""
@@ -41,10 +41,14 @@ SLOT_SECONDS: Final = 1.0
 """Step by which the window advances."""
 CLASSES: Final = 6
 """Number of counters for statuses, which are counted by their first digit, 1 to 5."""
+BACKENDS_KEPT: Final = 1024
+"""An app's latest backends whose release is known: several generations of workers."""
+
+CountSamples = Callable[[str, Sequence[RequestSample], Mapping[int, str]], None]
+"""Takes an app's name, samples of its requests, and its backends' releases."""
 
 _BOUNDS_MS: Final = [float(bound) for bound in histogram.BOUNDS_MS]
-_LOGGED_FIELDS = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
-_REQUEST_ID = re.compile(rb"\n(?i:x-request-id):[ \t]*([^\r]*)")
+_AGENT = re.compile(rb"\n(?i:user-agent):[ \t]*([^\r]*)")
 
 
 class RecentStats(msgspec.Struct, frozen=True, kw_only=True):
@@ -188,10 +192,16 @@ class AppRequestStats:
     :ivar workers: proxied responses by worker, where no preload module counts.
     :ivar failing: paths of failed requests that haven't been stored yet.
     :ivar notable: paths of failed or slow requests that haven't been passed on or judged yet.
+    :ivar sampler: None if the app has no statistics by route.
+    :ivar samples: in a proxy process, those that haven't been reported yet.
     """
 
-    def __init__(self, app: str) -> None:
+    def __init__(self, app: str, count_samples: CountSamples | None = None) -> None:
         self.app = app
+        self.sampler: Sampler | None = None
+        self.samples: list[RequestSample] = []
+        self._count_samples = count_samples
+        self._releases: dict[int, str] = {}
         self.form = OFF
         self.in_flight = 0
         self.tallies: dict[str, RequestCounts] = {}
@@ -216,6 +226,39 @@ class AppRequestStats:
         if status >= 500:
             self.failing.count(target, status, times)
 
+    def sample(
+        self,
+        now: float,
+        head: RequestHead,
+        client: str,
+        *,
+        status: int,
+        seconds: float,
+        backend: int,
+    ) -> None:
+        """Offer a finished request for the statistics by route."""
+        weight = 0 if self.sampler is None else self.sampler.weight(now, status, seconds)
+        if not weight:
+            return
+        match = _AGENT.search(b"\n" + head.fields)
+        texts = (head.method, head.target.partition(b"?")[0], match[1] if match else b"")
+        method, target, agent = map(_sample_text, texts)
+        ms, client = seconds * 1000, client[:TEXT_LENGTH_MAX]
+        self.samples.append(
+            RequestSample(method, target, status, ms, client, agent, weight, backend)
+        )
+
+    def add_backend(self, number: int, release: str) -> None:
+        """Record a backend's release: during a switch, two releases answer requests."""
+        self._releases[number] = release
+        if len(self._releases) > BACKENDS_KEPT:
+            del self._releases[min(self._releases)]
+
+    def count_samples(self, samples: Sequence[RequestSample]) -> None:
+        """Count samples that a proxy process or a worker has reported."""
+        if samples and self._count_samples is not None:
+            self._count_samples(self.app, samples, self._releases)
+
     def worker(self, instance: int) -> RequestCounts:
         """Return the counts of a worker without the preload module."""
         tally = self.workers.get(instance)
@@ -238,6 +281,10 @@ class AppRequestStats:
         return recent_stats(self.tallies.values(), now)
 
 
+def _sample_text(text: bytes) -> str:
+    return text[:TEXT_LENGTH_MAX].decode("latin-1")
+
+
 class RequestHead(Protocol):
     """The parts of a request that appear in access logs."""
 
@@ -254,134 +301,21 @@ class RequestHead(Protocol):
     def fields(self) -> bytes: ...
 
 
-class RequestTracker:
-    """Times one proxied request, then adds it to the statistics and the access log.
-
-    :param client: the client's address.
-    :param logged: False if another machine logs it.
-    :ivar app: the app's name; empty without one.
-    :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
-    :ivar user: name given for the app's password.
-    :ivar via: the value of ``via``; empty until it is known.
-    :ivar worker: the number of the worker that got the request.
-    :ivar status: the response's status; 0 until it is known.
-    :ivar size: bytes of the response's body.
-    :ivar part: the file range that ends the body; the client may disconnect partway through.
-    """
-
-    __slots__ = (
-        "_began",
-        "_client",
-        "_entry",
-        "_head",
-        "_logged",
-        "_open",
-        "_traffic",
-        "_version",
-        "fields",
-        "part",
-        "size",
-        "status",
-        "user",
-        "via",
-        "worker",
-    )
-
-    def __init__(
-        self,
-        traffic: Traffic,
-        app: str,
-        head: RequestHead,
-        client: str,
-        version: str,
-        *,
-        logged: bool = True,
-    ) -> None:
-        self._traffic = traffic
-        self._entry = traffic.of(app)
-        self._entry.in_flight += 1
-        self._head = head
-        self._client = client
-        self._version = version
-        self._logged = logged
-        self._open = True
-        self._began: float = traffic.now()
-        self.fields = head.fields
-        self.user = ""
-        self.via = ""
-        self.worker: int | None = None
-        self.status = 0
-        self.size = 0
-        self.part: FilePart | None = None
-
-    @property
-    def app(self) -> str:
-        return self._entry.app
-
-    def switched(self, size: int) -> None:
-        """Count a tunnel when it opens, without a duration, which says nothing about the app."""
-        self.status, self.size = 101, size
-        self._entry.in_flight -= 1
-        if self.via != MACHINE:
-            self._entry.tally(self.via or PAGE).classes[1] += 1
-
-    def end(self) -> None:
-        """Count the request and write it to the access log, once."""
-        if not self._open:
-            return
-        self._open = False
-        entry, now = self._entry, self._traffic.now()
-        seconds = now - self._began
-        if self.part is not None:
-            self.size -= self.part.left
-        via, status = self.via or PAGE, self.status or CLIENT_LEFT
-        if status != 101:
-            entry.in_flight -= 1
-            if via != MACHINE:
-                entry.tally(via).count(now, status, seconds, self.size)
-                if status >= 500 or seconds >= SLOW_SECONDS:
-                    entry.notable.count(self._head.target, status)
-            if via == TCP and self.worker is not None:
-                entry.worker(self.worker).count(now, status, seconds, self.size)
-        if entry.form != OFF and self._logged:
-            entry.write(self._record(via, status, seconds))
-
-    def _record(self, via: str, status: int, seconds: float) -> RequestRecord:
-        head = self._head
-        logged_fields = {
-            name.lower(): value for name, value in _LOGGED_FIELDS.findall(b"\n" + head.fields)
-        }
-        request_ids = _REQUEST_ID.findall(b"\n" + self.fields)
-        return RequestRecord(
-            time=wall_time().timestamp(),
-            client=self._client,
-            user=self.user,
-            method=head.method.decode("ascii"),
-            target=head.target.decode("latin-1"),
-            version=self._version,
-            status=status,
-            size=self.size,
-            seconds=seconds,
-            referer=logged_fields.get(b"referer", b"").rstrip().decode("latin-1"),
-            agent=logged_fields.get(b"user-agent", b"").rstrip().decode("latin-1"),
-            host=(head.host or b"").decode("latin-1"),
-            app=self.app,
-            via=via,
-            worker=None if via == MACHINE else self.worker,
-            request_id=request_ids[-1].rstrip().decode("latin-1") if request_ids else "",
-        )
-
-
 class Traffic:
     """The request statistics of all apps, by app name.
 
     :param access: returns an app's access log.
+    :param count_samples: only in the service.
     :ivar touched: apps whose counts may have changed; the reporter removes them.
     """
 
     def __init__(
-        self, clock: IReactorTime, access: Callable[[str], AccessSink] | None = None
+        self,
+        clock: IReactorTime,
+        access: Callable[[str], AccessSink] | None = None,
+        count_samples: CountSamples | None = None,
     ) -> None:
+        self._count_samples = count_samples
         self.touched: set[str] = set()
         self._access = access
         self._apps: dict[str, AppRequestStats] = {}
@@ -392,7 +326,7 @@ class Traffic:
         self.touched.add(app)
         entry = self._apps.get(app)
         if entry is None:
-            entry = self._apps[app] = AppRequestStats(app)
+            entry = self._apps[app] = AppRequestStats(app, self._count_samples)
         return entry
 
     def find(self, app: str) -> AppRequestStats | None:
@@ -402,13 +336,16 @@ class Traffic:
         return [self._apps[name] for name in sorted(self._apps)]
 
     def converge(self, document: Document) -> None:
-        """Apply the access logs in ``document``; forget removed apps."""
+        """Apply the settings in ``document``; forget removed apps."""
         for name in [name for name in self._apps if name and name not in document.apps]:
             del self._apps[name]
             self.touched.discard(name)
         for name in document.apps:
             form = access_format(name, document)
             entry = self.of(name)
+            entry.sampler = (
+                (entry.sampler or Sampler()) if document.apps[name].diagnostics else None
+            )
             if self._access is not None:
                 entry.configure(form, entry.log if form == OFF else self._access(name))
 

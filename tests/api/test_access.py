@@ -43,7 +43,7 @@ APP = f"/apps/{SHOP}"
 FOR_VIEWERS = {
     *("get_session", "get_version", "watch_events"),
     *("list_apps", "list_actions", "list_problems", "list_traffic"),
-    *("get_app", "get_audit", "get_history", "get_traffic", "read_log", "search_log"),
+    *("get_app", "get_audit", "get_history", "get_traffic", "get_routes", "read_log", "search_log"),
     *("list_builds", "list_copies", "list_deaths", "list_releases", "get_diagnostics"),
 }
 FOR_DEVELOPERS = {

@@ -41,6 +41,7 @@ FOR_VIEWERS = {
     "get_history",
     "get_session",
     "get_terms",
+    "get_routes",
     "get_traffic",
     "get_version",
     "list_actions",

@@ -30,10 +30,13 @@ from ood.events.action_log import ActionLog
 from ood.events.bus import EventBus
 from ood.interfaces import IMembers, IStatsHistory, Metric
 from ood.model.monitoring.problems import Trouble
+from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic, RequestTotals
 from ood.model.status import HistoryPoint, StatsHistory
 from ood.problems.service import ProblemService
 from ood.testing.controller import MemoryController
+from ood.traffic.routes.counts import TrafficTables
+from ood.traffic.routes.report import report_of
 from tests.support.caches import MemoryCaches
 from tests.support.cluster import Members, SharedValues
 
@@ -48,6 +51,10 @@ class _History:
 
     def __init__(self) -> None:
         self.requests: dict[int, float] = {}
+        self.tables = TrafficTables()
+
+    def routes(self, _app: str, _seconds: int) -> Deferred[RouteTraffic]:
+        return succeed(report_of([self.tables], "2026-01-01T00:00:00.000Z", enabled=True))
 
     def history(self, _app: str, _hours: int) -> Deferred[StatsHistory]:
         done: Deferred[StatsHistory] = Deferred()

@@ -42,6 +42,7 @@ from ood.model.monitoring.diagnostics import AppDiagnostics
 from ood.model.monitoring.notify import TargetStatus
 from ood.model.monitoring.problems import ProblemList
 from ood.model.monitoring.resources import MachineUsage
+from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic
 from ood.model.security.incidents import DismissedAlerts, RotationResult
 from ood.model.security.sandbox import SandboxStatus
@@ -110,6 +111,7 @@ def struct_schemas() -> Schema:
             RestoreOrder,
             RestorePlan,
             AppTraffic,
+            RouteTraffic,
             Step,
             Token,
             Caller,

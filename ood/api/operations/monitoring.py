@@ -9,9 +9,11 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
 from ood.api.access.view import view_of
+from ood.api.browser import caller_of
 from ood.api.eventstream import EventFilter, EventStreams
 from ood.api.jsonschema import TEXT
 from ood.api.operation import OperationGroup, Role, RunsOn, Scope, operation, require_subsystem
@@ -36,6 +38,7 @@ from ood.events.action_log import ActionLog
 from ood.events.bus import KINDS
 from ood.interfaces import IController, IStatsHistory
 from ood.model.monitoring.actions import FAILED, Action
+from ood.model.monitoring.routes import PERIOD_SECONDS_DEFAULT, PERIOD_SECONDS_MAX, RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic
 from ood.model.status import HOURS_MAX, LogLine
 from ood.model.values.kinds import ValueType
@@ -90,6 +93,15 @@ HISTORY_QUERY = (
         whole_number(1, HOURS_MAX),
         f"Number of past hours; {HOURS_DEFAULT} by default.",
         HOURS_DEFAULT,
+    ),
+)
+
+ROUTES_QUERY = (
+    QueryParameter(
+        "seconds",
+        whole_number(0, PERIOD_SECONDS_MAX),
+        f"Number of past seconds; {PERIOD_SECONDS_DEFAULT} by default.",
+        PERIOD_SECONDS_DEFAULT,
     ),
 )
 
@@ -240,6 +252,26 @@ class MonitoringHandlers(OperationGroup):
 
     async def traffic(self, app: str | None) -> list[AppTraffic]:
         return await require_subsystem(self._local_history, "keeps no history").traffic(app)
+
+    @operation(
+        "GET /apps/{app}/routes",
+        "RouteTraffic",
+        role=Role.VIEWER,
+        query=ROUTES_QUERY,
+        costly=True,
+        errors=(503,),
+        scope=Scope.APP,
+        place=RunsOn.ALL,
+    )
+    async def get_routes(self, request: WebRequest, app: str) -> object:
+        """An app's requests, errors and durations by route; its busiest clients and crawlers."""
+        seconds = read_query(request, ROUTES_QUERY)["seconds"]
+        self._controller.status(app)  # raises if there is no such app
+        traffic = await self.route_traffic(app, seconds)
+        return replace(traffic, clients=()) if caller_of(request).read_only else traffic
+
+    async def route_traffic(self, app: str, seconds: int) -> RouteTraffic:
+        return await require_subsystem(self._local_history, "keeps no history").routes(app, seconds)
 
     @operation(
         "GET /actions",

@@ -437,6 +437,37 @@ if TYPE_CHECKING:
         today: int
         week: int
 
+    class RouteTraffic(TypedDict):
+        enabled: bool
+        since: str
+        requests: int
+        notFound: int
+        routes: list[RouteStats]
+        clients: list[ClientStats]
+        crawlers: list[ClientStats]
+        durations: dict[str, list[list[int]]]
+        silent: list[str]
+
+    class RouteStats(TypedDict):
+        route: str
+        requests: int
+        errors: int
+        clientErrors: int
+        abandoned: int
+        failedClients: int
+        failedVisitors: int
+        failedScanners: int
+        failingSince: str
+        seconds: float
+        p50Ms: float | None
+        p95Ms: float | None
+
+    class ClientStats(TypedDict):
+        name: str
+        requests: int
+        errors: int
+        seconds: float
+
     class ActionList(TypedDict):
         actions: list[Action]
 

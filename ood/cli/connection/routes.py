@@ -43,6 +43,10 @@ def get_traffic(app: str) -> Request[responses.SiteTraffic]:
     return Request("GET", app_path(app, "traffic"))
 
 
+def get_routes(app: str) -> Request[responses.RouteTraffic]:
+    return Request("GET", app_path(app, "routes"))
+
+
 def list_actions() -> Request[responses.ActionList]:
     return Request("GET", "/actions")
 

@@ -14,6 +14,7 @@ from msgspec import Meta
 from ood.net import handoffmessages
 from ood.net.handoffmessages import MESSAGE_BYTES_MAX, Count, InvalidMessageError
 from ood.traffic.histogram import BUCKETS
+from ood.traffic.routes.samples import RequestSample
 
 SERVER_IDS = 64
 """A server's id must fit into the second byte of a hand-off, after 64."""
@@ -23,6 +24,8 @@ ACCESS_PREFIX = b'{"ood":"access",'
 """Beginning of this message, the only frequent one."""
 REPLY_PREFIX = b'{"ood":"reply",'
 """Beginning of a :class:`ReplyPiece`. An invalid one is ignored: diagnostics never end a worker."""
+SAMPLES_PREFIX = b'{"ood":"samples",'
+"""Beginning of a :class:`SampleBatch`. An invalid one is ignored, too."""
 SLOW_REQUESTS_MAX = 16
 """Slow requests in a message; the preload module sends half as many."""
 FAILED_MAX = 32
@@ -164,6 +167,12 @@ class AccessLogBatch(msgspec.Struct, frozen=True):
     lost: Count = 0
 
 
+class SampleBatch(msgspec.Struct, frozen=True):
+    """A worker's samples of handed-off requests, for the statistics by route."""
+
+    samples: list[RequestSample]
+
+
 class DrainComplete(msgspec.Struct, frozen=True):
     """A worker's message that it has drained, except for ``left`` upgraded connections."""
 
@@ -221,6 +230,7 @@ _KINDS: Mapping[str, type[msgspec.Struct]] = {
     "work": ActivityReport,
     "unfit": PreloadUnsupported,
     "access": AccessLogBatch,
+    "samples": SampleBatch,
 }
 
 _decode_access = msgspec.json.Decoder(AccessLogBatch).decode  # noqa: TID251 - the preload module's messages
@@ -258,6 +268,7 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar idle: whether the process has to distinguish visits from health checks, for :data:`WORK`.
     :ivar checks: pattern for the User-Agent of health checks.
     :ivar health: path of health checks.
+    :ivar diagnostics: the app's setting.
     """
 
     own: tuple[str, ...]
@@ -275,6 +286,7 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     idle: bool = False
     checks: str = ""
     health: str = ""
+    diagnostics: bool = False
 
 
 def encode_hosts(hosts: RoutingConfig) -> bytes:

@@ -224,7 +224,9 @@ class JoinedEndpoint(HandoffEndpoint):
             if not self.handoffs.take(message):
                 self._dispatch(message)
         except InvalidMessageError:
-            if not maybe_truncated and not line.startswith(join.REPLY_PREFIX):
+            if not maybe_truncated and not line.startswith(
+                (join.REPLY_PREFIX, join.SAMPLES_PREFIX)
+            ):
                 raise
 
     def acknowledged(self) -> None:
@@ -248,6 +250,8 @@ class JoinedEndpoint(HandoffEndpoint):
                 self._listening(message)
             case join.AccessLogBatch():
                 self.request_stats.write(message, self._clock.seconds())
+            case join.SampleBatch():
+                self.request_stats.count_samples(message, self._clock.seconds())
             case join.ServerClosed(id=server):
                 self.servers.remove(server)
                 self._servers_changed()

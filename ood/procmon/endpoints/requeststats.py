@@ -13,6 +13,8 @@ LINES_PER_SECOND_MAX = 50_000
 """Maximum log rate of one process: no Node process answers more requests a second, and invented
 ones must not block the service.
 """
+SAMPLES_MAX, SAMPLES_SECONDS = 15_000, 10.0
+"""Samples of one process in a period: more than the preload module's budgets allow."""
 COUNTS_MAX = 10_000_000
 """Maximum increase of a counter in one message: the sums of all apps must fit into 64 bits."""
 
@@ -29,6 +31,8 @@ class ProcessRequestStats:
         self._last = join.ProcessStats()
         self._second = 0.0
         self._lines = 0
+        self._samples_until = 0.0
+        self._samples_left = 0
         self.tally = RequestCounts()
 
     def resume(self, stats: join.ProcessStats) -> None:
@@ -47,6 +51,16 @@ class ProcessRequestStats:
         for path, status, times in stats.failed:
             target = path.encode("latin-1", "replace")
             self._traffic.count_notable(target, status, min(times, COUNTS_MAX))
+
+    def count_samples(self, batch: join.SampleBatch, now: float) -> None:
+        """Count requests by route, up to a limit."""
+        if now >= self._samples_until:
+            self._samples_until, self._samples_left = now + SAMPLES_SECONDS, SAMPLES_MAX
+        samples = batch.samples[: self._samples_left]
+        self._samples_left -= len(samples)
+        for sample in samples:
+            sample.backend = self._backend.number
+        self._traffic.count_samples(samples)
 
     def end(self) -> None:
         """Remove the requests that were in flight when the process ended."""

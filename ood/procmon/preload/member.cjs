@@ -38,6 +38,7 @@ class Member {
     this.stats = new Stats(this.join, this.requests, servers, this.flight);
     this.uploads = new Uploads(this.requests);
     this.access = null;
+    this.samples = null;
     // In an app that uses Node's cluster module itself, do for the primary what Node's own `listen` would.
     this.isClusterWorker = process.connected === true && require('cluster').isWorker;
     if (this.isClusterWorker) process.once('disconnect', () => servers.closeAll());
@@ -70,6 +71,7 @@ class Member {
         this.hosts.update(message);
         this.shutdown.update(message);
         this.setAccessLog(message.log === true);
+        this.setSampling(message.diagnostics === true);
         this.setIdleTracking(message);
         break;
       case 'drain':
@@ -111,6 +113,7 @@ class Member {
   leave() {
     this.stats.report();
     if (this.requests.access !== null) this.requests.access.flush();
+    if (this.samples !== null) this.samples.flush();
     this.shutdown.leave();
     this.join.send({ ood: 'left' });
   }
@@ -121,6 +124,18 @@ class Member {
     if (on && this.access === null) this.access = new (require('./access.cjs').Access)(this.join);
     requests.access = on ? this.access : null;
     if (!on) this.access.flush();
+  }
+
+  setSampling(on) {
+    if (on && this.samples === null) {
+      try {
+        this.samples = new (require('./samples.cjs').Samples)(this.join);
+        process.once('exit', (code) => this.requests.sampleAtExit(code));
+      } catch {
+        // Loading fails when the app is out of descriptors; the next `hosts` message tries again.
+      }
+    }
+    this.requests.samples = on ? this.samples : null;
   }
 
   setIdleTracking(hosts) {

@@ -5,7 +5,7 @@ const { ANYONE, PROXY, ownerOf, isLocal, hasProxyHeaders, setPeer, proxyHeadersF
 const { correctRedirects } = require('./redirects.cjs');
 const { Failures, Meter } = require('./stats.cjs');
 const { Sessions } = require('./sessions.cjs');
-const { isHttp2 } = require('./internals.cjs');
+const { httpSockets, isHttp2 } = require('./internals.cjs');
 
 const { performance } = globalThis;
 
@@ -56,6 +56,7 @@ class Requests {
     this.failures = new Failures(); // of `handed`
     this.sessions = new Sessions();
     this.access = null; // an `Access` while the access log is on
+    this.samples = null; // a `Samples` while diagnostics are on
     this.idle = null; // an `Idle` if the app may sleep
     this.upgraded = new Map(); // socket -> protocol
     this.onResponseEnd = () => {}; // called with the socket when a response or the connection ends
@@ -280,8 +281,9 @@ class Requests {
     if (this.idle !== null) this.idle.record(request);
     response[kBegan] = performance.now();
     response[kTarget] = request.url;
-    if (this.access === null || socket[kMeter] !== this.handed) return;
-    response[kLogEntry] = this.access.begin(request, socket);
+    if (socket[kMeter] !== this.handed) return;
+    if (this.samples !== null && this.servers.open.has(socket.server)) this.samples.begin(request, response);
+    if (this.access !== null) response[kLogEntry] = this.access.begin(request, socket);
   }
 
   beginUpgraded(request, socket) {
@@ -302,6 +304,20 @@ class Requests {
     if (response[kBegan] === undefined) return;
     const unsent = response.req && response.req.complete && !hasClientLeft(socket) ? DROPPED : CLIENT_CLOSED;
     this.measure(response, socket, response.headersSent ? response.statusCode : unsent);
+  }
+
+  /** Send the last samples as the process exits. If it has crashed, the unanswered requests have failed. */
+  sampleAtExit(code) {
+    if (this.samples === null) return;
+    try {
+      for (const { _httpMessage: response } of code === 0 ? [] : httpSockets(this.servers.open)) {
+        if (!response || response._headerSent) continue;
+        this.samples.end(response, response[kTarget], DROPPED, response[kBegan], performance.now());
+      }
+      this.samples.flush();
+    } catch {
+      // Exit without them.
+    }
   }
 
   done(response, socket) {
@@ -325,7 +341,9 @@ class Requests {
     const bytes = written - socket[kWritten];
     socket[kWritten] = written;
     if (began === undefined) return; // misrouted
-    const ms = performance.now() - began;
+    const now = performance.now();
+    const ms = now - began;
+    if (this.samples !== null) this.samples.end(response, response[kTarget], status, began, now);
     socket[kMeter].count(status, ms, bytes);
     const isNotable = status >= 500 || (ms >= SLOW_MILLISECONDS && status >= 100);
     if (isNotable && socket[kMeter] === this.handed) this.failures.count(response[kTarget], status);

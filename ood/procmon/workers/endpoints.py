@@ -111,6 +111,9 @@ class WorkerEndpoints:
 
     def _add(self, endpoint: Endpoint) -> None:
         endpoint.settings = self._owner.settings
+        traffic = self._app.context.traffic.find(self._app.name)
+        if traffic is not None:
+            traffic.add_backend(endpoint.backend.number, endpoint.settings.release or "")
         self.all.append(endpoint)
         self._app.pool.add(endpoint)
 

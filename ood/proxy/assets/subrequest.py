@@ -10,7 +10,7 @@ from ood.proxy.context import ProxyContext
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 
 class Subrequest(NullDownstream):

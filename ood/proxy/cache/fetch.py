@@ -23,7 +23,7 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import BodyFilter
 from ood.proxy.downstream import Downstream, Handler, current_date, epoch_seconds
 from ood.proxy.static.handler import VIA as STATIC
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart

@@ -24,7 +24,7 @@ from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import BodyFilter, RoutedRequest
 from ood.proxy.downstream import Downstream
 from ood.proxy.paused import PausedRequest
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 READ_METHODS: Final = frozenset((b"GET", b"HEAD"))
 """Methods that can be served from the cache."""

@@ -11,7 +11,7 @@ from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.downstream import Handler
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
@@ -56,7 +56,7 @@ class NullDownstream:
         self, response: Response, data: bytes, *, end: bool = False, trailers: bytes = b""
     ) -> None:
         if self.stats is not None:
-            self.stats.status, self.stats.size = response.status, len(data)
+            self.stats.responded(response.status, len(data), response.fields)
         if end:
             self.end(b"", trailers)
 
@@ -70,7 +70,7 @@ class NullDownstream:
 
     def page(self, page: LocalReply) -> None:
         if self.stats is not None:
-            self.stats.status = page.status
+            self.stats.responded(page.status, 0)
         self._finish()
 
     def abort(self) -> None:

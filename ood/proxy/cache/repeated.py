@@ -21,6 +21,7 @@ from ood.proxy.core.route import is_forwarded, is_loopback
 from ood.proxy.listener import EntryPoint
 from ood.proxy.reporting.counters import ProxyCounters
 from ood.traffic import histogram
+from ood.traffic.routes.samples import STORED
 from ood.traffic.traffic import CACHE, CLASSES, Traffic
 
 RESPONSES_MAX: Final = 128
@@ -118,6 +119,10 @@ class RepeatedResponses:
         if found.local and not is_loopback(address):
             return None
         found.hits += 1
+        stored, traffic = found.entry.stored, self._traffic
+        traffic.of(stored.app).sample(
+            traffic.now(), request, address, status=stored.status, seconds=0.0, backend=STORED
+        )
         return found
 
     def make_room(self, request: Request, entry: CacheEntry) -> bool:

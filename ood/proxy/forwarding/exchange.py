@@ -91,6 +91,7 @@ class Exchange(Handler):
         context.counters.proxied += 1
         if body:
             context.buffers.set_size(self, len(body))
+            stats.restart_wait()
 
     # To the upstream.
 
@@ -133,6 +134,7 @@ class Exchange(Handler):
             upstreams.bind(upstream)
         self._upstream = upstream
         upstream.user = self
+        self._stats.forwarded(upstream.worker, self._request)
         self._await_response()
         if upstream.connecting:
             return
@@ -180,6 +182,7 @@ class Exchange(Handler):
         if self._active:
             if self._context.machines is not None:
                 self._tried = ()  # a backend that failed earlier may be back
+            self._stats.restart_wait()
             self._attempt(fresh=False)
 
     def upstream_connected(self) -> None:
@@ -243,6 +246,7 @@ class Exchange(Handler):
     def body(self, payload: bytes) -> None:
         relay = self._request_relay
         assert relay is not None
+        self._stats.restart_wait()
         refusal = relay.send(payload, waiting=not self._request.grpc)
         if refusal is not None:
             self.body_failed(refusal)
@@ -253,6 +257,7 @@ class Exchange(Handler):
 
     def body_ended(self, trailers: bytes) -> None:
         assert self._request_relay is not None
+        self._stats.restart_wait()
         self._request_relay.end(trailers)
         self._watched = False
         self._await_response()

@@ -24,7 +24,8 @@ from ood.proxy.handle import handle_request
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.static.files import StaticFile
 from ood.proxy.upstream.connection import UpstreamConnection
-from ood.traffic.traffic import PAGE, RequestTracker
+from ood.traffic.tracker import RequestTracker
+from ood.traffic.traffic import PAGE
 
 PIPELINE_BYTES_MAX: Final = 65_536
 """Size of pipelined requests after which reading stops."""
@@ -140,7 +141,7 @@ class ClientConnection(ClientStream):
     ) -> None:
         request, stats = self.request, self.stats
         assert request is not None and stats is not None
-        stats.status, stats.size = response.status, len(data)
+        stats.responded(response.status, len(data), response.fields)
         self._context.counters.statuses[response.status] += 1
         # A client that has already sent its next request gets a response to that, too.
         last = self._context.draining and not self.input
@@ -201,8 +202,8 @@ class ClientConnection(ClientStream):
         )
         self._context.counters.statuses[page.status] += 1
         if self.stats is not None:
-            self.stats.via, self.stats.status = PAGE, page.status
-            self.stats.size = len(data) - data.find(b"\r\n\r\n") - 4
+            self.stats.via = PAGE
+            self.stats.responded(page.status, len(data) - data.find(b"\r\n\r\n") - 4)
         self._finish_request()
         self.write(data)
         self.request = None

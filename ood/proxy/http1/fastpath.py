@@ -17,7 +17,7 @@ from ood.proxy.core.heads import Request, Response
 from ood.proxy.http1.client import ClientConnection
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.upstream.connection import UpstreamConnection
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 
 def serve_fast(
@@ -61,6 +61,7 @@ def serve_fast(
         return False
     stats = RequestTracker(context.traffic, app, request, peer.address, "1.1")
     stats.via, stats.worker = upstream.via, upstream.worker.instance
+    stats.forwarded(upstream.worker, request)
     FastPath(context, incoming, request, upstream, stats)
     return True
 
@@ -186,7 +187,7 @@ class FastPath:
         head = forward.response_head(response, chunked=False, close=True, fields=fields)
         _send_last(context, self._incoming, self._request.end, head + body)
         context.counters.statuses[response.status] += 1
-        stats.status, stats.size = response.status, len(body)
+        stats.responded(response.status, len(body), response.fields)
         stats.end()
         self._leave()
 

@@ -20,7 +20,8 @@ from ood.proxy.core.heads import Request, Response, parse_response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BODY_CREDIT, ReadDeadline
 from ood.proxy.downstream import Handler, current_date
-from ood.traffic.traffic import PAGE, RequestTracker
+from ood.traffic.tracker import RequestTracker
+from ood.traffic.traffic import PAGE
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -119,7 +120,7 @@ class Http2Stream:
     ) -> None:
         """Send the head of the final response and the beginning of its body."""
         if self.stats is not None:
-            self.stats.status, self.stats.size = response.status, len(data)
+            self.stats.responded(response.status, len(data), response.fields)
         self._connection.context.counters.statuses[response.status] += 1
         fields = self._connection.context.heads.field_list(response)
         self._respond(fields, ended=end and not data and not trailers)

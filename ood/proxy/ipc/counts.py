@@ -101,12 +101,13 @@ class TrafficReporter:
         found = []
         for name in [*self.traffic.touched]:
             entry = self.traffic.of(name)
-            if entry.tallies or entry.in_flight != self._in_flight.get(name, 0):
+            if entry.tallies or entry.samples or entry.in_flight != self._in_flight.get(name, 0):
                 by_via = {via: _counts(counts) for via, counts in entry.tallies.items()}
                 workers = {number: _counts(counts) for number, counts in entry.workers.items()}
                 failing = entry.notable.take() if entry.notable.counts else ()
-                found.append(m.AppCounts(name, entry.in_flight, by_via, workers, failing))
-                entry.tallies, entry.workers = {}, {}
+                samples = tuple(entry.samples)
+                found.append(m.AppCounts(name, entry.in_flight, by_via, workers, failing, samples))
+                entry.tallies, entry.workers, entry.samples = {}, {}, []
             self._in_flight[name] = entry.in_flight
             if not entry.in_flight:
                 del self._in_flight[name]

@@ -13,6 +13,7 @@ from ood.interfaces import Certificate
 from ood.model.monitoring.health import HealthState
 from ood.model.status import AppStatus
 from ood.proxy.ipc.state import Update
+from ood.traffic.routes.samples import RequestSample
 
 
 class _Message(msgspec.Struct, frozen=True, tag=True, array_like=True, gc=False):
@@ -269,6 +270,7 @@ class AppCounts(msgspec.Struct, frozen=True, array_like=True, gc=False):
     by_via: Mapping[str, ResponseCounts]
     workers: Mapping[int, ResponseCounts]
     failing: tuple[tuple[str, int, int], ...] = ()
+    samples: tuple[RequestSample, ...] = ()
 
 
 class ProxyTotals(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -14,7 +14,7 @@ from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.handle import handler_of
 from ood.proxy.http1.client import ClientConnection
 from ood.proxy.listener import UnreadConnection
-from ood.traffic.traffic import RequestTracker
+from ood.traffic.tracker import RequestTracker
 
 
 class MachineConnection(ClientConnection):

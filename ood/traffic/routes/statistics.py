@@ -2,27 +2,214 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from functools import lru_cache
 
+import msgspec
+from twisted.internet.interfaces import IReactorTime
+
+from ood.common.clock import Throttle
+from ood.model.apps.types import PROXY
+from ood.model.document import Document
 from ood.model.monitoring.diagnostics import RouteStats
-from ood.traffic.failures import path_of
+from ood.traffic.failures import is_auto_requested, is_scanner_path, path_of
+from ood.traffic.routes.clients import client_name, crawler_name
+from ood.traffic.routes.counts import (
+    LOCAL_REPLIES,
+    NOT_FOUND,
+    PROBES,
+    Counts,
+    Table,
+    TrafficTables,
+    add_row,
+    bucket_of,
+    counts_of,
+    merged,
+)
+from ood.traffic.routes.grouping import PathNode, RouteTree, route_name
+from ood.traffic.routes.responses import RecentResponses
+from ood.traffic.routes.samples import LOCAL_REPLY, STORED, RequestSample
+from ood.traffic.routes.segments import TOKEN_LENGTH_MIN, VALUE, segments_of
+
+OWN_AGENT = "ood"
+"""The User-Agent of health checks and ood's other requests."""
+METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "QUERY"))
+"""Clients can make up others, so those count as ``OTHER``."""
+NO_SUCH_ROUTE = (404, 405, 501)
+"""Statuses from which no route is learnt."""
+PATHS_CACHED = 256
+"""Parsing a path takes as long as all the rest of counting it."""
+SECRETS_SECONDS = 60.0
+"""Interval at which an active app's secrets are read again, besides after each change."""
+
+
+class SavedRoutes(msgspec.Struct):
+    """An app's learnt routes and the counts of its latest releases, which survive a restart."""
+
+    tree: PathNode | None = None
+    releases: dict[str, Table] = {}
+
+
+class AppRoutes:
+    """One app's statistics in memory.
+
+    :ivar unsaved: all requests that aren't in the history yet.
+    """
+
+    def __init__(self, saved: SavedRoutes, now: float) -> None:
+        self.tree = RouteTree(saved.tree)
+        self.responses = RecentResponses(self.tree, saved.releases, now)
+        self.unsaved = TrafficTables()
+
+    def count(self, now: float, sample: RequestSample, route: str, release: str) -> None:
+        client, crawler = client_name(sample.client), crawler_name(sample.agent)
+        counts = Counts(sample.weight) if route == LOCAL_REPLIES else counts_of(sample)
+        if crawler:
+            add_row(self.unsaved.crawlers, crawler, counts)
+        if client:
+            add_row(self.unsaved.clients, client, counts)
+        if route != LOCAL_REPLIES:
+            counts.durations[bucket_of(sample.ms)] = sample.weight
+            self._count_behaviour(hash(client), sample, route, counts)
+        add_row(self.unsaved.routes, route, counts, self.tree.current)
+        if sample.backend != STORED and route not in (LOCAL_REPLIES, NOT_FOUND, PROBES):
+            if counts.errors and client and not crawler:
+                counts.failed = (hash(client),)
+            self.responses.count(now, release, route, counts)
+
+    def _count_behaviour(
+        self, client: int, sample: RequestSample, route: str, counts: Counts
+    ) -> None:
+        if route == PROBES or (counts.client_errors and not is_auto_requested(sample.target)):
+            self.responses.count_client(client, served=0, refused=sample.weight)
+        elif sample.status < 400:
+            self.responses.count_client(client, served=sample.weight, refused=0)
+
+    def public_unsaved(self) -> TrafficTables:
+        routes = merged([self.unsaved.routes], self.tree.public)
+        return msgspec.structs.replace(self.unsaved, routes=routes)
+
+    def saved(self) -> SavedRoutes:
+        return SavedRoutes(self.tree.saved(), self.responses.saved())
 
 
 class RouteStatistics:
-    """Counts each app's requests by route."""
+    """Counts each app's requests by route, client and crawler.
+
+    :param secrets: returns an app's secrets, which never become part of a route.
+    :ivar apps: those that have had requests.
+    :ivar deleted: apps whose history has yet to be removed.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, secrets: Callable[[str], Collection[str]] = lambda _: ()
+    ) -> None:
+        self._clock = clock
+        self._read_secrets = secrets
+        self._secrets: dict[str, frozenset[str]] = {}
+        self._refresh = Throttle(clock, SECRETS_SECONDS)
+        self.document = Document()
+        self.apps: dict[str, AppRoutes] = {}
+        self.deleted: set[str] = set()
+
+    def converge(self, document: Document) -> None:
+        for name in self.document.apps.keys() - document.apps.keys():
+            self.apps.pop(name, None)
+            if name not in document.former_names():
+                self.deleted.add(name)
+        self.document = document
+        self._secrets.clear()
+
+    def is_enabled(self, app: str) -> bool:
+        settings = self.document.apps.get(app)
+        return settings is not None and settings.diagnostics
+
+    def restore(self, app: str, saved: SavedRoutes) -> None:
+        """Continue from an app's saved state. Requests that came first stay in its history."""
+        if app in self.document.apps and app not in self.deleted:
+            restored = AppRoutes(saved, self._clock.seconds())
+            if app in self.apps:
+                restored.unsaved = self.apps[app].unsaved
+            self.apps[app] = restored
+
+    def expire(self) -> None:
+        """Free the memory of apps that have become idle, and forget cached addresses and paths."""
+        for routes in self.apps.values():
+            routes.responses.expire(self._clock.seconds())
+        client_name.cache_clear()
+        _parse.cache_clear()
+
+    def count(
+        self, app: str, samples: Sequence[RequestSample], releases: Mapping[int, str]
+    ) -> None:
+        """Count requests.
+
+        :param releases: by backend; other backends run the current release.
+        """
+        if not self.is_enabled(app):
+            return
+        now, current = self._clock.seconds(), self.document.apps[app].release or ""
+        if self._refresh.allows():
+            self._secrets.clear()
+        if app not in self.apps:
+            self.apps[app] = AppRoutes(SavedRoutes(), now)
+        for sample in samples:
+            if sample.agent != OWN_AGENT:
+                release = releases.get(sample.backend, current)
+                self.apps[app].count(now, sample, self._classify(app, sample), release)
+
+    def _classify(self, app: str, sample: RequestSample) -> str:
+        if sample.backend == LOCAL_REPLY:
+            return LOCAL_REPLIES
+        segments, is_probe = _parse(sample.target)
+        if is_probe and self.document.apps[app].type != PROXY:  # an upstream may well run PHP
+            return NOT_FOUND if sample.status in NO_SUCH_ROUTE else PROBES
+        tree, method = self.apps[app].tree, _known_method(sample.method)
+        segments = self._without_secrets(app, segments)
+        if sample.status in NO_SUCH_ROUTE:
+            return tree.find(method, segments) or NOT_FOUND
+        return tree.learn(method, segments)
+
+    def _without_secrets(self, app: str, segments: tuple[str, ...]) -> tuple[str, ...]:
+        if app not in self._secrets and app in self.document.apps:
+            texts = (secret.strip("/") for secret in self._read_secrets(app))
+            self._secrets[app] = frozenset(text for text in texts if len(text) >= TOKEN_LENGTH_MIN)
+        secrets = self._secrets.get(app)
+        if not secrets or secrets.isdisjoint(segments):
+            return segments
+        return tuple(VALUE if segment in secrets else segment for segment in segments)
 
     def route_of(self, app: str, method: str, target: str) -> str:
         """Return a request's route. Given a route's own pattern, return its current name."""
-        return f"{method} {path_of(target.encode())}"
+        tree = self.apps[app].tree if app in self.apps else RouteTree()
+        segments = self._without_secrets(app, _parse(target)[0])
+        return tree.public(route_name(_known_method(method), segments))
 
     def active_apps(self, seconds: float) -> Sequence[str]:
         """Return the apps that have answered a request in the last ``seconds``."""
-        return ()
+        since = self._clock.seconds() - seconds
+        enabled = filter(self.is_enabled, self.apps)
+        return [app for app in enabled if self.apps[app].responses.has_any_since(since)]
 
     def recent(self, app: str, seconds: float, release: str | None = None) -> Sequence[RouteStats]:
         """Return the app's own responses in the last ``seconds``, of one release or of all."""
-        return ()
+        if app not in self.apps or not self.is_enabled(app):
+            return ()
+        return self.apps[app].responses.since(self._clock.seconds() - seconds, release)
 
     def of_release(self, app: str, release: str) -> Sequence[RouteStats]:
         """Return a release's latest responses on each route, however long ago they were."""
-        return ()
+        if app not in self.apps or not self.is_enabled(app):
+            return ()
+        return self.apps[app].responses.of_release(release)
+
+
+def _known_method(method: str) -> str:
+    return method if method in METHODS else "OTHER"
+
+
+@lru_cache(PATHS_CACHED)
+def _parse(target: str) -> tuple[tuple[str, ...], bool]:
+    """Return a target's segments, and whether only scanners request it."""
+    path = path_of(target.encode("latin-1", "backslashreplace"))
+    return segments_of(path), is_scanner_path(path.removeprefix("/.well-known"))

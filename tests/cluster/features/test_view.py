@@ -10,6 +10,7 @@ from ood.cluster.features.view.fanout import BACKOFF_SECONDS, RECONNECT_SECONDS
 from ood.model.death import DeathList, DeathReport
 from ood.model.monitoring.actions import COMMAND, Actor
 from ood.model.status import LogLine
+from ood.traffic.routes.counts import Counts, bucket_of
 from tests.support.seen import BASE, HEADERS, SeenCase, SeenMachine
 
 
@@ -152,6 +153,16 @@ class PastTests(SeenCase):
         points = self.ask(self.one, "/apps/shop/history?hours=1")["points"]
         told = [(one["time"], one["requestsPerSecond"], one["latencyP95Ms"]) for one in points]
         self.assertEqual(told, [(60, 1.0, 1.0), (120, 7.0, 5.0)])
+
+    def test_percentiles_of_a_route_are_those_of_all_machines_requests(self) -> None:
+        for machine, requests, ms in ((self.one, 90, 10), (self.two, 10, 600)):
+            tables = machine.history.tables
+            tables.routes["GET /"] = Counts(requests, durations={bucket_of(ms): requests})
+            tables.clients["192.0.2.1"] = Counts(requests)
+        traffic = self.ask(self.three, "/apps/shop/routes")
+        [route], [client] = traffic["routes"], traffic["clients"]
+        self.assertEqual((route["requests"], client["requests"], traffic["silent"]), (100, 100, []))
+        self.assertEqual((round(route["p50Ms"]), round(route["p95Ms"], -2)), (10, 600))
 
     def test_totals_and_actions_cover_all_machines(self) -> None:
         self.one.history.requests, self.two.history.requests = {60: 1.0}, {60: 5.0}

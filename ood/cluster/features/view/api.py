@@ -43,8 +43,10 @@ from ood.interfaces import IController, IStatsHistory
 from ood.model.cluster.members import runs_on
 from ood.model.monitoring.actions import Action
 from ood.model.monitoring.diagnostics import AppDiagnostics
+from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic, sum_traffic
 from ood.model.security.sandbox import SandboxStatus
+from ood.traffic.routes.report import sum_reports
 
 Runs = Callable[[str, str], bool]
 """``runs(app, machine)``: whether the app should run there."""
@@ -53,6 +55,7 @@ EVERYWHERE = (
     "get_app",
     "list_deaths",
     "get_history",
+    "get_routes",
     "get_traffic",
     "list_traffic",
     "list_actions",
@@ -142,6 +145,12 @@ class ClusterHandlers(MonitoringHandlers):
             report for found in answers.values() for report in ([found] if app else found["apps"])
         ]
         return sum_traffic([*here, *msgspec.convert(reports, list[AppTraffic])])
+
+    async def route_traffic(self, app: str, seconds: int) -> RouteTraffic:
+        here = await super().route_traffic(app, seconds)
+        answers = await self._others.ask(f"{app_path(app, 'routes')}?seconds={seconds}")
+        total = sum_reports(here, msgspec.convert([*answers.values()], list[RouteTraffic]))
+        return msgspec.structs.replace(total, silent=tuple(self._silent([*answers])))
 
     async def actions(self, query: Mapping[str, Any]) -> list[Action]:
         found = {self._others.me: await super().actions(query)}

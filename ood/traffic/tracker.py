@@ -1,0 +1,171 @@
+"""Follows one proxied request, for the statistics and the access log."""
+
+from __future__ import annotations
+
+import re
+
+from ood.common.clock import wall_time
+from ood.interfaces import Backend
+from ood.net.stream import FilePart
+from ood.traffic.records import OFF, RequestRecord
+from ood.traffic.routes.sampler import SLOW_SAMPLE_SECONDS
+from ood.traffic.routes.samples import LOCAL_REPLY, STORED
+from ood.traffic.traffic import CLIENT_LEFT, MACHINE, PAGE, SLOW_SECONDS, TCP, RequestHead, Traffic
+
+_LOGGED_FIELDS = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
+_EVENT_STREAM = re.compile(rb"(?im)^content-type:[ \t]*text/event-stream")
+_REQUEST_ID = re.compile(rb"\n(?i:x-request-id):[ \t]*([^\r]*)")
+
+
+class RequestTracker:
+    """Times one proxied request, then adds it to the statistics and the access log.
+
+    :param client: the client's address.
+    :param logged: False if another machine logs it.
+    :ivar app: the app's name; empty without one.
+    :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
+    :ivar user: name given for the app's password.
+    :ivar via: the value of ``via``; empty until it is known.
+    :ivar worker: the number of the worker that got the request.
+    :ivar status: the response's status; 0 until it is known.
+    :ivar size: bytes of the response's body.
+    :ivar part: the file range that ends the body; the client may disconnect partway through.
+    """
+
+    __slots__ = (
+        "_backend",
+        "_began",
+        "_client",
+        "_entry",
+        "_head",
+        "_logged",
+        "_open",
+        "_sent",
+        "_traffic",
+        "_version",
+        "_waited",
+        "_waiting_since",
+        "fields",
+        "part",
+        "size",
+        "status",
+        "user",
+        "via",
+        "worker",
+    )
+
+    def __init__(
+        self,
+        traffic: Traffic,
+        app: str,
+        head: RequestHead,
+        client: str,
+        version: str,
+        *,
+        logged: bool = True,
+    ) -> None:
+        self._traffic = traffic
+        self._entry = traffic.of(app)
+        self._entry.in_flight += 1
+        self._head = head
+        self._client = client
+        self._version = version
+        self._logged = logged
+        self._open = True
+        self._began: float = traffic.now()
+        self._waiting_since = self._began
+        self._waited = 0.0
+        self._backend: Backend | None = None
+        self._sent = head
+        self.fields = head.fields
+        self.user = ""
+        self.via = ""
+        self.worker: int | None = None
+        self.status = 0
+        self.size = 0
+        self.part: FilePart | None = None
+
+    @property
+    def app(self) -> str:
+        return self._entry.app
+
+    def forwarded(self, backend: Backend, head: RequestHead) -> None:
+        """Record who gets the request, and in what form: rules may change its app and path."""
+        self._backend, self._sent = backend, head
+
+    def restart_wait(self) -> None:
+        """Don't charge the route with the time so far, which an upload or a cold start took."""
+        self._waiting_since = self._traffic.now()
+
+    def responded(self, status: int, size: int, fields: bytes = b"") -> None:
+        """Record the response's head. That of an event stream may come with the first event."""
+        self.status, self.size = status, size
+        now: float = self._traffic.now()
+        waited = now - self._waiting_since
+        if waited < SLOW_SAMPLE_SECONDS or _EVENT_STREAM.search(fields) is None:
+            self._waited = waited
+
+    def switched(self, size: int) -> None:
+        """Count a tunnel when it opens, without a duration, which says nothing about the app."""
+        self.status, self.size = 101, size
+        self._entry.in_flight -= 1
+        if self.via != MACHINE:
+            self._entry.tally(self.via or PAGE).classes[1] += 1
+
+    def end(self) -> None:
+        """Count the request and write it to the access log, once."""
+        if not self._open:
+            return
+        self._open = False
+        entry, now = self._entry, self._traffic.now()
+        seconds = now - self._began
+        if self.part is not None:
+            self.size -= self.part.left
+        via, status = self.via or PAGE, self.status or CLIENT_LEFT
+        if status != 101:
+            entry.in_flight -= 1
+            if via != MACHINE:
+                entry.tally(via).count(now, status, seconds, self.size)
+                if status >= 500 or seconds >= SLOW_SECONDS:
+                    entry.notable.count(self._head.target, status)
+                self._sample(now, via, status)
+            if via == TCP and self.worker is not None:
+                entry.worker(self.worker).count(now, status, seconds, self.size)
+        if entry.form != OFF and self._logged:
+            entry.write(self._record(via, status, seconds))
+
+    def _sample(self, now: float, via: str, status: int) -> None:
+        entry, backend = self._entry, self._backend
+        if backend is None or backend.elsewhere:
+            number = LOCAL_REPLY if via == PAGE else STORED
+        else:
+            number = backend.number
+            if backend.app != entry.app:
+                entry = self._traffic.of(backend.app)
+        waited = self._waited if self.status else now - self._waiting_since
+        entry.sample(now, self._sent, self._client, status=status, seconds=waited, backend=number)
+
+    def _record(self, via: str, status: int, seconds: float) -> RequestRecord:
+        head = self._head
+        logged_fields = {
+            name.lower(): value for name, value in _LOGGED_FIELDS.findall(b"\n" + head.fields)
+        }
+        request_ids = _REQUEST_ID.findall(b"\n" + self.fields)
+        return RequestRecord(
+            time=wall_time().timestamp(),
+            client=self._client,
+            user=self.user,
+            method=head.method.decode("ascii"),
+            target=head.target.decode("latin-1"),
+            version=self._version,
+            status=status,
+            size=self.size,
+            seconds=seconds,
+            referer=logged_fields.get(b"referer", b"").rstrip().decode("latin-1"),
+            agent=logged_fields.get(b"user-agent", b"").rstrip().decode("latin-1"),
+            host=(head.host or b"").decode("latin-1"),
+            app=self.app,
+            via=via,
+            worker=None if via == MACHINE else self.worker,
+            request_id=request_ids[-1].rstrip().decode("latin-1") if request_ids else "",
+        )
