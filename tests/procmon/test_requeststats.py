@@ -16,8 +16,9 @@ from ood.model.status import LogLine
 from ood.net.handoffmessages import InvalidMessageError
 from ood.procmon.core import join
 from ood.procmon.endpoints import requeststats
-from ood.procmon.endpoints.requeststats import ProcessRequestStats
+from ood.procmon.endpoints.requeststats import SAMPLES_MAX, ProcessRequestStats
 from ood.traffic.access import AccessLogs
+from ood.traffic.routes.samples import RequestSample
 from ood.traffic.traffic import HANDOFF, AppRequestStats, recent_stats
 
 LINE = [1e12, "1.2.3.4", "GET", "/a\nb", "1.1", 200, 5, 1.5, "r", "u", "h", "7"]
@@ -43,6 +44,19 @@ class ToldTests(SynchronousTestCase):
         self.assertEqual((handed.classes, handed.size), ([0, 0, 4, 0, 0, 1], 70))
         self.assertEqual(self.stats.tally.classes, [0, 0, 9, 0, 0, 1])
         self.assertEqual(recent_stats([self.stats.tally], 2.0).errors_per_second, 0.1)
+
+    def test_samples_are_limited_and_belong_to_the_release_of_their_process(self) -> None:
+        counted: list[str] = []
+        traffic = AppRequestStats(
+            "a", lambda _, samples, releases: counted.extend(releases[s.backend] for s in samples)
+        )
+        backend = Backend(app="a", instance=0)
+        traffic.add_backend(backend.number, "second")
+        stats = ProcessRequestStats(backend, traffic)
+        for _ in range(2):
+            samples = [RequestSample("GET", "/", 200, 1, "", "")] * (SAMPLES_MAX - 1)
+            stats.count_samples(join.SampleBatch(samples), 1.0)
+        self.assertEqual((len(counted), {*counted}), (SAMPLES_MAX, {"second"}))
 
     def test_counter_that_decreases_subtracts_nothing(self) -> None:
         self.stats.count(join.ProcessStats(handed=meter(4, 1)), 1.0)

@@ -14,9 +14,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.apps.former_names import Rename
-from ood.model.document import Document
+from ood.model.document import App, Document
 from ood.model.monitoring.routes import RouteTraffic
-from ood.model.document import App
 from ood.traffic.history import TrafficHistory
 from ood.traffic.routes.clients import crawler_name
 from ood.traffic.routes.counts import LOCAL_REPLIES, PROBES, ROWS_KEPT
