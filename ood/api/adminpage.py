@@ -16,6 +16,8 @@ from urllib.parse import parse_qsl
 from twisted.internet.address import IPv4Address
 from twisted.python.failure import Failure
 
+import msgspec
+from ood.api.report import FILES, report_template
 from ood.api.browser import session_cookie_of, set_cookie
 from ood.api.responses import (
     MethodNotAllowedError,
@@ -96,11 +98,11 @@ class Assets:
         return known[1]
 
 
-FILES = Path(__file__).parent / "admin"
-"""The page's files."""
 INDEX = "index.html"
 LAYOUT = "settings.json"
 """Generated from the declarations of the settings."""
+REPORT = "report.json"
+"""The template of reports."""
 POLICY = "; ".join(
     (
         "default-src 'none'",
@@ -152,6 +154,8 @@ class AdminPage(LeafResource):
         return _serve(request, asset)
 
     def _find(self, name: str) -> Asset | None:
+        if name == REPORT:
+            return _report()
         return _layout() if name == LAYOUT else self._assets.find(name)
 
     def _follow_link(self, request: WebRequest) -> bytes:
@@ -209,6 +213,11 @@ class AdminPage(LeafResource):
 @cache
 def _layout() -> Asset:
     return make_asset(settings_layout(), ".json")
+
+
+@cache
+def _report() -> Asset:
+    return make_asset(msgspec.json.encode(report_template()), ".json")
 
 
 def form_fields(request: WebRequest) -> dict[str, str]:

@@ -4,7 +4,7 @@
 # checked_javascript: print each JavaScript file that isn't exempt. This needs no git history.
 checked_javascript() {
     find . \( -name .git -o -name '.venv*' -o -name node_modules -o -name '_trial_temp*' \
-        -o -path ./build -o -path ./dist -o -path ./site \) -prune -o \
+        -o -path ./build -o -path ./dist -o -path ./site -o -path ./ood/api/admin/vendor \) -prune -o \
         -type f \( -name '*.js' -o -name '*.[cm]js' -o -name '*.jsx' \) -printf '%P\n' |
         grep -vxFf scripts/javascript/exempt.txt
 }

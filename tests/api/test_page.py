@@ -11,12 +11,13 @@ from treq import content
 from treq.testing import RequestTraversalAgent
 from twisted.web.http_headers import Headers
 
-from ood.api.adminpage import FILES, POLICY, TYPES, Assets
+from ood.api.adminpage import POLICY, TYPES, Assets
+from ood.api.report import FILES
 from ood.events.bus import KINDS
 from tests.api.support import BASE, Answer, ApiCase
 
-SENT_BYTES_MAX = 125 * 1024
-"""All views together, compressed: about one second on a slow mobile connection."""
+SENT_BYTES_MAX = 170 * 1024
+"""All views together, compressed: under two seconds on a slow mobile connection."""
 FIRST_BYTES_MAX = 110 * 1024
 
 

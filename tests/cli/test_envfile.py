@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.adminpage import FILES
+from ood.api.report import FILES
 from ood.cli.settings.env_file import read_env_file
 from ood.errors import InvalidError
 from ood.text.dotenv import format_dotenv

@@ -24,12 +24,12 @@ const TABS = {
   plan: ["Plan", lazy("./tab-plan.js", "planTab")],
   releases: ["Deployments", lazy("./tab-releases.js", "releasesTab")],
   clones: ["Clones", lazy("./tab-clones.js", "clonesTab")],
-  deaths: ["Crashes", lazy("./tab-deaths.js", "deathsTab")],
+  deaths: ["Diagnostics", lazy("./tab-diagnostics.js", "diagnosticsTab")],
 };
 
 /** Static apps have no workers, and proxy apps no releases; only programs have databases. */
 const hasTab = ({ type }, tab) => !{
-  static: ["workers", "jobs", "database", "deaths"], proxy: ["jobs", "database", "plan", "releases", "clones", "deaths"], job: ["jobs"],
+  static: ["workers", "jobs", "database"], proxy: ["jobs", "database", "plan", "releases", "clones"], job: ["jobs"],
 }[type]?.includes(tab);
 
 const mayOpen = (tab) => ({ settings: rights.mayDevelop, plan: rights.mayDevelop, all: rights.isAdmin, database: rights.isAdmin })[tab] ?? true;

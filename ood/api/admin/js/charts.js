@@ -1,7 +1,6 @@
 // Line charts of time series. A series is a function from a sample's age (0 is the newest) to its value.
 
-import { attribute, h, svg, text } from "./dom.js";
-import { SAMPLES } from "./live.js";
+import { List, attribute, h, svg, text } from "./dom.js";
 
 const WIDTH = 300;
 const HEIGHT = 80;
@@ -40,17 +39,22 @@ function roundUp(value, minimum, unit) {
   return [1, 1.5, 2, 3, 4, 5, 7.5, 10].map((step) => step * power).find((step) => step >= value);
 }
 
-/** A chart's time range: the number of samples, and their labels and times. */
-export const LIVE = { samples: SAMPLES, from: "5 min ago", ago: (age) => `${age} s ago`, time: (age) => Date.now() - age * 1000, description: "the last five minutes" };
+/** Return a vertical line for each of a range's `marks`, `{ time, label }`, that lies within it. */
+function markLines({ marks = [], samples, time: timeAt }) {
+  const [begin, end] = [timeAt(samples - 1), timeAt(0)];
+  return marks.filter(({ time }) => time >= begin).map(({ time, label }) => {
+    const d = `M${(Math.min((time - begin) / (end - begin), 1) * (WIDTH - 1)).toFixed(1)} 0V${HEIGHT}`;
+    return { time, label, d };
+  });
+}
 
-/** Bars for the requests of each hour. Hidden from screen readers, since the totals are next to them. */
-export function hourBars() {
-  const bars = svg("path", { class: "bars" });
+function markLine() {
+  const title = svg("title"), lines = ["mark", "mark target"].map((name) => svg("path", { class: name }));
   return {
-    node: svg("svg", { class: "spark", viewBox: "0 0 96 20", preserveAspectRatio: "none", "aria-hidden": "true" }, bars),
-    update(hours) {
-      const top = Math.max(...hours, 1);
-      attribute(bars, "d", hours.map((value, at) => `M${at * 4} 20h3v-${(value ? 2 + (value / top) * 18 : 0.5).toFixed(1)}h-3z`).join(""));
+    node: svg("g", {}, title, lines),
+    update({ label, d }) {
+      text(title, label);
+      for (const line of lines) attribute(line, "d", d);
     },
   };
 }
@@ -65,10 +69,11 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
   }));
   const area = svg("path", { class: `area ${lines[0][1]}` });
   const rule = svg("path", { class: "rule", visibility: "hidden" });
+  const marks = new List(svg("g"), markLine);
   const plot = svg("svg", {
     viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", tabindex: "0",
   }, svg("path", { class: "grid", d: `M0 .5H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT - 0.5}H${WIDTH}` }), area,
-  values.map(({ line }) => line), rule);
+  values.map(({ line }) => line), rule, marks.parent);
   const top = h("span.top-value");
   const oldest = h("span");
   const age = h("span", "now");
@@ -77,7 +82,7 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
       h("p", values.map(({ label, kind, readout }) => h("span", { class: kind }, label && `${label} `, readout)))),
     h("div.plot", plot, top),
     h("div.axis", { "aria-hidden": "true" }, oldest, age));
-  let span = LIVE;
+  let span = null;
   let cursor = null;
   let series = [];
   const moveCursor = (at) => {
@@ -99,12 +104,13 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
   });
   function drawCursor() {
     values.forEach(({ readout }, index) => text(readout, format(series[index]?.(cursor ?? 0) ?? NaN)));
-    text(age, cursor ? span.ago(cursor) : "now");
+    const when = cursor ? span.ago(cursor) : span.to ?? "now";
+    text(age, when);
     const x = ((span.samples - 1 - (cursor ?? 0)) / (span.samples - 1)) * WIDTH;
     attribute(rule, "d", `M${x.toFixed(1)} 0V${HEIGHT}`);
     attribute(rule, "visibility", cursor === null ? "hidden" : "visible");
     const summary = values.map(({ label, readout }) => `${label} ${readout.textContent}`.trim()).join(", ");
-    attribute(plot, "aria-label", `${title}, ${cursor ? span.ago(cursor) : "now"}: ${summary}; `
+    attribute(plot, "aria-label", `${title}, ${when}: ${summary}; `
       + `at most ${format(highest)} in ${span.description}`);
   }
   let highest = 0;
@@ -114,6 +120,7 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
       span = range;
       series = data;
       text(oldest, span.from);
+      marks.update(markLines(span), ({ time }) => time);
       highest = Math.max(...data.map((at) => maximum(at, span.samples)));
       const scale = roundUp(highest, minimum, unit);
       text(top, format(scale));

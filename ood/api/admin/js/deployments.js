@@ -9,8 +9,9 @@ import { commitId, dateTime } from "./format.js";
 import { apps, builds as runningBuilds, redraw, reloadOn } from "./live.js";
 import { REPLACING, cautions, occasion, snapshotView, takeSnapshot } from "./snapshots.js";
 import { badge, button, checkField, customCell, dialog, empty, grid, showError } from "./ui.js";
+import { isPending, verdictView } from "./verdict.js";
 
-/** No event announces the end of a dump in the background. */
+/** No event announces the end of a dump in the background, or a verdict. */
 const IN_PROGRESS_RELOAD_MS = 2000;
 
 function confirmRollback(name, release, label, snapshots) {
@@ -44,7 +45,7 @@ function stateBadge({ build, release }) {
 
 /** A cell that is never updated, because a row that changes gets a new key. */
 const fixedCell = (make) => customCell((row) => [make(row)]);
-const keyOf = ({ build, release, snapshot }) => JSON.stringify([build?.name, build?.state, release?.name, release?.current, snapshot]);
+const keyOf = ({ build, release, snapshot }) => JSON.stringify([build?.name, build?.state, build?.verdict, release?.name, release?.current, snapshot]);
 
 export async function deploymentList(name) {
   let rows = [], snapshots = [], timer = 0, lastLoad = 0;
@@ -62,7 +63,7 @@ export async function deploymentList(name) {
     rows = deploymentRows(builds ?? [], releases, snapshots);
     show(none, !rows.length);
     clearTimeout(timer);
-    if (snapshots.some(({ inProgress }) => inProgress)) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
+    if (snapshots.some(({ inProgress }) => inProgress) || builds?.some(({ verdict }) => isPending(verdict))) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
     redraw();
   }
   const buttons = ({ time, build, release }) => [
@@ -73,6 +74,7 @@ export async function deploymentList(name) {
   const table = grid("Deployments", "deployments", [
     ["Deployment", "source", fixedCell(description)],
     ["State", "", fixedCell(stateBadge)],
+    ["Verdict", "source", fixedCell(({ build }) => verdictView(build?.verdict))],
     ["Time", "", (row) => dateTime(row.time)],
     ["Snapshot", "whole", fixedCell(({ snapshot }) => snapshot && snapshotView(name, snapshot, load))],
     ["", "acts", fixedCell(buttons)],

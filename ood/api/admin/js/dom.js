@@ -51,6 +51,32 @@ export function show(node, shown) {
   return node;
 }
 
+/** A container with the nodes of `render(value)`, replaced when the value changes; hidden without a value or nodes. */
+export function rendered(render) {
+  const node = h("div.stack", { hidden: true });
+  let known;
+  return {
+    node,
+    update(value) {
+      const json = JSON.stringify(value);
+      if (json === known) return;
+      known = json;
+      node.replaceChildren(...(value ? [render(value)].flat() : []));
+      show(node, node.firstChild);
+    },
+  };
+}
+
+/** Time for the browser to begin a download. */
+const DOWNLOAD_MS = 2000;
+
+/** Offer some strings as a download. */
+export function saveFile(name, parts, type) {
+  const url = URL.createObjectURL(new Blob(parts, { type }));
+  h("a", { href: url, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(url), DOWNLOAD_MS);
+}
+
 /** A keyed list of children; `make(item)` returns `{ node, update(item) }`. */
 export class List {
   constructor(parent, make) {

@@ -79,6 +79,7 @@ export function polled(path, everyMs) {
   }
   const source = {
     error: "",
+    ready: Promise.resolve(),
     get(revision = 0) {
       if (!busy && (asked !== `${revision} ${path()}` || performance.now() - askedAt > everyMs)) load(revision);
       return value;

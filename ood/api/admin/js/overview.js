@@ -3,14 +3,25 @@
 import * as actions from "./actions.js";
 import { rights } from "./api.js";
 import { attention } from "./attention.js";
-import { hourBars } from "./charts.js";
-import { attribute, h, icon, show, text } from "./dom.js";
+import { attribute, h, icon, show, svg, text } from "./dom.js";
 import { feed } from "./events.js";
 import { appLink, bytes, count, number, percent, whole } from "./format.js";
 import { apps, builds, isProgram, isSite, link, polled, sorted } from "./live.js";
 import { server } from "./server.js";
 import { termsNotice } from "./terms.js";
 import { ariaDisable, customCell, grid, heading, hostName, iconButton, searchInput, stateCell } from "./ui.js";
+
+/** Bars for the requests of each hour. Hidden from screen readers, since the totals are next to them. */
+function hourBars() {
+  const bars = svg("path", { class: "bars" });
+  return {
+    node: svg("svg", { class: "spark", viewBox: "0 0 96 20", preserveAspectRatio: "none", "aria-hidden": "true" }, bars),
+    update(hours) {
+      const top = Math.max(...hours, 1);
+      attribute(bars, "d", hours.map((value, at) => `M${at * 4} 20h3v-${(value ? 2 + (value / top) * 18 : 0.5).toFixed(1)}h-3z`).join(""));
+    },
+  };
+}
 
 const TRAFFIC_MS = 10_000;
 

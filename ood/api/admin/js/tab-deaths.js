@@ -1,4 +1,4 @@
-// The Crashes tab, with the same information as `ood why`.
+// The crashes on the Diagnostics tab, with the same information as `ood why`.
 
 import { appPath, request } from "./api.js";
 import { List, h, show, text } from "./dom.js";
@@ -33,7 +33,7 @@ const death = (name) => (item) => {
   };
 };
 
-export async function deathsTab(root, name) {
+export async function crashList(root, name, hasErrorGroups) {
   const pattern = h("p.card.notice", { hidden: true });
   const list = h("div.stack");
   const none = show(empty("No worker has crashed."), false);
@@ -43,12 +43,13 @@ export async function deathsTab(root, name) {
   const refusalCard = h("section.card", { hidden: true }, h("h3", "Blocked by the sandbox"), refusalList);
   const faultList = h("ul");
   const faultCard = h("section.card", { hidden: true }, h("h3", "Why the app may fail"), faultList);
-  root.append(h("h2.sr-only", "Crashes"), pattern, faultCard, refusalCard, list, none, resizeCard);
+  root.append(h("h2", "Crashes"), pattern, faultCard, refusalCard, list, none, resizeCard);
   const rows = new List(list, death(name));
   let timer = 0;
   async function load() {
     try {
-      const { deaths, pattern: description, resizings = [], refusals = [], needs = [], symptoms = [] } = await request("GET", appPath(name, "deaths"));
+      const { deaths, pattern: description, resizings = [], refusals = [], needs = [], symptoms: all = [], lastErrors = [] } = await request("GET", appPath(name, "deaths"));
+      const symptoms = await hasErrorGroups() ? all.filter((item) => !lastErrors.includes(item)) : all;
       resizeList.replaceChildren(...resizings.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),
         ` ${item.workers ? `${item.before} → ${item.workers}` : "asleep"}${onMachine(item)}, ${item.reason}`)));
       refusalList.replaceChildren(...refusals.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),

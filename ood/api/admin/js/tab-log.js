@@ -1,7 +1,7 @@
 // The Log tab: follows an app's log, and has ood search its files.
 
 import { appPath, request, streamJson } from "./api.js";
-import { h, show, text } from "./dom.js";
+import { h, saveFile, show, text } from "./dom.js";
 import { clock, count, dateTime, escapeRegExp, onMachine, stripAnsi } from "./format.js";
 import { link, live } from "./live.js";
 import { button, newId, searchInput, showError, toast } from "./ui.js";
@@ -165,9 +165,7 @@ export function logTab(root, name, moment = "") {
       const found = await search(DOWNLOAD_LINES);
       const written = found.map((line) => (isAccess() ? `${line.text}\n`
         : `${line.time} ${[line.machine, line.instance].filter((item) => item !== undefined).join(" ")} ${line.stream} ${stripAnsi(line.text)}\n`));
-      const url = URL.createObjectURL(new Blob(written, { type: "text/plain" }));
-      h("a", { href: url, download: `${name}.log` }).click();
-      setTimeout(() => URL.revokeObjectURL(url), RETRY_MS);
+      saveFile(`${name}.log`, written, "text/plain");
       if (found.length === DOWNLOAD_LINES) toast(`These are the last ${DOWNLOAD_LINES} lines; choose a time range for earlier ones`);
     } catch (problem) {
       showError(problem);

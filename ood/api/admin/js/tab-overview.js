@@ -1,44 +1,26 @@
 // An app's Overview tab: its requests of today and of the week, charts and facts.
 
 import { appPath, request, rights } from "./api.js";
-import { LIVE, chart } from "./charts.js";
-import { h, show, text } from "./dom.js";
+import { appCharts, deploymentMarks, storedRange, storedSeries } from "./app-charts.js";
+import { diagnosisCard } from "./diagnoses.js";
+import { h, rendered, show, text } from "./dom.js";
 import { feed } from "./events.js";
-import { bytes, commitId, databaseName, dateTime, day, lastRun, ms, number, percent, whole } from "./format.js";
-import { isProgram, isSite, polled, redraw, series } from "./live.js";
+import { appLink, commitId, databaseName, dateTime, day, lastRun, percent, whole } from "./format.js";
+import { SAMPLES, builds as runningBuilds, isProgram, isSite, polled, redraw, series } from "./live.js";
 import { logLink, siteUrls } from "./overview.js";
 import { storageView } from "./storage.js";
 import { grid, showError } from "./ui.js";
 
-const CHARTS = [
-  ["Requests per second", [["", "one"]], number, 1, ["requests"]],
-  ["Response time", [["slowest 5 %", "two"], ["typical", "one"]], ms, 5, ["p95", "p50"]],
-  ["Errors per second", [["", "bad"]], number, 1, ["errors"]],
-  ["CPU", [["", "one"]], percent, 5, ["cpu"]],
-  ["Memory", [["", "one"]], bytes, 2 ** 20 * 10, ["memory"], 2 ** 20],
-];
+/** A chart's time range: the number of samples, and their labels and times. */
+const LIVE = { samples: SAMPLES, from: "5 min ago", ago: (age) => `${age} s ago`, time: (age) => Date.now() - age * 1000, description: "the last five minutes" };
 const PROCESS_METRICS = new Set(["cpu", "memory"]);
 
 /** Whether a metric applies to this type of app. */
 const measured = (app, kind) => (PROCESS_METRICS.has(kind) ? isProgram(app) : isSite(app));
 
-/** The field of the history API for each series. */
-const HISTORY_FIELDS = { requests: "requestsPerSecond", p50: "latencyP50Ms", p95: "latencyP95Ms", errors: "errorsPerSecond",
-  cpu: "cpuPercent", memory: "memoryBytes" };
 const PERIODS = [["", "Last 5 minutes"], [3, "Last 3 hours"], [24, "Last day"], [7 * 24, "Last week"], [31 * 24, "Last month"]];
 const RELOAD_MS = 60_000;
 const TRAFFIC_MS = 5_000;
-
-/** Return `series(kind)` for a stored history; its minute in progress fills the time after the last point. */
-function storedSeries({ stepSeconds: step, points, current }, secondsAt) {
-  const at = new Map(points.map((item) => [item.time, item]));
-  return (kind) => (age) => {
-    const seconds = secondsAt(age), begin = Math.floor(seconds / step) * step;
-    const point = at.get(begin) ?? (current && seconds >= current.time ? current : null);
-    // A minute without requests isn't stored.
-    return point?.[HISTORY_FIELDS[kind]] ?? (["requests", "errors"].includes(kind) ? 0 : NaN);
-  };
-}
 
 /** The last five minutes: the page's own samples, and before them the stored minutes. */
 function liveRange(name, history) {
@@ -51,18 +33,6 @@ function liveRange(name, history) {
       const own = series(name, kind), before = stored?.(kind);
       return (age) => (before && Number.isNaN(sampled(age)) ? before(age) : own(age));
     },
-  };
-}
-
-function storedRange(hours, history) {
-  const step = history.stepSeconds;
-  const samples = Math.ceil((hours * 3600) / step) + 1;
-  const last = Math.floor(Date.now() / 1000 / step) * step;
-  const end = (age) => last - (age - 1) * step;
-  const ago = (age) => dateTime((end(age) - step) * 1000);
-  return {
-    range: { samples, from: ago(samples - 1), ago, time: (age) => end(age) * 1000, description: "this period" },
-    series: storedSeries(history, (age) => end(age) - 1),
   };
 }
 
@@ -143,7 +113,10 @@ function codeFacts({ node }, { source, commit } = {}) {
 }
 
 export async function overviewTab(root, name) {
-  const charts = CHARTS.map(([title, lines, format, minimum, kinds, unit]) => ({ ...chart(title, lines, format, minimum, unit, (at) => { location.hash = logLink(name, at); }), kinds }));
+  const charts = appCharts((at) => { location.hash = logLink(name, at); });
+  const diagnostics = polled(() => appPath(name, "diagnostics"), TRAFFIC_MS);
+  const diagnoses = rendered((found) => diagnosisCard(found, h("a.more", { href: appLink(name, "deaths") }, "See details")));
+  const builds = polled(() => appPath(name, "builds"), RELOAD_MS);
   const urls = h("dd.urls");
   let known = "";
   const values = Object.fromEntries(["Repository", "Source", "Commit", "Node.js", "Servers", "Directory", "Port", "User", "Schedule", "Next run", "Last run", "Databases", "Last good backup", "HTTPS", "Requests pass through ood"].map((label) => [label, h("dd")]));
@@ -159,22 +132,26 @@ export async function overviewTab(root, name) {
   const totals = requestTotals(name);
   const storage = storageView(name);
   root.append(
+    diagnoses.node,
     totals.node,
-    h("div.heading", h("h2", "Traffic and resources"), h("small", "Click a chart to see the log at that time."), h("div.actions", time.node)),
+    h("div.heading", h("h2", "Traffic and resources"), h("small", "Dashed lines are deployments. Click a chart to see the log at that time."), h("div.actions", time.node)),
     h("div.charts", charts.map((item) => item.node)),
     h("div.halves", {},
       h("section", h("h2", "About"), h("dl.card.facts", h("div", h("dt", "Addresses"), urls), pairs)),
       h("section", h("h2", "History"), last.node)),
     storage.node);
-  await Promise.all([time.ready, totals.ready, last.ready]);
+  await Promise.all([time.ready, totals.ready, last.ready, diagnostics.ready]);
   return {
     draw(app) {
       const { range, series: seriesOf } = time.shown();
+      const isBuilding = runningBuilds.some((build) => build.app === name);
+      const marks = deploymentMarks(builds.get(`${app.release} ${isBuilding}`)?.builds, releases.get(app.release)?.releases);
+      diagnoses.update(diagnostics.get()?.diagnoses);
       totals.draw(app);
       for (const item of charts) {
         const visible = measured(app, item.kinds[0]);
         show(item.node, visible);
-        if (visible) item.update(range, ...item.kinds.map(seriesOf));
+        if (visible) item.update({ ...range, marks }, ...item.kinds.map(seriesOf));
       }
       const joined = app.urls.join(" ");
       if (joined !== known || !urls.firstChild) {

@@ -1,0 +1,53 @@
+// An app's diagnoses, as on its Overview and Diagnostics tabs and in its report.
+
+import { h } from './dom.js';
+import { dateTime, onMachine, stripAnsi } from './format.js';
+
+/**
+ * @typedef {{ function: string, file: string, line: number }} CodeLocation
+ * @typedef {{ text: string, location: CodeLocation | null }} Evidence
+ * @typedef {{ summary: string, evidence: Evidence[], time: string, advice: string,
+ *   command: string, machine: string }} Diagnosis
+ */
+
+/**
+ * Escapes the characters with which an app's text could hide or reorder what surrounds it.
+ * @param {string} value
+ * @returns {string}
+ */
+export const escapeControls = (value) =>
+  stripAnsi(value).replace(
+    /[\p{Cc}\p{Bidi_Control}]/gu,
+    (/** @type {string} */ found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`
+  );
+
+/** @param {CodeLocation} location */
+export const locationText = ({ file, line }) => escapeControls(line ? `${file}:${line}` : file);
+
+/** @param {Evidence} evidence */
+export const locatedText = ({ text, location }) =>
+  h('p', escapeControls(text), ' ', location && h('code.idle', locationText(location)));
+
+/** @param {Diagnosis} diagnosis */
+const diagnosisItem = ({ summary, evidence, advice, command, time, machine }) =>
+  h(
+    'li',
+    h(
+      'div.grow',
+      h('b', escapeControls(summary)),
+      evidence.map(locatedText),
+      command && h('p.command', `${advice}:`, h('code', command)),
+      h('small', `Last observed ${dateTime(time)}${onMachine({ machine })}`)
+    )
+  );
+
+/**
+ * @param {Diagnosis[]} diagnoses
+ * @param {Node[]} links
+ * @returns {Node[]} a card, or nothing
+ */
+export function diagnosisCard(diagnoses, ...links) {
+  const title = h('div.heading', h('h2', 'Diagnoses'), links);
+  const list = h('ul.problems', diagnoses.map(diagnosisItem));
+  return diagnoses.length ? [h('section.card.notice.diagnoses', title, list)] : [];
+}

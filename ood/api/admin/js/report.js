@@ -1,0 +1,78 @@
+// The script of a report, which ood/api/report.py inlines together with its imports.
+
+import { appCharts, deploymentMarks, storedRange } from './app-charts.js';
+import { deploymentRows } from './deployment-rows.js';
+import { diagnosisCard, escapeControls } from './diagnoses.js';
+import { errorTable, routeTable, tableSection } from './diagnostic-tables.js';
+import { h } from './dom.js';
+import { commitId, dateTime } from './format.js';
+import { profileSections } from './profile.js';
+import { empty, factRows } from './ui.js';
+import { verdictView } from './verdict.js';
+
+/** The API's responses, by the keys of SOURCES in report.py. Those that failed are `missing`. */
+const report = JSON.parse(document.getElementById('data')?.textContent ?? '');
+
+function reportedDiagnoses() {
+  const { enabled, diagnoses, errors } = report.diagnostics;
+  const none = enabled ? 'ood has no diagnosis for this app.' : 'Diagnostics are turned off.';
+  return [diagnoses.length ? diagnosisCard(diagnoses) : empty(none), errorTable(errors)];
+}
+
+function reportedCharts() {
+  const { history, builds, releases } = report;
+  const until = Date.parse(report.time);
+  const first = history.points[0]?.time ?? Infinity;
+  const hours = Math.max(Math.ceil((until / 1000 - first) / 3600), 1);
+  const { range, series } = storedRange(hours, history, until);
+  const marks = deploymentMarks(builds?.builds, releases?.releases);
+  const charts = appCharts().map(({ node, update, kinds }) => {
+    update({ ...range, marks, to: dateTime(until) }, ...kinds.map(series));
+    return node;
+  });
+  const note = h('small', 'Dashed lines are deployments.');
+  return [h('div.heading', h('h2', 'Traffic and resources'), note), h('div.charts', charts)];
+}
+
+/** @param {{ name: string, message: string }} [commit] */
+const commitText = (commit) => commit && `${commitId(commit)} ${escapeControls(commit.message)}`;
+
+function reportedVersions() {
+  const { status, version, builds, releases } = report;
+  /** @type {{ time: string, build?: any, release?: any }[]} */
+  const rows = deploymentRows(builds?.builds ?? [], releases?.releases ?? [], []);
+  const current = rows.find(({ release }) => release?.current)?.release;
+  const facts = factRows({
+    App: escapeControls(status?.version ?? ''),
+    Release: current?.name,
+    Commit: commitText(current?.commit),
+    'Node.js': status?.node,
+    ood: version?.ood,
+  });
+  return [
+    h('section', h('h2', 'Versions'), h('dl.card.facts', facts)),
+    tableSection('Deployments', rows, [
+      ['Release', '', ({ build, release }) => release?.name ?? (build.release || build.state)],
+      ['Time', '', ({ time }) => dateTime(time)],
+      ['Commit', 'source', ({ release }) => commitText(release?.commit)],
+      ['Verdict', 'source', ({ build }) => verdictView(build?.verdict)],
+    ]),
+  ];
+}
+
+document.title = `Report on ${report.app}`;
+document.body.append(
+  h(
+    'main.stack',
+    h('h1', document.title),
+    h('p.summary', `Created ${new Date(report.time)}`),
+    report.missing.map((/** @type {string} */ reason) => h('p.warn', `Not included: ${reason}`)),
+    report.diagnostics && reportedDiagnoses(),
+    report.history && reportedCharts(),
+    report.routes && routeTable(report.routes),
+    report.profile?.profile
+      ? profileSections(report.profile.profile)
+      : empty(`No CPU profile. To record one: ood profile ${report.app}`),
+    reportedVersions()
+  )
+);

@@ -1,0 +1,27 @@
+// The result of watching a release, for the list of deployments and the report.
+
+import { escapeControls } from './diagnoses.js';
+import { h } from './dom.js';
+import { badge } from './ui.js';
+
+const VERDICT_BADGES = {
+  watching: 'pending',
+  passed: 'good',
+  regressed: 'troubled',
+  inconclusive: 'stopped',
+};
+
+/** @typedef {{ state: keyof typeof VERDICT_BADGES, summary: string, rollback: string }} Verdict */
+
+/** @param {Verdict | null} [verdict] */
+export const isPending = (verdict) =>
+  verdict?.state === 'watching' || verdict?.rollback === 'running';
+
+/** @param {Verdict | null} [verdict] */
+export function verdictView(verdict) {
+  if (!verdict) return null;
+  const state = VERDICT_BADGES[verdict.state];
+  const { node, set } = badge(state);
+  set(state, verdict.rollback === 'done' ? 'rolled back' : verdict.state);
+  return [node, h('small.reason', escapeControls(verdict.summary))];
+}
