@@ -1,8 +1,8 @@
-"""``ood why``: explains worker deaths and changes in the worker count."""
+"""``ood why``: explains why an app is failing, slow, leaking or crashing."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from shlex import quote
 
 import click
@@ -14,6 +14,13 @@ from ood.cli.console.text import binary_size, format_duration, one_line, plurali
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
+from ood.cli.status.diagnoses import (
+    ask_diagnostics,
+    is_diagnosed,
+    recent_errors,
+    show_diagnoses,
+    show_errors,
+)
 from ood.cli.status.problems import ask_problems, problems_of_apps, show_problems
 from ood.cli.status.tables import unreachable_servers, warn_of_unreachable
 from ood.model.remarks import UNREADY, not_ready_text
@@ -40,11 +47,11 @@ DEATHS_MAX = 20
     help=f"Number of crashes (default: {DEATHS_DEFAULT}; with --json, all).",
 )
 async def why_command(session: CommandContext, app: str | None, number: int | None) -> None:
-    """Explain why an app crashed or isn't working, and what to do about it.
+    """Explain why an app is failing, slow, leaking or crashing, and what to do about it.
 
-    Also shows the app's problems, database errors, last logged error, intrusion alerts, sandbox
-    denials and autoscaling events, and the environment variables that ood has set. Without APP,
-    shows the latest crashes of all apps.
+    Also shows the app's problems, recent errors, intrusion alerts, sandbox denials and autoscaling
+    events, and the environment variables that ood has set. Without APP, shows the diagnoses and the
+    latest crashes of all apps.
     """
     limit = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
     await (_latest(session, limit) if app is None else _of_one(session, app, limit))
@@ -61,6 +68,11 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
         problems_of_apps(await ask_problems(session), [status["name"]]),
     )
     variables = await _variables_of_ood(session, app) if status["release"] else []
+    name = status["name"]
+    diagnostics = {
+        part: await ask_diagnostics(session, part) for part in (name, *status.get("parts", ()))
+    }
+    own = diagnostics[name]
     if output.json:
         output.value(
             {
@@ -69,19 +81,35 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
                 "signs": alerts,
                 "problems": problems,
                 "variables": variables,
+                "diagnoses": _flatten(diagnostics),
+                "errors": own["errors"],
             }
         )
         return
-    _show_problems(output, [problem for problem in problems if problem["kind"] != UNREADY])
+    show_diagnoses(output, diagnostics, implied=name)
+    _show_problems(output, [one for one in problems if one["kind"] != UNREADY], diagnostics)
     _show_alerts(output, app, alerts)
     _show_scaling_events(output, app, found.get("resizings", ())[:number])
     _show_denials(output, app, found.get("refusals", ()))
     for text in found.get("needs", ()):
         output.sentence(not_ready_text(text, app))
+    grouped = found.get("lastErrors", []) if recent_errors(own) else []
     for text in found.get("symptoms", ()):
-        output.sentence(f"{app}: {text}")
+        if text not in grouped:
+            output.sentence(f"{app}: {text}")
+    show_errors(output, app, own, deaths)
     _show_deaths(output, app, deaths, found)
+    if not own["enabled"]:
+        output.advise(f"To turn diagnostics on: ood config -a {quote(app)} -s diagnostics true")
     _show_variables(output, app, variables)
+
+
+def _flatten(diagnostics: Mapping[str, responses.AppDiagnostics]) -> list[dict[str, object]]:
+    return [
+        {"app": app, **diagnosis}
+        for app, found in diagnostics.items()
+        for diagnosis in found["diagnoses"]
+    ]
 
 
 async def _variables_of_ood(session: CommandContext, app: str) -> list[str]:
@@ -121,13 +149,20 @@ def _show_deaths(
         output.advise(f"{pluralize(others, 'earlier crash', 'earlier crashes')}: {command}")
 
 
-def _show_problems(output: Output, problems: Sequence[responses.Problem]) -> None:
+def _show_problems(
+    output: Output,
+    problems: Sequence[responses.Problem],
+    diagnostics: Mapping[str, responses.AppDiagnostics],
+) -> None:
     """Show problems, without what this command shows in more detail."""
     shown: list[responses.Problem] = [
-        {**problem, "command": ""} if problem["command"].startswith("ood why") else problem
+        {**problem, "command": ""} if problem["command"].startswith("ood why") else problem.copy()
         for problem in problems
         if problem["kind"] != INTRUSION
     ]
+    for problem in shown:
+        if is_diagnosed(problem, diagnostics):
+            problem["cause"] = f"See above for {problem['subject']} ({problem['kind']})."
     show_problems(output, shown)
     if shown:
         output.say()
@@ -190,13 +225,15 @@ def _most_informative(
 
 
 async def _latest(session: CommandContext, number: int) -> None:
-    """Show the last deaths of all apps, newest first."""
+    """Show the diagnoses of all apps, and their last deaths, newest first."""
     found = []
     apps = await session.client.ask(routes.list_apps())
     warn_of_unreachable(session.output, unreachable_servers(apps), "crashes")
     problems = await ask_problems(session)
+    diagnostics = {app["name"]: await ask_diagnostics(session, app["name"]) for app in apps["apps"]}
     if not session.output.json:
-        _show_problems(session.output, problems)
+        show_diagnoses(session.output, diagnostics)
+        _show_problems(session.output, problems, diagnostics)
     for status in apps["apps"]:
         name = status["name"]
         if not session.output.json:
@@ -206,7 +243,9 @@ async def _latest(session: CommandContext, number: int) -> None:
     found = sorted(found, key=lambda one: one[:2], reverse=True)[:number]
     if session.output.json:
         deaths = [{"app": name, **death} for _, name, death in found]
-        session.output.value({"deaths": deaths, "problems": problems})
+        session.output.value(
+            {"deaths": deaths, "problems": problems, "diagnoses": _flatten(diagnostics)}
+        )
     elif not found:
         session.output.say("No worker has crashed.")
     else:

@@ -9,6 +9,7 @@ const VERDICT_BADGES = {
   passed: 'good',
   regressed: 'troubled',
   inconclusive: 'stopped',
+  interrupted: 'stopped',
 };
 
 /** @typedef {{ state: keyof typeof VERDICT_BADGES, summary: string, rollback: string }} Verdict */

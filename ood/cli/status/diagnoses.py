@@ -1,0 +1,110 @@
+"""An app's diagnoses and error groups, as ``ood why`` shows them."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from shlex import quote
+
+from ood.cli.connection import responses, routes
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.console.text import format_age, local_time, pluralize
+from ood.cli.session import CommandContext
+from ood.common.clock import wall_time
+
+ERRORS_SHOWN = 5
+"""Error groups to show; --json and the report have them all."""
+RECENT = timedelta(days=1)
+"""Older errors don't explain what is wrong now."""
+_REPEATS = {"route": {"failing", "regression"}, "regression": {"regression"}, "leak": {"leak"}}
+"""The kinds of diagnoses that each kind of problem repeats."""
+
+
+async def ask_diagnostics(session: CommandContext, app: str) -> responses.AppDiagnostics:
+    """Fetch an app's diagnoses and errors; an older service reports none."""
+    try:
+        return await session.client.ask(routes.get_diagnostics(app))
+    except ApiError as error:
+        if error.code != "no_route":
+            raise
+        return {"enabled": True, "diagnoses": [], "errors": []}
+
+
+def show_diagnoses(
+    output: Output, found: Mapping[str, responses.AppDiagnostics], *, implied: str = ""
+) -> None:
+    """Print each app's diagnoses with their evidence.
+
+    :param implied: the app whose name is left out.
+    """
+    for app, diagnostics in found.items():
+        commands = {""}
+        for diagnosis in diagnostics["diagnoses"]:
+            subject = "" if app == implied else f"{app}: "
+            where = f" (on {diagnosis['machine']})" if diagnosis["machine"] else ""
+            output.say_coloured(subject + diagnosis["summary"] + where, "red")
+            for evidence in diagnosis["evidence"]:
+                output.say(f"  {_located(evidence['text'], evidence['location'])}")
+            if diagnosis["command"] not in commands:
+                commands.add(diagnosis["command"])
+                output.advise(f"  {diagnosis['advice']}: {diagnosis['command']}")
+        if diagnostics["diagnoses"]:
+            output.advise(f"For the developer: ood report {quote(app)}")
+            output.say()
+
+
+def is_diagnosed(problem: responses.Problem, found: Mapping[str, responses.AppDiagnostics]) -> bool:
+    """Whether a diagnosis says what a problem's cause does."""
+    kinds = _REPEATS.get(problem["kind"], ())
+    diagnoses = found[problem["subject"]]["diagnoses"] if problem["subject"] in found else []
+    return any(diagnosis["kind"] in kinds for diagnosis in diagnoses)
+
+
+def recent_errors(diagnostics: responses.AppDiagnostics) -> list[responses.ErrorGroup]:
+    since = wall_time() - RECENT
+    return [error for error in diagnostics["errors"] if local_time(error["lastSeen"]) > since]
+
+
+def show_errors(
+    output: Output,
+    app: str,
+    diagnostics: responses.AppDiagnostics,
+    deaths: Sequence[responses.DeathReport],
+) -> None:
+    """Print the recent errors that no diagnosis, and none of ``deaths``, already quotes."""
+    evidence = [item for diagnosis in diagnostics["diagnoses"] for item in diagnosis["evidence"]]
+
+    def is_quoted(error: responses.ErrorGroup) -> bool:
+        texts = [item["text"] for item in evidence if item["location"] == error["location"]]
+        texts += [death["error"] for death in deaths]
+        return any(error["message"] in text for text in texts)
+
+    errors = [error for error in recent_errors(diagnostics) if not is_quoted(error)]
+    if not errors:
+        return
+    output.say("Recent errors:")
+    for error in errors[:ERRORS_SHOWN]:
+        output.say(f"  {_located(error['message'], error['location'])}")
+        output.say_coloured(f"    {_occurrences(error)}", "dim")
+    if len(errors) > ERRORS_SHOWN:
+        output.advise(f"  and {len(errors) - ERRORS_SHOWN} more: ood report {quote(app)}")
+    output.say()
+
+
+def _occurrences(error: responses.ErrorGroup) -> str:
+    age = format_age(error["lastSeen"], wall_time())
+    facts = (
+        f"{pluralize(error['count'], 'time')}, last {age} ago",
+        error["firstRelease"] and f"first in release {error['firstRelease']}",
+        ", ".join(error["routes"]),
+    )
+    return "; ".join(filter(None, facts))
+
+
+def _located(text: str, location: responses.CodeLocation | None) -> str:
+    return f"{text}   {format_location(location)}" if location else text
+
+
+def format_location(location: responses.CodeLocation) -> str:
+    return f"{location['file']}:{location['line']}" if location["line"] else location["file"]
