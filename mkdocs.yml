@@ -38,6 +38,7 @@ nav:
           - guides/moving-apps.md
       - Operating:
           - guides/troubleshooting.md
+          - guides/slow-app.md
           - guides/logs.md
           - guides/alerts.md
           - guides/scaling.md
