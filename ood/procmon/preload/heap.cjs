@@ -14,6 +14,10 @@ const SAMPLE_BYTES = 128 * 1024;
 /** Pause of a blocking collection for a megabyte of small objects, and of large arrays or strings. */
 const SMALL_MILLISECONDS = require('node:os').availableParallelism?.() === 1 ? 4 : 2.5;
 const LARGE_MILLISECONDS = 0.4;
+/** The same for the young generation, of which an unknown part is garbage. */
+const YOUNG_MILLISECONDS = 1;
+/** A blocking collection can take this multiple of an incremental one's whole duration. */
+const BLOCKING_FACTOR = 1.5;
 /** Limits of a reply; must match ood/diagnostics/leaks/allocations.py. */
 const MAX_STACKS = 50;
 const MAX_FRAMES = 24;
@@ -59,7 +63,8 @@ function readSizes() {
 function pauseBySize() {
   const small = spaceBytes((name) => name === 'old_space');
   const large = spaceBytes((name) => name === 'large_object_space');
-  return (small * SMALL_MILLISECONDS + large * LARGE_MILLISECONDS) / MB;
+  const young = spaceBytes((name) => name === 'new_space');
+  return (small * SMALL_MILLISECONDS + young * YOUNG_MILLISECONDS + large * LARGE_MILLISECONDS) / MB;
 }
 
 /** Estimate the milliseconds that a blocking collection would take. */
@@ -82,8 +87,7 @@ function collected({ startTime, duration, detail }) {
   if (kind === constants.NODE_PERFORMANCE_GC_MINOR) hasScavenged = true;
   if (kind === constants.NODE_PERFORMANCE_GC_INCREMENTAL && markingSince < 0) markingSince = startTime;
   if (kind !== constants.NODE_PERFORMANCE_GC_MAJOR) return;
-  // Marking in the background takes at least as long as marking while the app waits.
-  const measured = startTime + duration - markingSince;
+  const measured = (startTime + duration - markingSince) * BLOCKING_FACTOR;
   markingSince = -Infinity;
   if (measured < expectedPause()) calibration = { measured, bySize: pauseBySize() };
   live = readSizes();

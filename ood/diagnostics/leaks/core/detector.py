@@ -32,6 +32,10 @@ COLLECTED_BYTES_MAX = 512 * MB
 """A larger heap is left to V8, since even an incremental collection ends with a pause."""
 PAUSE_MS_MAX = 180.0
 """Longest expected pause for reading a profile; leaves a margin to 200 ms."""
+REPEAT_PAUSE_MS_MAX = 120.0
+"""The same at the start of a further run, which is worth less risk."""
+HOPELESS_PAUSE_MS = 2 * PAUSE_MS_MAX
+"""Sampling ends at this estimate; below it, a collection may still show that it was too high."""
 LAST_CHANCE_SHARE = 0.85
 """At this share of that pause, the profile of a mere suspect is read while it still can be."""
 PROFILE_BYTES_MIN = 4 * MB
@@ -156,7 +160,10 @@ class LeakDetector:
         is_affordable = reading.pause_ms <= PAUSE_MS_MAX
         run = process.sampling if reading.sampling else None
         if run is None:
-            if is_wanted and is_affordable and len(process.profiles) < PROFILES_MAX:
+            has_room = reading.pause_ms <= (
+                REPEAT_PAUSE_MS_MAX if process.profiles else PAUSE_MS_MAX
+            )
+            if is_wanted and has_room and len(process.profiles) < PROFILES_MAX:
                 process.sampling = _Sampling(now, reading.used.heap, leaks)
                 yield Action.START_SAMPLING
             elif reading.sampling:  # from before an upgrade
@@ -172,6 +179,6 @@ class LeakDetector:
             process.profiles.append(now)
             process.is_profiled = run.is_confirmed
             yield Action.READ_PROFILE
-        elif is_late or not is_wanted:
+        elif is_late or not is_wanted or reading.pause_ms > HOPELESS_PAUSE_MS:
             process.is_profiled = run.is_confirmed
             yield Action.STOP_SAMPLING
