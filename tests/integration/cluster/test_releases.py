@@ -93,3 +93,15 @@ class ReleaseTests(ClusterCase):
         deploying.wait()
         wait_until(lambda: self.text(two) == "third", "it goes back when nobody is there")
         self.check(visitors, "left", "third")
+
+    def test_verdict_counts_the_requests_that_other_machines_serve(self) -> None:
+        one, two, _ = self.machines.values()
+        self.write("first")
+        one.ood("init", "shop", str(self.site), "--user", "nobody", "--domain", HOST)
+        one.ood("config", "-a", "shop", "-s", "releaseWatch", "5s")
+        one.ood("start", "shop")
+        self.assertTrue(two.api("/apps/shop")["autoRollback"])
+        visitors = self.visitors(two)
+        self.write("second")
+        self.assertIn("verdict: passed", one.ood("deploy", "shop", "--wait"))
+        self.check(visitors, "first", "second")

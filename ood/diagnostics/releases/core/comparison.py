@@ -153,14 +153,15 @@ class ReleaseComparison:
         return self._regressions(failing, is_confirmed=False)
 
     def doubtful(self) -> list[RouteStats]:
-        """Return the routes that mostly fail or hang, and aren't known to have done so before."""
-        return [
-            stats
+        """Return the routes that are still suspected of errors, or now mostly fail or hang."""
+        suspects = {route for route, symptom in self._suspects() if symptom == "errors"}
+        unserved = {
+            route
             for route, stats in self._after.items()
-            if _is_mostly_unserved(stats)
-            and (_clients(stats) or stats.abandoned >= ERRORS_MIN)
-            and not (route in self._before and _is_mostly_unserved(self._before[route]))
-        ]
+            if _is_mostly_unserved(stats) and (_clients(stats) or stats.abandoned >= ERRORS_MIN)
+        }
+        known = {route for route, stats in self._before.items() if _is_mostly_unserved(stats)}
+        return [self._after[route] for route in sorted(suspects | (unserved - known))]
 
     @property
     def compared_requests(self) -> int:
