@@ -19,11 +19,12 @@ from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN
 from ood.cli.console.output import is_terminal
 from ood.cli.console.prompts import choose, is_interactive, require_confirmation
-from ood.cli.data.database_client import is_stream, run_shell, write_dump
+from ood.cli.data.database_client import run_shell, write_dump
 from ood.cli.data.database_url import read_url
 from ood.cli.data.rollback import OVERWRITE, retry_with_overwrite, show_replacement_notes
 from ood.cli.deploying.deploy import run_deployment, show_release
 from ood.cli.deploying.first_deployment import show_readiness
+from ood.cli.files import is_stream
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation

@@ -11,8 +11,6 @@ import os
 import pwd
 import re
 import resource
-import secrets
-import stat
 import subprocess
 import termios
 from collections.abc import Callable, Iterator
@@ -23,6 +21,7 @@ from typing import Any
 from ood.cli.apps.relay import RelayedStream, open_pty, relay
 from ood.cli.connection import responses
 from ood.cli.console.input import STDIN, read_text
+from ood.cli.files import is_stream, replacing
 from ood.common import userfiles
 from ood.common.atomic import write_error_remedy
 from ood.common.descriptors import create_memfd, read_memfd
@@ -91,8 +90,7 @@ def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
             with open(file, "wb") as stream:
                 _dump_once(program, stream.fileno())
         else:
-            with _replacing(file) as output:
-                return _dump_undisturbed(program, output)
+            return _dump_to_file(program, file)
     except OSError as error:
         hint = write_error_remedy(error, "choose another file")
         raise DatabaseClientError(
@@ -101,44 +99,14 @@ def write_dump(program: responses.ClientProgram, file: str | None) -> list[str]:
     return []
 
 
-def is_stream(file: str) -> bool:
-    """Whether a path names a pipe, a device or one of this process's descriptors.
-
-    Links elsewhere aren't followed, because an app may have created them.
-    """
-    if file in {"/dev/stdin", "/dev/stdout"} or file.startswith(("/dev/fd/", "/proc/self/fd/")):
-        return True
-    with suppress(OSError):
-        status = os.lstat(file)
-        is_special = stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode)
-        return is_special and userfiles.owner_of(file) in {0, os.geteuid()}
-    return False
-
-
-@contextmanager
-def _replacing(file: str) -> Iterator[int]:
-    """Provide a new file that takes the place of ``file`` once it is on the disk."""
+def _dump_to_file(program: responses.ClientProgram, file: str) -> list[str]:
     if userfiles.is_directory(file):
         raise DatabaseClientError(f"{file} is a directory", "specify a file in it")
-    directory, final = os.path.split(file)
-    new = os.path.join(directory, f".ood-dump-{secrets.token_hex(8)}")
-    output = userfiles.open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
-    try:
-        yield output
+    with replacing(file) as output:
+        warnings = _dump_undisturbed(program, output)
         if os.fstat(output).st_size == 0:
             raise DatabaseClientError("the database client produced no output")
-        os.fsync(output)
-        with userfiles.open_parent(new, follow=False) as (above, name):
-            os.replace(name, final, src_dir_fd=above, dst_dir_fd=above)
-            listing = os.open(".", userfiles.DIRECTORY_FLAGS, dir_fd=above)
-        try:
-            os.fsync(listing)
-        finally:
-            os.close(listing)
-    finally:
-        os.close(output)
-        with suppress(OSError), userfiles.open_parent(new, follow=False) as (above, name):
-            os.unlink(name, dir_fd=above)
+    return warnings
 
 
 def _run_script(program: responses.ClientProgram) -> int:
