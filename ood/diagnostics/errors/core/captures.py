@@ -9,7 +9,7 @@ from ood.diagnostics.errors.core.failing import ROUTES_MAX, Windows, affected_cl
 from ood.diagnostics.errors.core.groups import StoredGroup
 from ood.model.monitoring.diagnostics import CodeLocation
 
-ERRORS_MIN = 2
+ERRORS_MIN = 3
 """Recent errors of a route that start a capture; it takes further ones to complete it."""
 SAMPLES = 3
 """Failed requests that complete a capture."""

@@ -19,8 +19,8 @@ SOLE_ERRORS_MIN, SOLE_SHARE_MIN = 10, 0.5
 """The same for fewer addresses, such as an office's, which the app otherwise serves."""
 LASTING_SECONDS = 60.0
 """Shorter bursts of errors pass by themselves, and raise no alert."""
-RISES_MIN = 4
-"""Checks with new errors before an alert: more than a burst and a single error."""
+LATE_ERRORS_MIN = 2
+"""Errors after that time, so that a burst and a single error raise none either."""
 SERVED_MIN = 3
 """Successes in a row that show a repair at the least."""
 CHANCE_MAX = 0.01
@@ -51,12 +51,24 @@ def _disproves(successes: int, failing: RouteStats) -> bool:
     return successes > 0 and (1 - _share(failing)) ** successes < CHANCE_MAX
 
 
+def _has_improved(later: RouteStats, whole: RouteStats) -> bool:
+    return (
+        later.errors < ERRORS_MIN
+        and _share(later) < _share(whole) / 2
+        and _disproves(_served(later), whole)
+    )
+
+
 def _series(periods: Sequence[RouteStats]) -> RouteStats | None:
-    """Return the shortest of the failing periods with the most errors; None if none is failing."""
+    """Return the shortest of the failing periods with the most errors; None if none is failing.
+
+    Errors from before a stretch in which the route has worked don't count.
+    """
     failing = (
         stats
-        for stats in periods
+        for index, stats in enumerate(periods)
         if stats.errors >= ERRORS_MIN and _share(stats) >= SHARE_MIN and affected_clients(stats) > 0
+        if not any(_has_improved(later, stats) for later in periods[:index])
     )
     return max(failing, key=lambda stats: stats.errors, default=None)
 
@@ -78,21 +90,22 @@ class FailingRoute:
     is_current: bool = True
     has_worked: bool = False
     _errors: int = 0
-    _rises: int = 0
+    _late_errors: int = 0
 
     def update(self, now: float, periods: Sequence[RouteStats], *, is_explained: bool) -> bool:
         """Take the latest statistics into account; return whether it is still failing."""
         series, errors = _series(periods), periods[-1].errors
         if errors > self._errors:
-            self.failed_at, self._rises = now, self._rises + 1
+            self.failed_at = now
+            self._late_errors += errors - self._errors if now - self.began >= LASTING_SECONDS else 0
         self._errors = errors
         if series is not None and periods[0].errors:
             self.stats, self.is_current = series, True
         if is_explained:
-            self.began, self._rises, self.is_problem = now, 0, False
-        elif self.failed_at - self.began >= LASTING_SECONDS and self._rises >= RISES_MIN:
+            self.began, self._late_errors, self.is_problem = now, 0, False
+        elif self._late_errors >= LATE_ERRORS_MIN:
             self.is_problem |= self._is_widespread()
-        least = SERVED_MIN if series else 1
+        least = SERVED_MIN if errors else 1
         calm = (stats for stats in periods if not stats.errors)
         if any(_served(one) >= least and _disproves(_served(one), self.stats) for one in calm):
             return False

@@ -1,0 +1,1 @@
+"""Tests for error groups and failing routes."""
