@@ -19,6 +19,7 @@ from ood.diagnostics.errors.core.failing import (
     WINDOWS_SECONDS,
     FailingRoute,
     Windows,
+    is_suspect,
     update_failing_routes,
 )
 from ood.interfaces import IReleases, IStore
@@ -154,7 +155,7 @@ class ErrorMonitor(BackgroundService):
                 await self._capturer.poll(name, state.release, {})
             return
         latest = self._routes.recent(name, WINDOWS_SECONDS[0], release)
-        has_errors = any(stats.errors for stats in latest)
+        has_errors = any(map(is_suspect, latest))
         if state is None and not has_errors:
             return
         state = self._refreshed(name, release, state or _AppState(release))

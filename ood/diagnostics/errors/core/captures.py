@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from ood.diagnostics.errors.core.failing import ROUTES_MAX, Windows, affected_clients
+from ood.diagnostics.errors.core.failing import ROUTES_MAX, Windows, is_suspect
 from ood.diagnostics.errors.core.groups import StoredGroup
 from ood.model.monitoring.diagnostics import CodeLocation
 
@@ -66,8 +66,8 @@ class CaptureSchedule:
             self._interval, self._spent_seconds = now, 0.0
         if self._spent_seconds >= APP_SECONDS_MAX:
             return {}
-        fresh = (windows[-1].get(name, one) for name, one in windows[0].items() if one.errors)
-        wanted = (one for one in fresh if one.errors >= ERRORS_MIN and affected_clients(one) > 0)
+        fresh = (windows[-1].get(name, one) for name, one in windows[0].items() if is_suspect(one))
+        wanted = (one for one in fresh if one.errors >= ERRORS_MIN)
         for stats in sorted(wanted, key=lambda stats: -stats.errors)[:ROUTES_MAX]:
             capture = self.routes.setdefault(stats.route, RouteCapture(now))
             if now - capture.began >= REPEAT_SECONDS:

@@ -34,7 +34,12 @@ Windows = Sequence[Mapping[str, RouteStats]]
 """The current release's statistics by route, for each of :data:`WINDOWS_SECONDS`."""
 
 
-def affected_clients(stats: RouteStats) -> int:
+def is_suspect(stats: RouteStats) -> bool:
+    """Whether a noticeable share of a route's requests has failed, and not just for scanners."""
+    return _share(stats) >= SHARE_MIN and _affected_clients(stats) > 0
+
+
+def _affected_clients(stats: RouteStats) -> int:
     """Return how many clients got errors, other than crawlers and scanners."""
     return stats.failed_clients - stats.failed_scanners
 
@@ -67,7 +72,7 @@ def _series(periods: Sequence[RouteStats]) -> RouteStats | None:
     failing = (
         stats
         for index, stats in enumerate(periods)
-        if stats.errors >= ERRORS_MIN and _share(stats) >= SHARE_MIN and affected_clients(stats) > 0
+        if stats.errors >= ERRORS_MIN and is_suspect(stats)
         if not any(_has_improved(later, stats) for later in periods[:index])
     )
     return max(failing, key=lambda stats: stats.errors, default=None)
@@ -117,7 +122,9 @@ class FailingRoute:
     def _is_widespread(self) -> bool:
         stats = self.stats
         is_constant = stats.errors >= SOLE_ERRORS_MIN and _share(stats) >= SOLE_SHARE_MIN
-        return affected_clients(stats) >= CLIENTS_MIN or (is_constant and stats.failed_visitors > 0)
+        return _affected_clients(stats) >= CLIENTS_MIN or (
+            is_constant and stats.failed_visitors > 0
+        )
 
     def note_release(self, whole: RouteStats) -> None:
         """Compare with all its requests in this release, while those still reach back further."""
@@ -139,7 +146,7 @@ def update_failing_routes(
     :param is_explained: whether another problem says why the app fails.
     """
     found = {}
-    for name in {*failing, *(name for name, stats in windows[0].items() if stats.errors)}:
+    for name in {*failing, *(name for name, stats in windows[0].items() if is_suspect(stats))}:
         periods = [window.get(name) or RouteStats(route=name) for window in windows]
         route = failing.get(name)
         if route is None and (series := _series(periods)):
