@@ -24,7 +24,7 @@ LEASE_SECONDS = 20.0
 """Time after which a worker ends a capture that ood hasn't renewed."""
 REPLY_SECONDS = 5.0
 """A worker that takes longer has a blocked event loop, or an older preload module."""
-ERRORS_MAX = 4
+ERRORS_MAX = 9
 """Errors of one request; like the limits below, it must match the preload module."""
 
 _Text = Annotated[str, Meta(max_length=8192)]
@@ -43,7 +43,7 @@ class Capture(msgspec.Struct, tag="errors.capture"):
 class FailedRequest(msgspec.Struct, rename="camel"):
     """A request that was answered with a server error.
 
-    :ivar errors: stack traces that were logged or thrown during it.
+    :ivar errors: stack traces that were thrown, rejected or logged during it, in this order.
     :ivar origin: the stack of the code that began the response.
     """
 
@@ -58,7 +58,7 @@ class FailedRequest(msgspec.Struct, rename="camel"):
 class Captured(msgspec.Struct):
     """The failed requests since the previous call."""
 
-    requests: Annotated[list[FailedRequest], Meta(max_length=30)]
+    requests: Annotated[list[FailedRequest], Meta(max_length=15)]
 
 
 @dataclass(frozen=True)
@@ -93,10 +93,10 @@ class ErrorCapturer:
     async def _record(
         self, app: str, release: str, route: str, capture: RouteCapture, failed: FailedRequest
     ) -> None:
-        traces = {trace: 1 for text in failed.errors for trace in parse_stack_traces(text)}
-        groups = await self.recorder.add(app, release, list(traces.items())[-ERRORS_MAX:], route)
+        traces = [(trace, 1) for text in failed.errors for trace in parse_stack_traces(text)]
+        groups = await self.recorder.add(app, release, traces[-ERRORS_MAX:], route)
         capture.add(groups, with_exceptions=failed.with_exceptions)
-        if not groups:
+        if failed.with_exceptions and not any(group.location for group in groups):
             frames = parse_frames(failed.origin.split("\n"))
             (stack,) = await self.locations.resolve(app, release, [frames])
             capture.response = (failed.status, own_location(stack))

@@ -241,10 +241,20 @@ class ErrorMonitor(BackgroundService):
         self, name: str, state: _AppState, route: str, failed_at: datetime
     ) -> Iterator[DiagnosisEvidence]:
         capture = state.captures.routes.get(route)
-        if capture and capture.groups:
-            for group in capture.groups:
-                yield DiagnosisEvidence(kind="error", text=group.message, location=group.location)
-            return
+        groups = capture.groups if capture else []
+        for group in groups:
+            yield DiagnosisEvidence(kind="error", text=group.message, location=group.location)
+        if not groups:
+            yield from self._logged_meanwhile(name, route, failed_at)
+        if capture and capture.response and not any(group.location for group in groups):
+            status, location = capture.response
+            if location or not groups:
+                text = f"The app sends status {status}{'' if groups else '; ood saw no exception'}"
+                yield DiagnosisEvidence(kind="note", text=text, location=location)
+
+    def _logged_meanwhile(
+        self, name: str, route: str, failed_at: datetime
+    ) -> Iterator[DiagnosisEvidence]:
         since = to_rfc3339(failed_at - timedelta(seconds=WINDOWS_SECONDS[0]))
         logged = (
             group
@@ -256,10 +266,6 @@ class ErrorMonitor(BackgroundService):
         for error in sorted(logged, key=lambda group: -group.count)[:GROUPS_MAX]:
             text = f"Logged at about the same time: {error.message}"
             yield DiagnosisEvidence(kind="note", text=text, location=error.location)
-        if capture and capture.response:
-            status, location = capture.response
-            text = f"The app sends status {status}; no error was observed with these requests"
-            yield DiagnosisEvidence(kind="note", text=text, location=location)
 
 
 def _describe_deployment(release: Release) -> str:

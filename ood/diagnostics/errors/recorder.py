@@ -11,7 +11,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordList
 from ood.diagnostics.errors.core.groups import GROUPS_MAX, ErrorGroups, StoredGroup
 from ood.diagnostics.errors.core.messages import scrub_message
-from ood.diagnostics.errors.core.stacks import FRAME_MARK, StackTrace, parse_stack_traces
+from ood.diagnostics.errors.core.stacks import CAUSED_BY, FRAME_MARK, StackTrace, parse_stack_traces
 from ood.diagnostics.locations import LocationResolver, own_location
 from ood.interfaces import IStore
 from ood.model.document import App, Document
@@ -95,7 +95,11 @@ class ErrorRecorder:
             return []
         found = list(zip(traces, map(own_location, stacks), strict=True))
         if route:
-            found = [(error, place) for error, place in found if place] or found[-1:]
+            fullest_last = sorted(found, key=lambda one: CAUSED_BY in one[0][0].message)
+            own = {
+                (place.file, place.line): (error, place) for error, place in fullest_last if place
+            }
+            found = [*own.values()] if own else fullest_last[-1:]
         groups, time, added = self.of(name), to_rfc3339(wall_time()), []
         for (trace, count), place in found:
             text = scrub_message(self._mask_secrets(name, trace.message))

@@ -1,15 +1,19 @@
 'use strict';
 /** Captures the errors of failed requests for a short time; see ood/diagnostics/errors/capture.py. */
 const { channel } = require('diagnostics_channel');
-const { current, follow } = require('./context.cjs');
+const { inspect } = require('util');
+const { current, follow, guarded } = require('./context.cjs');
 
 /** Limits of a reply, which must match ood's. */
 const REQUESTS_PER_ROUTE = 3;
-const REQUESTS_MAX = 30;
-const ERRORS_MAX = 4;
-const TEXT_LENGTH = 8000;
-/** Express logs an error just after its response. Also how long before it a callback's error may have been thrown. */
+const REQUESTS_MAX = 15;
+const ERRORS_MAX = 3; // each of thrown, rejected and reported ones
+const TEXT_LENGTH = 6000;
+/** Express logs an error just after its response. */
 const SETTLE_MILLISECONDS = 50;
+/** Promises kept of a request, and the time for finding the rejected ones. The outer ones come first. */
+const PROMISES_MAX = 2000;
+const SEARCH_MILLISECONDS = 25;
 /** Pauses on exceptions between two calls from ood; each takes some milliseconds. */
 const PAUSES_MAX = 30;
 /** Enough to get from a response's head through a framework to the app's code. */
@@ -19,29 +23,13 @@ const { performance, setTimeout, clearTimeout } = globalThis;
 const fastifyErrors = channel('tracing:fastify.request.handler:error');
 
 /**
- * @typedef {{method: string, path: string, ended?: unknown}} Context
+ * @typedef {import('./context.cjs').Context} Context
  * @typedef {{pattern: RegExp, wantsExceptions: boolean, taken: number}} Route
- * @typedef {{reported: string[], thrown: string[], origin: string}} Findings
+ * @typedef {{reported: string[], thrown: string[], promises: object[] | null, origin: string}} Findings
  */
 
 /** @type {Capture | null} */
 let running = null;
-
-/**
- * Return a function that never throws into the app.
- * @template {any[]} A
- * @param {(...args: A) => void} call
- * @returns {(...args: A) => void}
- */
-function guarded(call) {
-  return (...args) => {
-    try {
-      call(...args);
-    } catch {
-      // This request goes unexplained.
-    }
-  };
-}
 
 /**
  * Call `before` ahead of each call of a method; return a function that undoes this, unless it was wrapped again since.
@@ -85,6 +73,24 @@ function remember(stacks, stack) {
   if (!stacks.includes(text) && stacks.push(text) > ERRORS_MAX) stacks.shift();
 }
 
+/**
+ * Return the errors of rejected promises. Unlike a handler, `inspect` doesn't mark a rejection as handled.
+ * @param {object[]} promises
+ */
+function rejections(promises) {
+  const options = { customInspect: false, showProxy: true, maxStringLength: 0, maxArrayLength: 1, compact: false };
+  const deadline = performance.now() + SEARCH_MILLISECONDS;
+  /** @type {string[]} */
+  const stacks = [];
+  for (const promise of promises) {
+    if (performance.now() > deadline) break;
+    if (!inspect(promise, { ...options, depth: 0 }).includes('<rejected>')) continue;
+    const [, error] = inspect(promise, { ...options, depth: 2 }).split(/<rejected> |,\n {2}\[?Symbol\(/);
+    remember(stacks, error);
+  }
+  return stacks;
+}
+
 function currentStack() {
   const limit = Error.stackTraceLimit;
   Error.stackTraceLimit = ORIGIN_FRAMES;
@@ -103,8 +109,6 @@ class Capture {
     this.findings = new WeakMap();
     /** @type {object[]} */
     this.failed = [];
-    /** @type {{at: number, stack: string} | null} the last exception outside any request */
-    this.stray = null;
     /** @type {ReturnType<typeof import('./exceptions.cjs').observeExceptions>} */
     this.exceptions = null;
     this.pauses = 0;
@@ -118,7 +122,7 @@ class Capture {
   start() {
     const onFastify = guarded((/** @type {any} */ { request, error }) => this.onReport(request.raw, error.stack));
     const onThread = guarded(() => this.closeDebugger());
-    this.cleanups.push(follow({ request: guarded(this.onRequest.bind(this)) }));
+    this.cleanups.push(follow({ request: this.onRequest.bind(this), created: (context, _id, type, _trigger, resource) => type === 'PROMISE' && this.onPromise(context, resource) }));
     for (const stream of [process.stdout, process.stderr]) {
       this.cleanups.push(tap(stream, 'write', (chunk) => this.onReport(current(), chunk)));
     }
@@ -168,17 +172,16 @@ class Capture {
     const route = this.routes.find((one) => one.taken < REQUESTS_PER_ROUTE && one.pattern.test(`${method} ${path}`));
     if (!route) return;
     /** @type {Findings} */
-    const found = { reported: [], thrown: [], origin: '' };
-    const began = performance.now();
+    const found = { reported: [], thrown: [], promises: [], origin: '' };
     const withExceptions = route.wantsExceptions;
     this.findings.set(context, found).set(request, found);
     tap(response, 'writeHead', (status) => {
-      if (status < 500) return;
-      if (found.thrown.length === 0) found.thrown = this.takeStray(began);
-      if (withExceptions) found.origin = currentStack();
+      if (status < 500) found.promises = null;
+      else if (withExceptions) found.origin = currentStack();
     });
-    const settle = () => {
-      const errors = found.thrown.length > 0 ? found.thrown : found.reported;
+    /** @param {object[]} promises */
+    const settle = (promises) => {
+      const errors = [...found.thrown, ...rejections(promises), ...found.reported];
       const failure = { method, path, status: Number(response.statusCode), errors, origin: found.origin, withExceptions };
       if (this.failed.length < REQUESTS_MAX) this.failed.push(failure);
     };
@@ -186,7 +189,8 @@ class Capture {
       this.suspects -= Number(withExceptions);
       this.arm();
       const isWanted = response.statusCode >= 500 && route.taken++ < REQUESTS_PER_ROUTE;
-      if (isWanted) setTimeout(guarded(settle), SETTLE_MILLISECONDS).unref();
+      if (isWanted) setTimeout(guarded(settle), SETTLE_MILLISECONDS, found.promises ?? []).unref();
+      found.promises = null;
     };
     response.once('close', guarded(onClose));
     this.suspects += Number(withExceptions);
@@ -206,27 +210,18 @@ class Capture {
   onException(stack) {
     this.pauses++;
     this.arm();
-    if (!stack) return;
     const context = current();
-    if (context && !context.ended) {
-      remember(this.findings.get(context)?.thrown ?? [], stack);
-      return;
-    }
-    const at = performance.now();
-    const text = stack.slice(0, TEXT_LENGTH);
-    const { stray } = this;
-    const isAmbiguous = stray !== null && at - stray.at < SETTLE_MILLISECONDS && stray.stack !== text;
-    this.stray = { at, stack: isAmbiguous ? '' : text };
+    const found = context && this.findings.get(context);
+    if (found && stack) remember(found.thrown, stack);
   }
 
   /**
-   * Return the only exception that was just thrown outside any request, as by a pooled database connection.
-   * @param {number} since
+   * @param {Context} context
+   * @param {object} promise
    */
-  takeStray(since) {
-    const { stray } = this;
-    this.stray = null;
-    return stray?.stack && stray.at >= Math.max(since, performance.now() - SETTLE_MILLISECONDS) ? [stray.stack] : [];
+  onPromise(context, promise) {
+    const promises = this.findings.get(context)?.promises;
+    if (promises && promises.length < PROMISES_MAX) promises.push(promise);
   }
 }
 

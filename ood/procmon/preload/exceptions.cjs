@@ -1,10 +1,25 @@
 'use strict';
 /** Observes exceptions that the app catches itself, through V8's debugger on the same thread and without a port. */
 const inspector = require('inspector');
+const { getHeapSpaceStatistics } = require('v8');
 const { hasStartedThreads } = require('./start.cjs');
 
 /** Nested causes to follow. */
 const CAUSES_MAX = 3;
+
+const PAUSE_MILLISECONDS_MAX = 200;
+/** Starting the debugger hashes all source code and walks the heap. These were measured on a slow server. */
+const NODE_MILLISECONDS = 60;
+const MILLISECONDS_PER_MODULE = 0.15;
+/** @type {Record<string, number>} The source code of a bundle is a large object. */
+const MILLISECONDS_PER_MB = { old_space: 2, large_object_space: 25 };
+
+function expectedPauseMs() {
+  return getHeapSpaceStatistics().reduce(
+    (sum, space) => sum + (space.space_used_size / 2 ** 20) * (MILLISECONDS_PER_MB[space.space_name] ?? 0),
+    NODE_MILLISECONDS + Object.keys(require.cache).length * MILLISECONDS_PER_MODULE,
+  );
+}
 
 /** With a second session, from a port or another thread, Node would wait for that one to end each pause. */
 function isAlone() {
@@ -64,11 +79,11 @@ class ExceptionObserver {
 }
 
 /**
- * Start observing; return null if that isn't safe in this process.
+ * Start observing; return null if that isn't safe in this process, or would block it for too long.
  * @param {(stack: string) => void} onException
  */
 function observeExceptions(onException) {
-  return isAlone() ? new ExceptionObserver(onException) : null;
+  return isAlone() && expectedPauseMs() <= PAUSE_MILLISECONDS_MAX ? new ExceptionObserver(onException) : null;
 }
 
 module.exports = { observeExceptions };

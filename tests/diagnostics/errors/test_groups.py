@@ -38,6 +38,12 @@ class StackTests(SynchronousTestCase):
             ["TypeError: fetch failed; caused by Error: refused", "Error: next"],
         )
 
+    def test_error_without_frames_keeps_its_cause(self) -> None:
+        text = f"[TypeError: fetch failed] {{\n  [cause]: AggregateError [ECONNREFUSED]: {FRAME}"
+        self.assertEqual(
+            messages(text), ["TypeError: fetch failed; caused by AggregateError: ECONNREFUSED"]
+        )
+
     def test_long_message_keeps_its_ends_but_no_parameters(self) -> None:
         text = f"OrmError: \nInvalid call:\n  name: Ann\n\nAge is missing.\nparams: Ann,3{FRAME}"
         self.assertEqual(messages(text), ["OrmError: Invalid call: Age is missing."])
@@ -69,6 +75,7 @@ class MessageTests(SynchronousTestCase):
             ("bad order {name: %s}", "ann"),
             ("GET /find?%s failed", "ann"),
             ("GET /reset/%s failed", "9f8e7d6c5b4a39281706"),
+            ("GET /reset/%s failed", "aXk3Lq9z"),
             ("no user %s", "ann@example.com"),
             ("blocked %s", "203.0.113.9"),
             ("blocked %s", "2001:db8::9"),

@@ -12,7 +12,7 @@ from tests.support.ood import wait_until
 SHOP = """\
 const routes = {
   async logged(request) { await null; return request.cart.items; },
-  async silent() { throw new Error(`no ${process.env.API_KEY}`, { cause: new RangeError('low') }); },
+  silent() { throw new Error(`no ${process.env.API_KEY}`, { cause: new RangeError('low') }); },
 };
 require('http').createServer(async (request, response) => {
   const name = request.url.split('/')[1];
@@ -95,6 +95,12 @@ class ErrorTests(WatchedTests):
             r"/logged/:id fails.* was deployed.*\n +TypeError.* src/cart.ts:10\n.*ood rollback shop"
         )
         self.assertRegex(why, r"/silent/:id fails: \d+ of \d+ requests\.")
+
+    def test_rejection_is_found_without_the_debugger(self) -> None:
+        self.service.add_script(
+            "shop", SHOP.replace("silent()", "async silent()") + INSPECTING_THREAD
+        )
+        self.wait_for_why(r"/silent/:id fails.*\n.*RangeError: low +server.js:3")
 
     def test_app_with_an_inspector_session_of_its_own_is_never_paused(self) -> None:
         self.service.add_script("shop", SHOP + INSPECTING_THREAD)

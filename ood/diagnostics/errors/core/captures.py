@@ -27,8 +27,8 @@ GROUPS_MAX = 3
 class RouteCapture:
     """The errors that were observed with a route's failed requests.
 
-    :ivar wants_exceptions: whether the app's output has proved insufficient.
-    :ivar response: status and origin of a response for which no error was observed.
+    :ivar wants_exceptions: whether output and rejected promises have shown no place in the code.
+    :ivar response: status and origin of a response, if exceptions have shown none either.
     """
 
     began: float
@@ -42,15 +42,10 @@ class RouteCapture:
         if groups:
             known = self.groups if self.samples else []
             self.groups = list({id(one): one for one in (*known, *groups)}.values())[:GROUPS_MAX]
-        if with_exceptions or any(map(_is_telling, groups)):
+        if with_exceptions or any(group.location for group in groups):
             self.samples += 1
         else:
             self.wants_exceptions = True
-
-
-def _is_telling(group: StoredGroup) -> bool:
-    """Whether an error has a place, and doesn't need its cause as that of ``fetch()`` does."""
-    return group.location is not None and not group.message.endswith("fetch failed")
 
 
 class CaptureSchedule:

@@ -7,6 +7,7 @@ import re
 from ood.diagnostics.errors.core.stacks import CAUSED_BY
 from ood.notify.core.secrets import HIDDEN
 from ood.text.truncation import truncate
+from ood.traffic.routes.segments import without_tokens
 
 MESSAGE_LENGTH_MAX = 300
 """Longer messages are cut, and so is a cause."""
@@ -33,9 +34,10 @@ _DATA = re.compile(
     r"|\b(?!127\.)\d{1,3}(?:\.\d{1,3}){3}\b(?!:\d)"  # an address; a server's has a port
     r"|\b[0-9a-f]{4}:(?:[0-9a-f]{0,4}:){2,6}[0-9a-f]{1,4}\b"
 )
+_PATH = re.compile(r"(?<!/)/(?!/)[\w/%~-]+")
 _STATEMENT = re.compile(r"(?i)\b(?:select|insert into|update \S+ set|delete from) .*")
 _NUMBER = re.compile(r"(?<![\w$])\d[\d.]*")
-_ID = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*|\*\*\*")
+_ID = re.compile(r"(?<![\w-])[\w-]*\d[\w-]*|\*\*\*|:id\b")
 _PLAIN_WORD = re.compile(r"[\w#/.-]*[a-z#][\w#/.-]*[,:]?")
 
 
@@ -47,6 +49,7 @@ def scrub_message(message: str) -> str:
 def _scrub(text: str) -> str:
     text = " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())
     text = _QUOTED.sub(_unless_name, _DATA.sub(HIDDEN, text))
+    text = _PATH.sub(lambda path: without_tokens(path[0]), text)
     text = _STATEMENT.sub(lambda statement: _NUMBER.sub(HIDDEN, statement[0]), text)
     return truncate(text, MESSAGE_LENGTH_MAX)
 

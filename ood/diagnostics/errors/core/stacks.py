@@ -25,10 +25,11 @@ FRAMES_MAX = 30
 
 _TYPE = r"(?:[A-Za-z_]\w{0,60})?(?:Error|Exception)|error"
 _HEADER = re.compile(
-    rf"(?<![\w.])({_TYPE})(?: \[\w+\])?\]?(?::(?! +(?:{_TYPE})(?::| \[))|$)"
+    rf"(?<![\w.])({_TYPE})(?: \[(\w+)\])?\]?(?::(?! +(?:{_TYPE})(?::| \[))|$)"
     r"|^(?!Trace:|\w*Warning:)([A-Z][a-z]+[A-Z]\w*):(?= )"
 )
 _CAUSE = re.compile(r"\s*(?:\[cause\]|cause|[Cc]aused by|parent|original): |\s+\[errors\]: ")
+_WITHOUT_FRAMES = re.compile(rf"(.{{0,100}}?)\[((?:{_TYPE}): .*)\](?: \{{)?")
 _FRAME = re.compile(r"\s{2,}(?:at |\.\.\. \d+ lines matching)")
 _POSITION = re.compile(r"\s+at (?:async )?(?:([^(]*) \()?(.+):(\d{1,9}):(\d{1,9})\)?(?: \{|,)?")
 _JSON_STRING = re.compile(r'"(?:[^"\\]|\\.)*"?')
@@ -81,7 +82,9 @@ def _function(name: str) -> str:
 def _plain_lines(text: str) -> Iterator[str]:
     for line in text.split("\n"):
         for part in _stack_in_json(line).split("\n"):
-            yield without_colours(truncate(part, LINE_LENGTH_MAX)).rstrip()
+            plain = without_colours(truncate(part, LINE_LENGTH_MAX)).rstrip()
+            bare = _WITHOUT_FRAMES.fullmatch(plain)
+            yield from (bare[1] + bare[2], f"{FRAME_MARK}<unknown>") if bare else (plain,)
 
 
 def _stack_in_json(line: str) -> str:
@@ -101,5 +104,5 @@ def _message(lines: Sequence[str]) -> str:
             rest = (line.strip() for line in (lines[index][header.end() :], *lines[index + 1 :]))
             parts = list(takewhile(lambda line: not _PARAMETERS.match(line), filter(None, rest)))
             text = " ".join((*parts[:1], *parts[1:][-1:]))
-            return ": ".join(filter(None, (header[1] or header[2], text)))
+            return ": ".join(filter(None, (header[1] or header[3], text or header[2])))
     return ""
