@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 
 from ood.diagnostics.errors.core.stacks import CAUSED_BY
 from ood.notify.core.secrets import HIDDEN
@@ -11,6 +12,8 @@ from ood.traffic.routes.segments import without_tokens
 
 MESSAGE_LENGTH_MAX = 300
 """Longer messages are cut, and so is a cause."""
+PATTERNS_CACHED = 256
+"""Enough for the messages and files of one app's groups, with which each error is compared."""
 COMMON_WORDS_MIN = 3
 """Words, including the type, that two messages must share if one other word is to be an id."""
 
@@ -62,6 +65,7 @@ def _unless_name(quoted: re.Match[str]) -> str:
     return quoted[0] if is_name or _CALL.fullmatch(text) else f"{mark}{HIDDEN}{mark}"
 
 
+@lru_cache(PATTERNS_CACHED)
 def without_ids(text: str) -> str:
     """Reduce a message or a bundle's name to what stays the same in all occurrences."""
     return _ID.sub("#", text.partition(CAUSED_BY)[0])
