@@ -43,6 +43,9 @@ class PreloadTests(TestCase):
         """Processes join, follow the protocol, and acknowledge or refuse each connection."""
         return Deferred.fromCoroutine(self._passes("join"))
 
+    def test_recordings_credit_each_request_with_its_own_time(self) -> Deferred[None]:
+        return Deferred.fromCoroutine(self._passes("profiler"))
+
     def test_listen_behaves_as_in_plain_node(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("listen"))
 

@@ -37,6 +37,7 @@ from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
+from ood.api.operations.profiles import ProfileHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
@@ -63,6 +64,7 @@ from ood.interfaces.data import IDatabaseAdmin
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.interfaces.incidents import IIncidentCommands
 from ood.interfaces.problems import IProblems
+from ood.interfaces.profiles import IProfiles
 from ood.interfaces.renames import IRenames
 from ood.interfaces.storage import ISnapshotCommands, IStorageReports
 from ood.model.monitoring.resources import MachineUsage
@@ -136,6 +138,7 @@ class Api:
         search: SearchLog | None = None,
         backups: IBackups | None = None,
         clones: IClones | None = None,
+        profiles: IProfiles | None = None,
         renames: IRenames | None = None,
         snapshots: ISnapshotCommands | None = None,
         storage: IStorageReports | None = None,
@@ -187,6 +190,7 @@ class Api:
             SnapshotHandlers(controller, snapshots, storage, clock),
             PlanHandlers(controller),
             CloneHandlers(controller, clones),
+            ProfileHandlers(controller, profiles),
             RenameHandlers(controller, renames),
             build_handlers,
             ServiceHandlers(controller, openapi_document),

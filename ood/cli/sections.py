@@ -47,6 +47,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "log": ("status.logs", "Show logs"),
         "why": ("status.why", "Explain why an app crashed or isn't running"),
         "traffic": ("status.traffic", "Show an app's requests by route, client and crawler"),
+        "profile": ("status.profile", "Record where an app spends its CPU time"),
         "dismiss": ("security.incidents", "Dismiss intrusion alerts"),
         "monit": ("status.monit", "Monitor workers and logs live"),
         "audit": ("security.audit", "Scan packages for known vulnerabilities"),

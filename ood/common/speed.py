@@ -38,8 +38,13 @@ def monitoring_clock(clock: IReactorTime) -> IReactorTime:
 
     Timeouts of real work need the real clock.
     """
-    speed = os.environ.get(SPEED)
-    return _FastClock(clock, float(speed)) if speed else clock
+    speed = monitoring_speed()
+    return clock if speed == 1 else _FastClock(clock, speed)
+
+
+def monitoring_speed() -> float:
+    """Return how many times faster than real time :func:`monitoring_clock` runs."""
+    return float(os.environ.get(SPEED) or 1)
 
 
 def scaled_wait_seconds(seconds: float) -> float:

@@ -73,6 +73,7 @@ def make_api(
         storage=subsystems.storage,
         moves=subsystems.moves,
         clones=subsystems.cloning.clones,
+        profiles=diagnostics.profiles,
         renames=subsystems.renames,
         problems=subsystems.records.problems,
         diagnostics=diagnostics.service,

@@ -226,6 +226,10 @@ class Subsystems:
             base.reactor, base.clock, base.home, base.file, restart_service=self.upgrade
         )
 
+    def is_working(self) -> bool:
+        """Whether ood is deploying or backing up, which loads the server for a while."""
+        return self.controller.deployments.busy or self.backups.is_busy
+
     def public_url(self, name: str, app: App) -> str:
         is_behind_proxy = self.store.document.settings.trusted_proxies
         ports = USUAL_PORTS if is_behind_proxy else self.base.settings.ports(root=os.geteuid() == 0)

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from functools import partial
 
+from twisted.internet.threads import deferToThread
+
 from ood.common.paths import ERRORS_DIRECTORY
 from ood.composition.assembly import Subsystems
 from ood.composition.release_watch import make_release_monitor
+from ood.composition.slowness import make_slowness_monitor
 from ood.diagnostics.errors.capture import ErrorCapturer
 from ood.diagnostics.errors.monitor import ErrorMonitor
 from ood.diagnostics.errors.recorder import ErrorRecorder
@@ -14,6 +17,7 @@ from ood.diagnostics.leaks.monitor import LeakMonitor
 from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.diagnostics.service import DiagnosticsService
+from ood.diagnostics.slowness.profiles import Profiles
 from ood.diagnostics.workers import node_processes
 from ood.model.monitoring.problems import ProblemSource
 from ood.problems.sources.machine import OUT_OF_MEMORY
@@ -38,6 +42,10 @@ class DiagnosticsSubsystem:
         self.sources["the apps' routes"] = self.errors.troubles
         leaks = self.service.add(_leak_monitor(subsystems, self.locations))
         self.sources["memory leaks"] = leaks.troubles
+        self.profiles = Profiles(
+            subsystems.store, subsystems.runtime.monitor, self.locations, deferToThread
+        )
+        self.service.add(make_slowness_monitor(subsystems, self.profiles))
         self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
         releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
         self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}

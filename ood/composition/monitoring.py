@@ -64,12 +64,12 @@ class MonitoringSubsystem:
             cleanup=subsystems.controller.make_disk_cleanup(
                 home, Runner(reactor, clock), deferToThread
             ),
-            working=self._is_working,
+            working=subsystems.is_working,
             problems=problems,
             in_thread=deferToThread,
         )
         servers.is_disk_full = self._disks.is_full
-        self._processors = CpuProbe(clock, programs, problems, self._is_working)
+        self._processors = CpuProbe(clock, programs, problems, subsystems.is_working)
         self.sources: dict[str, ProblemSource] = {
             "the sites' responses": HttpErrorProbe(
                 clock,
@@ -98,7 +98,7 @@ class MonitoringSubsystem:
             "the database servers": servers,
             "the disks": self._disks,
             "the memory": MemoryProbe(
-                clock, programs, problems, self._is_working, subsystems.runtime.memory
+                clock, programs, problems, subsystems.is_working, subsystems.runtime.memory
             ),
             "the processors": self._processors,
             "Python": interpreter_probe(clock),
@@ -107,9 +107,6 @@ class MonitoringSubsystem:
     def _program(self, name: str) -> NodeApp | None:
         app = self._subsystems.runtime.monitor.apps.get(name)
         return app if isinstance(app, NodeApp) else None
-
-    def _is_working(self) -> bool:
-        return self._subsystems.controller.deployments.busy or self._subsystems.backups.is_busy
 
     def usage(self) -> MachineUsage:
         return MachineUsage(

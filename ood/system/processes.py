@@ -37,6 +37,7 @@ class Process(msgspec.Struct, frozen=True):
     memory_bytes: int
     zombie: bool
     name: str = ""
+    major_faults: int = 0
 
 
 def read(pid: int) -> Process | None:
@@ -58,6 +59,7 @@ def read(pid: int) -> Process | None:
         started=int(fields[19]),
         cpu_seconds=(int(fields[11]) + int(fields[12])) / TICKS_PER_SECOND,
         memory_bytes=int(fields[21]) * PAGE_BYTES,
+        major_faults=int(fields[9]),
         zombie=fields[0] in b"ZX",
         name=text[text.index(b"(") + 1 : end].decode("utf-8", "replace"),
     )

@@ -42,11 +42,12 @@ V1, SHOP, OTHER = "/api/v1", "shop.example", "shoe.example"
 APP = f"/apps/{SHOP}"
 FOR_VIEWERS = {
     *("get_session", "get_version", "watch_events"),
-    *("list_apps", "list_actions", "list_problems", "list_traffic"),
+    *("list_apps", "list_actions", "list_problems", "list_traffic", "get_profile"),
     *("get_app", "get_audit", "get_history", "get_traffic", "get_routes", "read_log", "search_log"),
     *("list_builds", "list_copies", "list_deaths", "list_releases", "get_diagnostics"),
 }
 FOR_DEVELOPERS = {
+    "record_profile",
     *("deploy_app", "rollback_app", "restart_app", "change_app", "get_effect"),
     *("get_app_config", "get_plan", "follow_build", "run_job"),
     *("begin_upload", "add_to_upload", "remove_upload"),

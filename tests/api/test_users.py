@@ -39,6 +39,7 @@ FOR_VIEWERS = {
     "get_cluster",
     "get_diagnostics",
     "get_history",
+    "get_profile",
     "get_session",
     "get_terms",
     "get_routes",

@@ -41,6 +41,7 @@ from ood.model.monitoring.actions import CHANNELS, OUTCOMES, Action
 from ood.model.monitoring.diagnostics import AppDiagnostics
 from ood.model.monitoring.notify import TargetStatus
 from ood.model.monitoring.problems import ProblemList
+from ood.model.monitoring.profiles import LatestProfile, RecordedProfile
 from ood.model.monitoring.resources import MachineUsage
 from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic
@@ -101,6 +102,8 @@ def struct_schemas() -> Schema:
             JoiningMachine,
             MachineUsage,
             ProblemList,
+            LatestProfile,
+            RecordedProfile,
             RehearsalResult,
             Release,
             RenameResult,

@@ -13,6 +13,7 @@ from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
+from ood.api.operations.profiles import ProfileHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
@@ -30,6 +31,7 @@ GROUPS = (
     BuildHandlers,
     PlanHandlers,
     CloneHandlers,
+    ProfileHandlers,
     RenameHandlers,
     ServiceHandlers,
     WebInterfaceHandlers,

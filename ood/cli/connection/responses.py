@@ -774,6 +774,34 @@ if TYPE_CHECKING:
         compared: NotRequired[bool]
         oldReleaseFault: str
 
+    class LatestProfile(TypedDict):
+        profile: CpuProfile | None
+
+    class CpuProfile(TypedDict):
+        time: str
+        release: str
+        pid: int
+        seconds: float
+        busyMs: float
+        pauseMs: float
+        functions: list[HotFunction]
+        nodes: list[CallNode]
+
+    class HotFunction(TypedDict):
+        location: CodeLocation
+        callee: str
+        ms: float
+
+    class CallNode(TypedDict):
+        parent: int
+        location: CodeLocation
+        own: bool
+        totalMs: float
+
+    class RecordedProfile(TypedDict):
+        profile: CpuProfile
+        cpuprofile: str
+
     class Renamed(TypedDict):
         app: AppStatus
         notes: list[str]

@@ -191,6 +191,14 @@ def rehearse_update(app: str) -> ProgressRequest[responses.Rehearsal]:
     return ProgressRequest("POST", app_path(app, "rehearsal"))
 
 
+def get_profile(app: str) -> Request[responses.LatestProfile]:
+    return Request("GET", app_path(app, "profile"))
+
+
+def record_profile(app: str) -> Request[responses.RecordedProfile]:
+    return Request("POST", app_path(app, "profile"))
+
+
 def rename_app(app: str) -> Request[responses.Renamed]:
     return Request("POST", app_path(app, "rename"))
 

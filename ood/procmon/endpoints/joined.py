@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import socket
+from collections import deque
 from collections.abc import Callable
+from typing import NamedTuple
 
 import msgspec
 from twisted.internet.interfaces import IReactorTime
@@ -28,7 +30,20 @@ RATE_STALE_SECONDS = 2.5
 ACK_PREFIXES = (b'{"ood":"ack"', b'{"ood":"nack"')
 """Prefixes of the preload module's messages about connections that it was given."""
 
+STRAIN_LAG_MS, STRAIN_BUSY = 100, 0.3
+"""With this delay or utilization of the event loop, CPU time may be why requests are slow."""
+STRAIN_SECONDS = 150
+"""Time for which such reports are kept: it covers two runs of a timer that fires each minute."""
+
 ChannelCallback = Callable[[socket.socket], None]
+
+
+class LoopStrain(NamedTuple):
+    """A report of a busy event loop: its time, longest delay in milliseconds, and utilization."""
+
+    time: float
+    lag: float
+    busy: float
 
 
 class JoinedEndpoint(HandoffEndpoint):
@@ -64,6 +79,7 @@ class JoinedEndpoint(HandoffEndpoint):
         self.stats = join.ProcessStats()
         self.request_stats = ProcessRequestStats(backend, traffic)
         self._rate = 0.0
+        self._strain = deque[LoopStrain](maxlen=STRAIN_SECONDS)
         self._stats_at = clock.seconds()
         self._drained = self._left = False
         self._has_reported = False
@@ -157,6 +173,11 @@ class JoinedEndpoint(HandoffEndpoint):
     def utilization(self) -> float:
         """The share of the last second in which its event loop was busy; 0 if unknown."""
         return self.stats.busy if self._has_reported else 0.0
+
+    def strain(self) -> list[LoopStrain]:
+        """Return the recent reports in which its event loop was busy, oldest first."""
+        since = self._clock.seconds() - STRAIN_SECONDS
+        return [report for report in self._strain if report.time > since]
 
     def silent_seconds(self) -> float:
         """Return the time since its last message; 0 if there was none."""
@@ -318,6 +339,8 @@ class JoinedEndpoint(HandoffEndpoint):
         self._rate = max(stats.requests - self.stats.requests, 0) / seconds
         self._stats_at = now
         self._has_reported = True
+        if stats.lag >= STRAIN_LAG_MS or stats.busy >= STRAIN_BUSY:
+            self._strain.append(LoopStrain(now, stats.lag, stats.busy))
         self.request_stats.count(stats, now)
         self.stats = stats
         self.handoffs.count_open(min(stats.connections, UNACKNOWLEDGED - 1))

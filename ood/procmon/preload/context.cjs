@@ -7,10 +7,6 @@ const { pathOf } = require('./flight.cjs');
 /** @typedef {import('http').IncomingMessage} Request */
 /** @typedef {import('http').ServerResponse} Response */
 /**
- * Sockets and timers may keep this for long, so it doesn't refer to the request.
- * @typedef {{method: string, path: string, ended: boolean}} Context
- */
-/**
  * @typedef {object} Observer
  * @property {(context: Context, request: Request, response: Response) => void} [request] before the app sees it
  * @property {(context: Context, id: number, type: string, trigger: number, resource: object) => void} [created]
@@ -23,6 +19,24 @@ const kContext = Symbol('ood.context');
 const requests = channel('http.server.request.start');
 /** @type {Set<Observer>} */
 const observers = new Set();
+
+/** Identifies a request. Sockets and timers may keep this for long, so it doesn't keep the request alive. */
+class Context {
+  /**
+   * @param {Request} request
+   * @param {Response} response
+   */
+  constructor(request, response) {
+    this.method = String(request.method);
+    this.path = pathOf(request.url);
+    this.response = new WeakRef(response);
+  }
+
+  get ended() {
+    const response = this.response.deref();
+    return response === undefined || response.writableEnded || response.destroyed;
+  }
+}
 
 /**
  * Return a function that ignores errors: in a hook or subscriber, one would end the process.
@@ -73,7 +87,7 @@ const hook = createHook({
 });
 
 const onRequest = guarded((/** @type {any} */ { request, response }) => {
-  const context = { method: String(request.method), path: pathOf(request.url), ended: false };
+  const context = new Context(request, response);
   assign(executionAsyncResource(), context);
   for (const observer of observers) observer.request?.(context, request, response);
 });
@@ -95,4 +109,4 @@ function follow(observer) {
   };
 }
 
-module.exports = { assign, current, follow, guarded };
+module.exports = { Context, assign, current, follow, guarded };

@@ -32,8 +32,9 @@ class Connection {
     this.trip = null;
   }
 
-  get isWaiting() {
-    return this.trip !== null && this.trip.bytesRead === this.socket.bytesRead && !this.socket.destroyed;
+  /** @param {RoundTrip} trip */
+  awaits(trip) {
+    return trip === this.trip && trip.bytesRead === this.socket.bytesRead && !this.socket.destroyed && !this.isHttp;
   }
 
   get silence() {
@@ -42,7 +43,7 @@ class Connection {
 
   /** @param {Trace | undefined} sender */
   send(sender) {
-    if (!this.isWaiting || this.trip?.sender !== sender) {
+    if (this.trip === null || !this.awaits(this.trip) || this.trip.sender !== sender) {
       const sent = performance.now();
       const busySince = this.trip !== null && this.silence < REUSE_MILLISECONDS ? this.trip.busySince : sent;
       this.trip = { connection: this, sent, busySince, bytesRead: this.socket.bytesRead, sender };

@@ -125,7 +125,7 @@ class Trace {
       this.credit(oldest.wait, until - from);
     } else if (job?.trace === this && !response.headersSent) {
       this.credit(this.wait(job.kind, job.name), until - from, job);
-    } else if (sent !== null && sent.connection.trip === sent && sent.connection.isWaiting && !sent.connection.isHttp) {
+    } else if (until > from && sent?.connection.awaits(sent)) {
       this.creditTrip(sent, from, until);
     } else if (this.sites?.pool) {
       this.credit(this.wait('pool', this.sites.pool), until - from);

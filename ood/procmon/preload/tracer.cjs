@@ -86,7 +86,7 @@ class Tracer {
     this.turns = [this.turns[1], performance.now()];
     if (this.callbacks >= CALLBACKS_MAX || this.requests.length >= REPORTED_MAX) this.onFull();
     for (const trace of this.open.values()) {
-      if (trace.response.writableEnded || trace.response.destroyed) this.finish(trace);
+      if (trace.context.ended) this.finish(trace);
     }
   }
 

@@ -10,6 +10,7 @@ from statistics import median
 
 from ood.model.monitoring.diagnostics import DiagnosisEvidence
 from ood.model.monitoring.sessions import SessionSample
+from ood.text.durations import brief_duration
 
 SHOWN_LENGTH_MAX = 200
 """Characters of a statement in a message: about two lines."""
@@ -93,7 +94,7 @@ def _evidence(
 ) -> DiagnosisEvidence:
     statement = _shortened(samples[0].statement)
     exact = [execution for execution in executions if execution.finished]
-    time = _duration(median(execution.seconds for execution in exact or executions))
+    time = brief_duration(median(execution.seconds for execution in exact or executions))
     time = time if exact else f"at least {time}"
     locked = [sample for sample in samples if sample.state == "locked"]
     if len(locked) <= sum(sample.state == "running" for sample in samples):
@@ -126,11 +127,7 @@ def _activity(session: SessionSample) -> str:
         return f"is running {statement or 'a statement'}"
     where = "" if session.state == "idle" else " in an open transaction"
     last = f" after {statement}" if statement else ""
-    return f"has been idle{where} for {_duration(session.idle_seconds)}{last}"
-
-
-def _duration(seconds: float) -> str:
-    return f"{seconds:.1f} s" if seconds >= 1 else f"{seconds * 1000:.0f} ms"
+    return f"has been idle{where} for {brief_duration(session.idle_seconds)}{last}"
 
 
 def _shortened(statement: str) -> str:

@@ -1,0 +1,1 @@
+"""Finds out where the time of slow requests goes."""

@@ -1,0 +1,97 @@
+'use strict';
+/** A recording credits each request's time to what it has waited for. */
+const assert = require('node:assert');
+const { execFile } = require('node:child_process');
+const { EventEmitter, once } = require('node:events');
+const http = require('node:http');
+const net = require('node:net');
+const { test } = require('node:test');
+const { setTimeout: sleep } = require('node:timers/promises');
+const { record, stop } = require('../../ood/procmon/preload/profiler.cjs');
+
+const MS = 300;
+
+async function listen(t, server) {
+  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  server.on('connection', (socket) => socket.unref());
+  t.after(() => server.close());
+  return server.address().port;
+}
+
+function get(port, path = '/') {
+  return new Promise((resolve) => {
+    http.get({ host: '127.0.0.1', port, path, agent: false }, (response) => response.resume().on('end', resolve));
+  });
+}
+
+/** Request all routes at once during a recording; return it, and each route's trace. */
+async function trace(t, handlers, pauseMsMax = 0) {
+  const server = http.createServer(async (request, response) => {
+    await handlers[request.url.slice(1)](response);
+    response.end();
+  });
+  const port = await listen(t, server);
+  const paths = Object.keys(handlers).map((name) => `/${name}`);
+  const recorded = record({ seconds: 60, pauseMsMax, routes: paths.map((path) => `GET ${path}`) });
+  await Promise.all(paths.map((path) => get(port, path)));
+  stop();
+  const recording = await recorded;
+  return { recording, ...Object.fromEntries(recording.requests.map((one) => [one.path.slice(1), one])) };
+}
+
+const waits = (request) => request.waits.map(({ kind, peer, count }) => [kind, peer, count]);
+
+test('concurrent requests each get their own waits', async (t) => {
+  const api = await listen(t, http.createServer((_, response) => setTimeout(() => response.end(), MS)));
+  const echo = await listen(t, net.createServer((socket) => socket.on('data', () => setTimeout(() => socket.write('.'), MS / 10))));
+  const database = net.connect(echo, '127.0.0.1');
+  t.after(() => database.destroy());
+  const query = () => database.write('.') && once(database, 'data');
+  await query();
+  const events = new EventEmitter();
+  const found = await trace(t, {
+    poll: () => once(events, 'news'),
+    stream: (response) => response.writeHead(200, { 'Content-Type': 'text/event-stream' }) && get(api),
+    fetch: async () => (await fetch(`http://127.0.0.1:${api}/secret?secret`)).text(),
+    http: () => get(api).then(() => events.emit('news')),
+    child: () => once(execFile('sleep', [String(MS / 1000)]), 'exit'),
+    async loop() {
+      for (let i = 0; i < 10; i++) await query();
+    },
+  });
+  assert.deepStrictEqual(waits(found.fetch), [['http', `127.0.0.1:${api}`, 1]]);
+  assert.deepStrictEqual(waits(found.http), waits(found.fetch));
+  assert.deepStrictEqual(waits(found.loop), [['socket', `127.0.0.1:${echo}`, 10]]);
+  assert.strictEqual(found.loop.waits[0].site.function, 'loop');
+  assert.strictEqual(found.child.waits[0].kind, 'process');
+  assert.deepStrictEqual(waits(found.poll), []);
+  assert.strictEqual(found.stream, undefined);
+  assert.doesNotMatch(JSON.stringify(found.recording), /secret/);
+});
+
+test('CPU time belongs to the request that uses it, and is a delay for the others', async (t) => {
+  const events = new EventEmitter();
+  const arrived = once(events, 'arrived');
+  const handlers = {
+    victim: () => events.emit('arrived') && sleep(10),
+    async spin() {
+      await arrived;
+      for (const end = Date.now() + MS; Date.now() < end; );
+    },
+  };
+  const { recording, spin, victim } = await trace(t, { spin: handlers.spin, ...handlers }, null);
+  assert.ok(spin.cpuMs > MS - 2 && victim.delayMs > MS - 2, JSON.stringify([spin, victim]));
+  const { nodes, samples } = recording.profile;
+  const ids = nodes.filter((node) => node.callFrame.functionName === 'spin').map((node) => node.id);
+  const owners = recording.owners.filter((_, index) => ids.includes(samples[index]));
+  assert.strictEqual(owners[owners.length >> 1], spin.id);
+});
+
+test('a recording ends by itself, and omits a profile that would pause for too long', async (t) => {
+  const alive = setInterval(() => {}, 1000);
+  t.after(() => clearInterval(alive));
+  const before = Object.getOwnPropertyDescriptors(net.Socket.prototype);
+  const { profile } = await record({ seconds: 0.01, pauseMsMax: 1, routes: [] });
+  assert.strictEqual(profile, undefined);
+  assert.deepStrictEqual(Object.getOwnPropertyDescriptors(net.Socket.prototype), before);
+});
