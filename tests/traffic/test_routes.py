@@ -239,6 +239,7 @@ class StorageTests(RoutesCase):
         for path in ("/reset/sesame", "/opensesame", "/?sesame", "/a;sesame", "/a/sesame4f9c1"):
             self.get(path, times=10)
         self.traffic.of("shop").count_notable(b"/failing/sesame4f9c1", 500, 1)
+        self.clock.advance(60)
         stored = self.stop()
         self.assertTrue(b"/share/:id" in stored and b"/failing/:id" in stored)
         self.assertFalse(b"sesame" in stored)

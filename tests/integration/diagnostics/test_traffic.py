@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterator
-from contextlib import closing, suppress
 from http.client import HTTPConnection
 from typing import Any
 
@@ -47,7 +47,9 @@ class TrafficTests(SynchronousTestCase):
 
     def send(self, path: str, body: Iterator[bytes] | bytes | None = None) -> None:
         headers = {"Host": "shop", "User-Agent": "Mozilla/5.0 (compatible; bingbot/2.0)"}
-        with closing(HTTPConnection("127.0.0.1", self.service.http_port, timeout=30)) as connection:
+        with contextlib.closing(
+            HTTPConnection("127.0.0.1", self.service.http_port, timeout=30)
+        ) as connection:
             connection.request("POST" if body else "GET", path, body, headers)
             connection.getresponse().read()
 
@@ -59,7 +61,7 @@ class TrafficTests(SynchronousTestCase):
             self.send(path)
         self.send("/slow", b".")
         self.send("/upload", slow_body())
-        with suppress(ConnectionError):
+        with contextlib.suppress(ConnectionError):
             self.send("/crash", b".")
         wait_until(lambda: self.traffic()["requests"] >= 8, "all requests are counted")
         rows = {
