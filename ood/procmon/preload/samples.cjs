@@ -82,7 +82,8 @@ class Samples {
     try {
       const ms = waited(response, began, response[kHeadSent] || now);
       response[kHeadSent] = undefined;
-      const budget = status >= 500 ? this.failed : ms >= SLOW_MILLISECONDS ? this.slow : this.ordinary;
+      const budget =
+        status >= 500 ? this.failed : ms >= SLOW_MILLISECONDS ? this.slow : this.ordinary;
       const weight = budget.weight(now);
       if (weight === 0 || !(status >= 200 && status <= 999)) return;
       const { method, headers } = response.req;
@@ -91,7 +92,17 @@ class Samples {
       const client = text(forwarded.slice(forwarded.lastIndexOf(',') + 1).trim());
       const path = text(target.split('?', 1)[0]);
       const agent = text(headers['user-agent']);
-      this.add(JSON.stringify([text(method), path, status | 0, Math.round(ms * 100) / 100, client, agent, weight]));
+      this.add(
+        JSON.stringify([
+          text(method),
+          path,
+          status | 0,
+          Math.round(ms * 100) / 100,
+          client,
+          agent,
+          weight,
+        ])
+      );
     } catch {
       // The app has replaced parts of the request.
     }
@@ -114,7 +125,9 @@ class Samples {
 
 /** Record when heads are sent. `writeHead` only stores them. */
 function timeHeads() {
-  const prototype = /** @type {{ _send?: (...args: unknown[]) => unknown }} */ (ServerResponse.prototype);
+  const prototype = /** @type {{ _send?: (...args: unknown[]) => unknown }} */ (
+    ServerResponse.prototype
+  );
   const send = prototype._send;
   if (send === undefined) return;
   /** @this {Response} */
@@ -148,7 +161,10 @@ function waited(response, began, headSent) {
   let ms = headSent - began;
   const upload = response[kUpload];
   // An app that never read the body didn't wait for it.
-  if (upload !== undefined && (upload.ended > 0 || response.req.readableDidRead || !response.req.complete)) {
+  if (
+    upload !== undefined &&
+    (upload.ended > 0 || response.req.readableDidRead || !response.req.complete)
+  ) {
     ms -= (upload.ended || headSent) - upload.began;
   }
   // The head of an event stream may come with the first event.

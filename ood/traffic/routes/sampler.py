@@ -6,7 +6,7 @@ from random import random
 from typing import Final
 
 SAMPLES_PER_SECOND: Final = 200.0
-"""Sustained rate of each budget; the service needs about 2 ms for these."""
+"""Sustained rate of each budget; the service needs a few milliseconds for these."""
 BURST_SECONDS: Final = 10.0
 """A budget can be spent this far ahead before any request is skipped."""
 HALVINGS_PER_SECOND: Final = 4.0
