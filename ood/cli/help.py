@@ -47,6 +47,7 @@ PAGES: Mapping[str, str] = {
     "plan": "build-command",
     "problems": "monitoring",
     "releases": "deploying",
+    "report": "slow-app",
     "restore": "restoring",
     "rollback": "deploying",
     "rotate-secrets": "incident-response",

@@ -45,7 +45,8 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
     "Monitoring": {
         "problems": ("status.problems_command", "List or silence current problems"),
         "log": ("status.logs", "Show logs"),
-        "why": ("status.why", "Explain why an app crashed or isn't running"),
+        "why": ("status.why", "Explain why an app is failing, slow or crashing"),
+        "report": ("status.report", "Write an HTML report for an app's developer"),
         "traffic": ("status.traffic", "Show an app's requests by route, client and crawler"),
         "profile": ("status.profile", "Record where an app spends its CPU time"),
         "dismiss": ("security.incidents", "Dismiss intrusion alerts"),

@@ -39,6 +39,7 @@ class DiagnosticsSubsystem:
             subsystems.runtime.context, subsystems.store, subsystems.runtime.releases.placed
         )
         self.errors = self.service.add(_error_monitor(subsystems, self.locations))
+        self.service.error_groups = self.errors.groups
         self.sources["the apps' routes"] = self.errors.troubles
         leaks = self.service.add(_leak_monitor(subsystems, self.locations))
         self.sources["memory leaks"] = leaks.troubles

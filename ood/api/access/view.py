@@ -20,18 +20,8 @@ OTHER_APP = "(another app)"
 LISTS = frozenset({"apps", "removed", "problems", "ended", "builds", "actions"})
 """Keys of a response whose entries each belong to some apps."""
 VERBATIM = frozenset(
-    {
-        "line",
-        "log",
-        "stack",
-        "found",
-        "config",
-        "value",
-        "commit",
-        "previewBranch",
-        "cpuprofile",
-        "route",
-    }
+    {"line", "log", "stack", "found", "config", "value", "commit", "previewBranch"}
+    | {"route", "diagnoses", "errors", "profile", "cpuprofile"}
 )
 """Keys with an app's own output, code or settings."""
 FIXED_WORDS = frozenset({"code", "kind", "type", "state", "outcome", "via", "stream", "name"})

@@ -120,7 +120,7 @@ async ([url, key]) => {
 """
 
 
-class BrowserTests(PublicCase):
+class PublicBrowserCase(PublicCase):
     domain = "ood.team.localhost"  # which Chromium resolves by itself
 
     def accept(self, page: Page, link: str) -> tuple[str, list[str]]:
@@ -136,6 +136,15 @@ class BrowserTests(PublicCase):
         page.locator("#link.open").wait_for()
         return key, codes
 
+    def invited(self, *options: str, name: str = "ann") -> Page:
+        browser = Browser()
+        self.addCleanup(browser.close)
+        page = browser.page(ignore_https_errors=True)
+        self.accept(page, self.service.json("user", "invite", name, *options)["url"])
+        return page
+
+
+class BrowserTests(PublicBrowserCase):
     def log_in(self, page: Page, code: str) -> None:
         for label, value in (("Name", "ann"), ("Password", PASSWORD), ("Code", code)):
             page.locator("#login").get_by_label(label, exact=True).fill(value)
@@ -146,13 +155,6 @@ class BrowserTests(PublicCase):
         (source / "large.bin").write_bytes(os.urandom(500_000))
         path = shutil.make_archive(str(source), "gztar", source)
         return base64.b64encode(Path(path).read_bytes()).decode()
-
-    def invited(self, *options: str) -> Page:
-        browser = Browser()
-        self.addCleanup(browser.close)
-        page = browser.page(ignore_https_errors=True)
-        self.accept(page, self.service.json("user", "invite", "ann", *options)["url"])
-        return page
 
     def test_developer_changes_a_setting(self) -> None:
         if os.geteuid() != 0:

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 APP, RELEASES, MACHINES = "#/apps/shop", "#/apps/shop/releases", "#/machines"
 CERTIFICATES, USERS, SERVICES, BACKUPS = "#/certificates", "#/users", "#/services", "#/backups"
 DATABASES, JOBS, CLONES = "#/apps/shop/database", "#/apps/shop/jobs", "#/apps/shop/clones"
+DIAGNOSTICS = "#/apps/shop/deaths"
 
 PLACES = {
     "init": ("#/add", "Install and start"),
@@ -53,7 +54,10 @@ PLACES = {
     "snapshots take": (RELEASES, "Take a snapshot"),
     "snapshots remove": (RELEASES, "Remove the snapshot 20260102-030405"),
     "log": ("#/apps/shop/log", "Search the log"),
-    "why": (APP, "Crashes"),
+    "why": (DIAGNOSTICS, "Crashes"),
+    "traffic": (DIAGNOSTICS, "Routes"),
+    "profile": (DIAGNOSTICS, "Record a CPU profile"),
+    "report": (DIAGNOSTICS, "Download report"),
     "monit": (APP, "Requests per second"),
     "maintenance": (APP, "Maintenance"),
     "password": ("#/apps/shop/settings", "Add a login"),

@@ -300,6 +300,7 @@ class LimitedAccessTests(TeamCase):
         self.said("blog now runs")
         self.check_view()
         allowed = {"Open app", "Restart", "Restart blog", "Deploy", "Roll back", "Output"}
+        allowed |= {"Record a CPU profile", "Download report"}
         allowed |= {"Add a variable", "Reset", "Add cron job", "Add background worker"}
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
 
@@ -309,7 +310,7 @@ class LimitedAccessTests(TeamCase):
         self.submit("Change")
         self.row("viewer of blog").wait_for()
         self.page = self.log_in("dev")
-        self.assertEqual(self.controls(), {"Open app"})
+        self.assertEqual(self.controls(), {"Open app", "Download report"})
         self.check_view()
 
     def test_token_works_until_it_is_revoked(self) -> None:
