@@ -61,6 +61,7 @@ async def observed(
     engine: PostgresEngine | MariadbEngine, login: Login, words: str
 ) -> ObservedQuery:
     """Sample until a query with ``words`` appears; check that nothing private does."""
+    samples = []
     for _ in range(ATTEMPTS):
         samples = await engine.sample_sessions(login, 3, PAUSE_SECONDS_MIN)
         assert "secret" not in repr(samples), samples

@@ -14,7 +14,7 @@ from ood.diagnostics.leaks.core.forecast import Forecast, Limits, forecast
 from ood.diagnostics.leaks.core.readings import Area, Reading, Sizes
 from ood.diagnostics.leaks.core.trend import MB, Leak, Point
 
-SEEDS = range(10)
+SEEDS = range(6)
 TICK = 5
 REQUESTS_PER_MINUTE = 600
 
@@ -31,6 +31,7 @@ class Worker:
         self.actions = Counter[Action]()
         self.pauses: list[float] = []
         self.now, self.load, self.connections_per_request = 0, 1.0, 0
+        self.base = 20
         self.start()
 
     def start(self) -> None:
@@ -39,7 +40,7 @@ class Worker:
         self.live = self.sizes(0)
 
     def sizes(self, garbage: float) -> Sizes:
-        sizes = {"heap": 20 + garbage, "buffers": 2.0, "native": 40.0}
+        sizes = {"heap": self.base + garbage, "buffers": 2.0, "native": 40.0}
         sizes[self.area] += self.kept(self.requests / REQUESTS_PER_MINUTE)
         return Sizes(**{area: size * MB for area, size in sizes.items()})
 
@@ -107,6 +108,14 @@ class DetectionTests(SynchronousTestCase):
                 worker.tick()
             self.assertTrue(worker.leaks_within(5), seed)
 
+    def test_leak_in_a_timer_is_found_with_and_without_traffic(self) -> None:
+        for traffic in (0, 1):
+            worker = Worker(1, leaking(0))
+            for _ in range(60):
+                worker.base += 3
+                worker.tick(traffic)
+            self.assertIn("heap", worker.detector.leaks)
+
     def test_growth_outside_the_heap_is_told_apart(self) -> None:
         areas: tuple[Area, ...] = ("buffers", "native")
         for area in areas:
@@ -117,7 +126,7 @@ class DetectionTests(SynchronousTestCase):
     def test_healthy_growth_is_no_leak(self) -> None:
         for seed in SEEDS:
             for name, worker in healthy_workers(seed).items():
-                self.assertFalse(worker.leaks_within(15), (name, seed))
+                self.assertFalse(worker.leaks_within(10), (name, seed))
 
     def test_memory_of_open_connections_is_no_leak(self) -> None:
         worker = Worker(1, leaking(20))

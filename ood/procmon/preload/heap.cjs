@@ -64,7 +64,9 @@ function pauseBySize() {
   const small = spaceBytes((name) => name === 'old_space');
   const large = spaceBytes((name) => name === 'large_object_space');
   const young = spaceBytes((name) => name === 'new_space');
-  return (small * SMALL_MILLISECONDS + young * YOUNG_MILLISECONDS + large * LARGE_MILLISECONDS) / MB;
+  return (
+    (small * SMALL_MILLISECONDS + young * YOUNG_MILLISECONDS + large * LARGE_MILLISECONDS) / MB
+  );
 }
 
 /** Estimate the milliseconds that a blocking collection would take. */
@@ -85,7 +87,8 @@ function guarded(work) {
 function collected({ startTime, duration, detail }) {
   const { kind } = /** @type {{kind: number}} */ (detail);
   if (kind === constants.NODE_PERFORMANCE_GC_MINOR) hasScavenged = true;
-  if (kind === constants.NODE_PERFORMANCE_GC_INCREMENTAL && markingSince < 0) markingSince = startTime;
+  if (kind === constants.NODE_PERFORMANCE_GC_INCREMENTAL && markingSince < 0)
+    markingSince = startTime;
   if (kind !== constants.NODE_PERFORMANCE_GC_MAJOR) return;
   const measured = (startTime + duration - markingSince) * BLOCKING_FACTOR;
   markingSince = -Infinity;
@@ -100,15 +103,25 @@ function measure() {
   clearTimeout(lease);
   lease = setTimeout(guarded, LEASE_MILLISECONDS, stop).unref();
   if (observer === undefined) {
-    observer = new PerformanceObserver((list) => guarded(() => list.getEntries().forEach(collected)));
+    observer = new PerformanceObserver((list) =>
+      guarded(() => list.getEntries().forEach(collected))
+    );
     observer.observe({ entryTypes: ['gc'] });
   }
   const used = readSizes();
   // In a busy app, the young generation is mostly garbage. In a quiet one, it can hide a leak for minutes.
-  if (hasScavenged) used.heap = Math.max(used.heap - spaceBytes((name) => name.startsWith('new_')), live.heap);
+  if (hasScavenged)
+    used.heap = Math.max(used.heap - spaceBytes((name) => name.startsWith('new_')), live.heap);
   hasScavenged = false;
   const heapLimit = v8.getHeapStatistics().heap_size_limit;
-  return { used, live, collections, heapLimit, pauseMs: expectedPause(), sampling: sampler !== undefined };
+  return {
+    used,
+    live,
+    collections,
+    heapLimit,
+    pauseMs: expectedPause(),
+    sampling: sampler !== undefined,
+  };
 }
 
 /** Have V8 begin an incremental collection within 20 s. Every other way to ask for one blocks the app throughout. */

@@ -43,7 +43,8 @@ class LeakTests(WatchedTests):
     def test_leak_is_announced_located_and_withdrawn(self) -> None:
         self.start()
         self.service.add_script("shop", LEAKING)
-        self.service.ood("config", "-a", "shop", "-s", "env.NODE_OPTIONS", " --max-heap-size=300")
+        heap = " --max-old-space-size=350 --max-semi-space-size=1"
+        self.service.ood("config", "-a", "shop", "-s", "env.NODE_OPTIONS", heap)
         self.service.ood("restart", "shop")
         mail = self.told("The memory of shop", "heap limit", meanwhile=lambda: self.visit("shop"))
         self.assertRegex(self.follow(mail), r"allocated in rememberVisit\s+server.js:2")

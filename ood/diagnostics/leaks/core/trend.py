@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -27,8 +28,12 @@ STEADY_SHARE = 0.4
 """Each part grows by at least this share of the average rate."""
 UNSLOWED_SHARE = 0.7
 """The last part grows by at least this share of the first one's rate; a cache fills ever slower."""
-RISING_TRAFFIC = 1.15
-"""With this multiple of the first half's request rate, a cache seems to fill at a steady pace."""
+PER_REQUEST_SHARE = 0.8
+"""The same for each request in the second half, since rising traffic hides the slowing."""
+FALL_SHARE = 0.5
+"""Growth is chance if a collection in its window has freed this share of it."""
+FALLS_KEPT = 30
+"""Collections that freed memory to remember: enough to know the usual ups and downs."""
 STOPPED_SHARE = 0.25
 """Growth has stopped if it is below this share of the leak's rate for half of its window."""
 QUIET_SECONDS = 6 * 3600.0
@@ -82,6 +87,7 @@ class Trend:
     def __init__(self, bytes_min: float = 0) -> None:
         self._bytes_min = bytes_min
         self._points: list[Point] = []
+        self._falls = deque[tuple[float, float]](maxlen=FALLS_KEPT)
         self._offset: Point | None = None
         self.leak: Leak | None = None
 
@@ -124,6 +130,8 @@ class Trend:
 
     def _append(self, point: Point) -> None:
         """Add a point. Earlier ones are lowered to it, since freed memory hadn't leaked."""
+        if self._points and point.size < self._points[-1].size:
+            self._falls.append((point.seconds, self._points[-1].size - point.size))
         kept: list[Point] = []
         for old, following in pairwise([*self._points, point]):
             age = point.seconds - old.seconds
@@ -138,9 +146,10 @@ class Trend:
         for seconds, least in WINDOWS:
             start = _nearest(self._points, _seconds, last.seconds - seconds)
             fits = SPAN_SHARE_MIN <= (last.seconds - start.seconds) / seconds <= SPAN_SHARE_MAX
-            if fits and last.size - start.size >= max(least, self._bytes_min):
+            noise = (size / FALL_SHARE for time, size in self._falls if time > start.seconds)
+            if fits and last.size - start.size >= max(least, self._bytes_min, *noise):
                 points = self._points[self._points.index(start) :]
-                follows_time = _is_steady(points, _seconds) and not _has_rising_traffic(points)
+                follows_time = _is_steady(points, _seconds) and not _slows_per_request(points)
                 if follows_time or _is_steady(points, _requests):
                     return start
         return None
@@ -162,10 +171,10 @@ def _nearest(points: Sequence[Point], axis: Callable[[Point], float], value: flo
     return min(points, key=lambda point: abs(axis(point) - value))
 
 
-def _has_rising_traffic(points: Sequence[Point]) -> bool:
+def _slows_per_request(points: Sequence[Point]) -> bool:
     middle = _nearest(points, _seconds, (points[0].seconds + points[-1].seconds) / 2)
     early, late = middle.minus(points[0]), points[-1].minus(middle)
-    return late.requests * early.seconds > RISING_TRAFFIC * early.requests * late.seconds
+    return late.size * early.requests < PER_REQUEST_SHARE * early.size * late.requests
 
 
 def _is_steady(points: Sequence[Point], axis: Callable[[Point], float]) -> bool:
