@@ -60,7 +60,9 @@ function tap(object, name, before) {
  */
 function patternOf(route) {
   const [start] = route.split('*');
-  const parts = start.split('/').map((part) => (/[:%]/.test(part) ? '[^/]*' : part.replace(/\W/g, '\\$&')));
+  const parts = start
+    .split('/')
+    .map((part) => (/[:%]/.test(part) ? '[^/]*' : part.replace(/\W/g, '\\$&')));
   return new RegExp(`^${parts.join('/')}${start === route ? '/?$' : ''}`);
 }
 
@@ -78,14 +80,22 @@ function remember(stacks, stack) {
  * @param {object[]} promises
  */
 function rejections(promises) {
-  const options = { customInspect: false, showProxy: true, maxStringLength: 0, maxArrayLength: 1, compact: false };
+  const options = {
+    customInspect: false,
+    showProxy: true,
+    maxStringLength: 0,
+    maxArrayLength: 1,
+    compact: false,
+  };
   const deadline = performance.now() + SEARCH_MILLISECONDS;
   /** @type {string[]} */
   const stacks = [];
   for (const promise of promises) {
     if (performance.now() > deadline) break;
     if (!inspect(promise, { ...options, depth: 0 }).includes('<rejected>')) continue;
-    const [, error] = inspect(promise, { ...options, depth: 2 }).split(/<rejected> |,\n {2}\[?Symbol\(/);
+    const [, error] = inspect(promise, { ...options, depth: 2 }).split(
+      /<rejected> |,\n {2}\[?Symbol\(/
+    );
     remember(stacks, error);
   }
   return stacks;
@@ -120,9 +130,17 @@ class Capture {
   }
 
   start() {
-    const onFastify = guarded((/** @type {any} */ { request, error }) => this.onReport(request.raw, error.stack));
+    const onFastify = guarded((/** @type {any} */ { request, error }) =>
+      this.onReport(request.raw, error.stack)
+    );
     const onThread = guarded(() => this.closeDebugger());
-    this.cleanups.push(follow({ request: this.onRequest.bind(this), created: (context, _id, type, _trigger, resource) => type === 'PROMISE' && this.onPromise(context, resource) }));
+    this.cleanups.push(
+      follow({
+        request: this.onRequest.bind(this),
+        created: (context, _id, type, _trigger, resource) =>
+          type === 'PROMISE' && this.onPromise(context, resource),
+      })
+    );
     for (const stream of [process.stdout, process.stderr]) {
       this.cleanups.push(tap(stream, 'write', (chunk) => this.onReport(current(), chunk)));
     }
@@ -130,7 +148,7 @@ class Capture {
     process.on('worker', onThread);
     this.cleanups.push(
       () => fastifyErrors.unsubscribe(onFastify),
-      () => process.off('worker', onThread),
+      () => process.off('worker', onThread)
     );
   }
 
@@ -142,9 +160,16 @@ class Capture {
     clearTimeout(this.lease);
     this.lease = setTimeout(() => this.stop(), seconds * 1000).unref();
     this.pauses = 0;
-    this.routes = Object.keys(routes).map((name) => ({ pattern: patternOf(name), wantsExceptions: routes[name], taken: 0 }));
+    this.routes = Object.keys(routes).map((name) => ({
+      pattern: patternOf(name),
+      wantsExceptions: routes[name],
+      taken: 0,
+    }));
     if (!Object.values(routes).includes(true)) this.closeDebugger();
-    else this.exceptions ??= require('./exceptions.cjs').observeExceptions((stack) => this.onException(stack));
+    else
+      this.exceptions ??= require('./exceptions.cjs').observeExceptions((stack) =>
+        this.onException(stack)
+      );
   }
 
   stop() {
@@ -169,7 +194,9 @@ class Capture {
    */
   onRequest(context, request, response) {
     const { method, path } = context;
-    const route = this.routes.find((one) => one.taken < REQUESTS_PER_ROUTE && one.pattern.test(`${method} ${path}`));
+    const route = this.routes.find(
+      (one) => one.taken < REQUESTS_PER_ROUTE && one.pattern.test(`${method} ${path}`)
+    );
     if (!route) return;
     /** @type {Findings} */
     const found = { reported: [], thrown: [], promises: [], origin: '' };
@@ -182,7 +209,14 @@ class Capture {
     /** @param {object[]} promises */
     const settle = (promises) => {
       const errors = [...found.thrown, ...rejections(promises), ...found.reported];
-      const failure = { method, path, status: Number(response.statusCode), errors, origin: found.origin, withExceptions };
+      const failure = {
+        method,
+        path,
+        status: Number(response.statusCode),
+        errors,
+        origin: found.origin,
+        withExceptions,
+      };
       if (this.failed.length < REQUESTS_MAX) this.failed.push(failure);
     };
     const onClose = () => {
@@ -203,7 +237,8 @@ class Capture {
    */
   onReport(owner, text) {
     const found = owner && this.findings.get(owner);
-    if (found && typeof text === 'string' && text.includes('    at ')) remember(found.reported, text);
+    if (found && typeof text === 'string' && text.includes('    at '))
+      remember(found.reported, text);
   }
 
   /** @param {string} stack */

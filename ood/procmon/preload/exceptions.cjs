@@ -16,8 +16,9 @@ const MILLISECONDS_PER_MB = { old_space: 2, large_object_space: 25 };
 
 function expectedPauseMs() {
   return getHeapSpaceStatistics().reduce(
-    (sum, space) => sum + (space.space_used_size / 2 ** 20) * (MILLISECONDS_PER_MB[space.space_name] ?? 0),
-    NODE_MILLISECONDS + Object.keys(require.cache).length * MILLISECONDS_PER_MODULE,
+    (sum, space) =>
+      sum + (space.space_used_size / 2 ** 20) * (MILLISECONDS_PER_MB[space.space_name] ?? 0),
+    NODE_MILLISECONDS + Object.keys(require.cache).length * MILLISECONDS_PER_MODULE
   );
 }
 
@@ -65,10 +66,14 @@ class ExceptionObserver {
   describe(error, causes) {
     if (error?.subtype !== 'error' || !error.objectId) return '';
     let cause = '';
-    this.session.post('Runtime.getProperties', { objectId: error.objectId, ownProperties: true }, (_, reply) => {
-      const inner = reply?.result.find(({ name }) => name === 'cause' || name === 'original');
-      if (causes > 0) cause = this.describe(inner?.value, causes - 1);
-    });
+    this.session.post(
+      'Runtime.getProperties',
+      { objectId: error.objectId, ownProperties: true },
+      (_, reply) => {
+        const inner = reply?.result.find(({ name }) => name === 'cause' || name === 'original');
+        if (causes > 0) cause = this.describe(inner?.value, causes - 1);
+      }
+    );
     // A stack may have no frames, as that of fetch().
     return `${error.description}\n    at <thrown>${cause && `\n[cause]: ${cause}`}`;
   }
@@ -83,7 +88,9 @@ class ExceptionObserver {
  * @param {(stack: string) => void} onException
  */
 function observeExceptions(onException) {
-  return isAlone() && expectedPauseMs() <= PAUSE_MILLISECONDS_MAX ? new ExceptionObserver(onException) : null;
+  return isAlone() && expectedPauseMs() <= PAUSE_MILLISECONDS_MAX
+    ? new ExceptionObserver(onException)
+    : null;
 }
 
 module.exports = { observeExceptions };

@@ -19,14 +19,16 @@ const FILE_BYTES_MAX = 32 << 20;
 const MINIFIED_LENGTH_MAX = 2;
 const MAP_COMMENT = '//# sourceMappingURL=';
 const BUNDLER_PREFIX = /^(?:[\w-]+:\/\/(?:@[^/]+\/)?[^/]*\/(?:\[project\]\/)?|\[project\]\/)/;
-const DEFINITION = /\bfunction[\s*]+([\w$]+)|([\w$]+)\s*=\s*(?:async\s*)?(?:function\b|(?:\([^()]*\)[^=;]*|[\w$]+\s*)=>)/;
+const DEFINITION =
+  /\bfunction[\s*]+([\w$]+)|([\w$]+)\s*=\s*(?:async\s*)?(?:function\b|(?:\([^()]*\)[^=;]*|[\w$]+\s*)=>)/;
 /** Longer lines aren't written by hand, and are slow to search. */
 const LINE_LENGTH_MAX = 500;
 
 /** @param {string} file */
 function read(file) {
   const status = fs.statSync(file);
-  if (!status.isFile() || status.size > FILE_BYTES_MAX) throw new Error(`${file} is not a file of usable size`);
+  if (!status.isFile() || status.size > FILE_BYTES_MAX)
+    throw new Error(`${file} is not a file of usable size`);
   return fs.readFileSync(file, 'utf8');
 }
 
@@ -41,8 +43,11 @@ class Bundle {
     const comment = code.lastIndexOf(MAP_COMMENT);
     const url = comment < 0 ? '' : code.slice(comment + MAP_COMMENT.length).split(/\s/, 1)[0];
     const isInline = url.startsWith('data:');
-    const mapFile = url && !isInline ? path.resolve(path.dirname(file), unescape(url)) : `${file}.map`;
-    const map = JSON.parse(isInline ? Buffer.from(url.split(',')[1], 'base64').toString() : read(mapFile));
+    const mapFile =
+      url && !isInline ? path.resolve(path.dirname(file), unescape(url)) : `${file}.map`;
+    const map = JSON.parse(
+      isInline ? Buffer.from(url.split(',')[1], 'base64').toString() : read(mapFile)
+    );
     this.roots = roots;
     this.directory = path.dirname(mapFile);
     this.lines = code.split('\n');
@@ -56,12 +61,16 @@ class Bundle {
    * @param {number} column
    */
   find(line, column) {
-    const section = this.sections.find(({ offset }) => (offset.line - line || offset.column - column) <= 0);
+    const section = this.sections.find(
+      ({ offset }) => (offset.line - line || offset.column - column) <= 0
+    );
     if (!section) return null;
     const { offset, map } = section;
     section.parsed = section.parsed || new SourceMap(map);
     const row = line - offset.line;
-    const entry = /** @type {any} */ (section.parsed.findEntry(row, row === 0 ? column - offset.column : column));
+    const entry = /** @type {any} */ (
+      section.parsed.findEntry(row, row === 0 ? column - offset.column : column)
+    );
     if (!entry.originalSource || entry.generatedLine !== row) return null;
     const content = (map.sourcesContent || [])[map.sources.indexOf(entry.originalSource)] || '';
     const text = content.split('\n', entry.originalLine + 1)[entry.originalLine] || '';
@@ -76,9 +85,12 @@ class Bundle {
    */
   pathOf(root, source) {
     const name = unescape(source.replace(/^file:\/\/|\?.*/g, ''));
-    if (!BUNDLER_PREFIX.test(name)) return path.resolve(this.directory, root === '/' ? '' : root, name);
+    if (!BUNDLER_PREFIX.test(name))
+      return path.resolve(this.directory, root === '/' ? '' : root, name);
     const relative = path.normalize(name.replace(BUNDLER_PREFIX, ''));
-    const files = path.extname(relative) ? this.roots.map((top) => path.resolve(top, relative)) : [];
+    const files = path.extname(relative)
+      ? this.roots.map((top) => path.resolve(top, relative))
+      : [];
     return files.find((file) => fs.existsSync(file)) || relative;
   }
 
@@ -101,7 +113,8 @@ class Bundle {
     const found = this.find(frame.line - 1, Math.max(frame.column - 1, 0));
     if (!found) return null;
     const name = frame.function.replace(/.*\./, '');
-    const restored = name.length > MINIFIED_LENGTH_MAX ? '' : found.defined || this.declaredName(name, frame);
+    const restored =
+      name.length > MINIFIED_LENGTH_MAX ? '' : found.defined || this.declaredName(name, frame);
     return {
       function: restored || frame.function,
       file: this.pathOf(found.root, found.entry.originalSource),
@@ -125,7 +138,7 @@ function resolve(roots, frames) {
         bundle = new Bundle(frame.file, roots);
       }
       return bundle && bundle.original(frame);
-    } catch (_error) {
+    } catch {
       return null; // the map is missing or invalid
     }
   });
