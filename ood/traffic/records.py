@@ -13,6 +13,8 @@ from functools import lru_cache
 
 import msgspec
 
+CLIENT_LEFT = 499
+"""Status of a request whose client left before an answer began, as in nginx."""
 OFF = "off"
 """Value of ``accessLog`` that disables the log; other values are keys of :data:`WRITERS`."""
 

@@ -7,10 +7,10 @@ import re
 from ood.common.clock import wall_time
 from ood.interfaces import Backend
 from ood.net.stream import FilePart
-from ood.traffic.records import OFF, RequestRecord
+from ood.traffic.records import CLIENT_LEFT, OFF, RequestRecord
 from ood.traffic.routes.sampler import SLOW_SAMPLE_SECONDS
 from ood.traffic.routes.samples import LOCAL_REPLY, STORED
-from ood.traffic.traffic import CLIENT_LEFT, MACHINE, PAGE, SLOW_SECONDS, TCP, RequestHead, Traffic
+from ood.traffic.traffic import MACHINE, PAGE, SLOW_SECONDS, TCP, RequestHead, Traffic
 
 _LOGGED_FIELDS = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
 _EVENT_STREAM = re.compile(rb"(?im)^content-type:[ \t]*text/event-stream")

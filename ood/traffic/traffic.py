@@ -29,8 +29,6 @@ PAGE = "page"
 """Value of ``via`` for ood's own responses."""
 CACHE = "cache"
 """Value of ``via`` for responses from the cache."""
-CLIENT_LEFT = 499
-"""Status of a request whose client left before an answer began, as in nginx."""
 SLOW_SECONDS: Final = 2.0
 """Time after which a client that leaves has given up. Must match ``preload/requests.cjs``."""
 WINDOW_SECONDS: Final = 10.0

@@ -32,7 +32,8 @@ from ood.problems.sources.requester import AppRequester, effective_status
 from ood.procmon.core.crashreport import mask_path
 from ood.procmon.verification.visitor import LIMITED
 from ood.traffic.failures import is_auto_requested, is_scanner_path
-from ood.traffic.traffic import CLIENT_LEFT, HANDOFF, PAGE, PIPE, TCP, AppRequestStats, Traffic
+from ood.traffic.records import CLIENT_LEFT
+from ood.traffic.traffic import HANDOFF, PAGE, PIPE, TCP, AppRequestStats, Traffic
 
 KIND = "errors"
 LOOK_SECONDS = 10.0

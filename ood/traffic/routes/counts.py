@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable
 import msgspec
 
 from ood.model.monitoring.diagnostics import RouteStats
+from ood.traffic.records import CLIENT_LEFT
 from ood.traffic.routes.samples import RequestSample
-from ood.traffic.traffic import CLIENT_LEFT
 
 OTHER = "(other)"
 """The row for all that didn't fit into a table."""
