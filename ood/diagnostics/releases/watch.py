@@ -17,17 +17,18 @@ from ood.control.deploying.verdicts import Switch
 from ood.control.records.builds import BuildRecorder
 from ood.diagnostics.releases.core.comparison import Regression, ReleaseComparison
 from ood.diagnostics.releases.core.findings import (
+    QUOTE_LENGTH_MAX,
     Finding,
     closing_verdict,
     evidence_objection,
-    release_title,
     severity,
 )
 from ood.diagnostics.releases.traffic import Measurement, ReleaseTraffic, TrafficQuery
 from ood.interfaces import IStore
-from ood.model.deployment.release import OWN_DIRECTORY
-from ood.model.deployment.verdict import WATCH_MS_MAX, ReleaseVerdict, VerdictState
+from ood.model.deployment.release import OWN_DIRECTORY, Release
+from ood.model.deployment.verdict import ReleaseVerdict, VerdictState
 from ood.model.monitoring.problems import Problem
+from ood.model.settings.release_watch import WATCH_MS_MAX
 from ood.text.durations import rough_duration
 
 LOOK_SECONDS = 5.0
@@ -163,7 +164,7 @@ class ReleaseWatch:
             app=app,
             regression=regression,
             error=errors.get(regression.after.route),
-            title=release_title(release),
+            title=_title(release),
             previous=switch.before[switch.changed[0]].release or OWN_DIRECTORY,
             releases={},
             time=wall_time(),
@@ -195,3 +196,9 @@ class ReleaseWatch:
         )
         self._record(self._finding.verdict())
         self._report(self._finding)
+
+
+def _title(release: Release) -> str:
+    if release.commit is None:
+        return f"release {release.name}"
+    return f'"{release.commit.message[:QUOTE_LENGTH_MAX]}" ({release.commit.name[:7]})'

@@ -9,9 +9,6 @@ import msgspec
 VerdictState = Literal["watching", "passed", "regressed", "inconclusive", "interrupted"]
 RollbackState = Literal["none", "running", "done", "withheld", "failed"]
 
-WATCH_MS_MAX = 15 * 60_000
-"""Longest watch: statistics by release are kept for 15 minutes."""
-
 
 class ReleaseVerdict(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """How a deployment's release compares with the previous one.

@@ -6,10 +6,12 @@ A project's ``ood.json`` can't set them: a release must not turn off the protect
 from dataclasses import replace
 from typing import Annotated, Any
 
-from ood.model.deployment.verdict import WATCH_MS_MAX
 from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
+
+WATCH_MS_MAX = 15 * 60_000
+"""Longest watch: statistics by release are kept for 15 minutes."""
 
 
 def _watch_ms(value: Any) -> int:

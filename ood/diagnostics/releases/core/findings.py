@@ -15,7 +15,6 @@ from ood.diagnostics.releases.core.comparison import (
     ReleaseComparison,
     error_share,
 )
-from ood.model.deployment.release import Release
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup
 from ood.model.monitoring.problems import with_full_stop
@@ -94,13 +93,6 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
             advice="To go back" if is_live else "",
             command=join(("ood", "rollback", deployed, self.previous)) if is_live else "",
         )
-
-
-def release_title(release: Release) -> str:
-    """Name a release by its commit, if it has one."""
-    if release.commit is None:
-        return f"release {release.name}"
-    return f'"{release.commit.message[:QUOTE_LENGTH_MAX]}" ({release.commit.name[:7]})'
 
 
 def evidence_objection(regression: Regression) -> str:
