@@ -5,6 +5,7 @@ const { execFile } = require('node:child_process');
 const { EventEmitter, once } = require('node:events');
 const http = require('node:http');
 const net = require('node:net');
+const { PerformanceObserver, constants } = require('node:perf_hooks');
 const { test } = require('node:test');
 const { setTimeout: sleep } = require('node:timers/promises');
 const { record, stop } = require('../../ood/procmon/preload/profiler.cjs');
@@ -20,7 +21,9 @@ async function listen(t, server) {
 
 function get(port, path = '/') {
   return new Promise((resolve) => {
-    http.get({ host: '127.0.0.1', port, path, agent: false }, (response) => response.resume().on('end', resolve));
+    http.get({ host: '127.0.0.1', port, path, agent: false }, (response) =>
+      response.resume().on('end', resolve)
+    );
   });
 }
 
@@ -36,14 +39,25 @@ async function trace(t, handlers, pauseMsMax = 0) {
   await Promise.all(paths.map((path) => get(port, path)));
   stop();
   const recording = await recorded;
-  return { recording, ...Object.fromEntries(recording.requests.map((one) => [one.path.slice(1), one])) };
+  return {
+    recording,
+    ...Object.fromEntries(recording.requests.map((one) => [one.path.slice(1), one])),
+  };
 }
 
 const waits = (request) => request.waits.map(({ kind, peer, count }) => [kind, peer, count]);
 
 test('concurrent requests each get their own waits', async (t) => {
-  const api = await listen(t, http.createServer((_, response) => setTimeout(() => response.end(), MS)));
-  const echo = await listen(t, net.createServer((socket) => socket.on('data', () => setTimeout(() => socket.write('.'), MS / 10))));
+  const api = await listen(
+    t,
+    http.createServer((_, response) => setTimeout(() => response.end(), MS))
+  );
+  const echo = await listen(
+    t,
+    net.createServer((socket) =>
+      socket.on('data', () => setTimeout(() => socket.write('.'), MS / 10))
+    )
+  );
   const database = net.connect(echo, '127.0.0.1');
   t.after(() => database.destroy());
   const query = () => database.write('.') && once(database, 'data');
@@ -51,7 +65,8 @@ test('concurrent requests each get their own waits', async (t) => {
   const events = new EventEmitter();
   const found = await trace(t, {
     poll: () => once(events, 'news'),
-    stream: (response) => response.writeHead(200, { 'Content-Type': 'text/event-stream' }) && get(api),
+    stream: (response) =>
+      response.writeHead(200, { 'Content-Type': 'text/event-stream' }) && get(api),
     fetch: async () => (await fetch(`http://127.0.0.1:${api}/secret?secret`)).text(),
     http: () => get(api).then(() => events.emit('news')),
     child: () => once(execFile('sleep', [String(MS / 1000)]), 'exit'),
@@ -76,7 +91,7 @@ test('CPU time belongs to the request that uses it, and is a delay for the other
     victim: () => events.emit('arrived') && sleep(10),
     async spin() {
       await arrived;
-      for (const end = Date.now() + MS; Date.now() < end; );
+      for (const end = Date.now() + MS; Date.now() < end;);
     },
   };
   const { recording, spin, victim } = await trace(t, { spin: handlers.spin, ...handlers }, null);
@@ -85,6 +100,35 @@ test('CPU time belongs to the request that uses it, and is a delay for the other
   const ids = nodes.filter((node) => node.callFrame.functionName === 'spin').map((node) => node.id);
   const owners = recording.owners.filter((_, index) => ids.includes(samples[index]));
   assert.strictEqual(owners[owners.length >> 1], spin.id);
+});
+
+test('a loop that was optimized before the recording is named', async () => {
+  function hotLoop() {
+    let sum = 0;
+    const start = process.cpuUsage();
+    while (process.cpuUsage(start).user < 80_000) for (let i = 0; i < 1e5; i++) sum += Math.sqrt(i);
+    return sum;
+  }
+  hotLoop();
+  const recorded = record({ seconds: 60, pauseMsMax: null, routes: null });
+  let collected = false;
+  const observer = new PerformanceObserver((list) => {
+    collected ||= list
+      .getEntries()
+      .some(({ detail }) => detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR);
+  });
+  observer.observe({ type: 'gc' });
+  for (let tries = 0; !collected && tries < 500; tries++) await sleep(10);
+  observer.disconnect();
+  hotLoop();
+  stop();
+  const own = (await recorded).profile.nodes.filter(({ callFrame }) =>
+    callFrame.url.endsWith('profiler_test.cjs')
+  );
+  assert.strictEqual(
+    own.sort((a, b) => b.hitCount - a.hitCount)[0].callFrame.functionName,
+    'hotLoop'
+  );
 });
 
 test('a recording ends by itself, and omits a profile that would pause for too long', async (t) => {

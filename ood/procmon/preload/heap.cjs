@@ -124,18 +124,11 @@ function measure() {
   };
 }
 
-/** Have V8 begin an incremental collection within 20 s. Every other way to ask for one blocks the app throughout. */
 function collect() {
   if (isCollecting) return;
-  const { emitWarning } = process;
-  const done = () => (isCollecting = false);
-  process.emitWarning = () => {}; // keeps an ExperimentalWarning out of the app's log
-  try {
-    require('node:vm').measureMemory().then(done, done);
-    isCollecting = true;
-  } finally {
-    process.emitWarning = emitWarning;
-  }
+  const { collectGarbage } = require('./collect.cjs');
+  collectGarbage('default').then(() => (isCollecting = false));
+  isCollecting = true;
 }
 
 function startSampling() {

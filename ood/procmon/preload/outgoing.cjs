@@ -34,7 +34,12 @@ class Connection {
 
   /** @param {RoundTrip} trip */
   awaits(trip) {
-    return trip === this.trip && trip.bytesRead === this.socket.bytesRead && !this.socket.destroyed && !this.isHttp;
+    return (
+      trip === this.trip &&
+      trip.bytesRead === this.socket.bytesRead &&
+      !this.socket.destroyed &&
+      !this.isHttp
+    );
   }
 
   get silence() {
@@ -45,7 +50,8 @@ class Connection {
   send(sender) {
     if (this.trip === null || !this.awaits(this.trip) || this.trip.sender !== sender) {
       const sent = performance.now();
-      const busySince = this.trip !== null && this.silence < REUSE_MILLISECONDS ? this.trip.busySince : sent;
+      const busySince =
+        this.trip !== null && this.silence < REUSE_MILLISECONDS ? this.trip.busySince : sent;
       this.trip = { connection: this, sent, busySince, bytesRead: this.socket.bytesRead, sender };
       this.idleAtRead = Infinity;
     }
@@ -77,9 +83,16 @@ class Outgoing {
   }
 
   start() {
-    this.subscribe('undici:request:create', ({ request }) => this.beginCall(request, String(request.origin)));
-    this.subscribe('undici:client:sendHeaders', ({ socket }) => (this.connection(socket).isHttp = true));
-    this.subscribe('undici:request:headers', ({ request, response }) => this.responded(request, response));
+    this.subscribe('undici:request:create', ({ request }) =>
+      this.beginCall(request, String(request.origin))
+    );
+    this.subscribe(
+      'undici:client:sendHeaders',
+      ({ socket }) => (this.connection(socket).isHttp = true)
+    );
+    this.subscribe('undici:request:headers', ({ request, response }) =>
+      this.responded(request, response)
+    );
     this.subscribe('undici:request:trailers', ({ request }) => this.endCall(request));
     this.subscribe('undici:request:error', ({ request }) => this.endCall(request));
     this.subscribe('http.client.request.start', ({ request }) => {
@@ -93,8 +106,14 @@ class Outgoing {
       process.nextTick(guarded(() => response.complete && this.endCall(request)));
     });
     this.afterSocketMethod('connect', (socket, args) => {
-      const [options] = Array.isArray(args[0]) ? args[0] : /** @type {any} */ (net)._normalizeArgs(args);
-      this.send(socket, options.path || options.host || 'localhost', options.path ? 0 : Number(options.port));
+      const [options] = Array.isArray(args[0])
+        ? args[0]
+        : /** @type {any} */ (net)._normalizeArgs(args);
+      this.send(
+        socket,
+        options.path || options.host || 'localhost',
+        options.path ? 0 : Number(options.port)
+      );
     });
     this.afterSocketMethod('_writeGeneric', (socket) => {
       if (socket._httpMessage && !socket.server) this.connection(socket).isHttp = true;

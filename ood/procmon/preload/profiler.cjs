@@ -2,6 +2,7 @@
 /** Records CPU profiles and request traces. Each recording ends by its own timer, even if ood is gone. */
 const { performance } = require('perf_hooks');
 const { setTimeout, clearTimeout } = require('timers');
+const { collectGarbage } = require('./collect.cjs');
 
 const SAMPLE_MICROSECONDS = 5000;
 /** Starting the profiler walks the heap; this is the measured time for a heap of small objects. */
@@ -35,7 +36,10 @@ class Profiler {
 function expectedPauseMs() {
   const spaces = require('v8').getHeapSpaceStatistics();
   const walked = spaces.filter((space) => !/large_object|^new/.test(space.space_name));
-  return (walked.reduce((sum, space) => sum + space.space_used_size, 0) / 2 ** 20) * PAUSE_MILLISECONDS_PER_MB;
+  return (
+    (walked.reduce((sum, space) => sum + space.space_used_size, 0) / 2 ** 20) *
+    PAUSE_MILLISECONDS_PER_MB
+  );
 }
 
 /** @typedef {{seconds: number, pauseMsMax: number | null, routes: string[] | null}} Order */
@@ -46,12 +50,16 @@ function expectedPauseMs() {
  */
 async function measure({ seconds, pauseMsMax, routes }, ending) {
   const tracer = routes === null ? null : new (require('./tracer.cjs').Tracer)(routes, stop);
-  const mayProfile = process.features.inspector && (pauseMsMax === null || expectedPauseMs() < pauseMsMax);
+  const mayProfile =
+    process.features.inspector && (pauseMsMax === null || expectedPauseMs() < pauseMsMax);
   const profiler = mayProfile ? new Profiler() : null;
   const before = performance.eventLoopUtilization();
   const timer = setTimeout(stop, seconds * 1000).unref();
   let profile;
   try {
+    // The profiler doesn't know loops that were optimized earlier (on-stack replacement), and would credit their
+    // callers. A collection discards that code.
+    if (profiler !== null) collectGarbage('eager');
     tracer?.start();
     await ending;
   } finally {

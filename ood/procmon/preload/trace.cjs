@@ -140,7 +140,8 @@ class Trace {
    * @param {object} [operation] counts once, however many callbacks it has
    */
   credit(wait, ms, operation) {
-    if (ms * wait.count >= wait.ms || wait.site === null) wait.site = this.sites?.latest ?? wait.site;
+    if (ms * wait.count >= wait.ms || wait.site === null)
+      wait.site = this.sites?.latest ?? wait.site;
     wait.ms += ms;
     if (operation === undefined || operation === this.counted) return;
     this.counted = operation;
@@ -154,14 +155,17 @@ class Trace {
    */
   creditTrip(trip, from, until) {
     const { peer, port, socket } = trip.connection;
-    const [queued, sent] = [trip.busySince, trip.sent].map((time) => Math.min(Math.max(time, from), until));
+    const [queued, sent] = [trip.busySince, trip.sent].map((time) =>
+      Math.min(Math.max(time, from), until)
+    );
     const wait = this.wait('socket', peer, port, trip.sender !== this);
     this.idleMs += queued - from;
     if (sent > queued) this.credit(this.wait('pool', peer, port, true), sent - queued);
     this.credit(wait, until - sent, trip);
     const last = wait.spans.at(-1);
     const localPort = socket.localPort ?? 0;
-    if (last?.[0] === localPort && trip.sent - last[2] <= this.cpuMs + this.delayMs) last[2] = this.accounted;
+    if (last?.[0] === localPort && trip.sent - last[2] <= this.cpuMs + this.delayMs)
+      last[2] = this.accounted;
     else if (wait.spans.length < SPANS_MAX) wait.spans.push([localPort, trip.sent, this.accounted]);
   }
 

@@ -64,7 +64,7 @@ class Tracer {
     this.wakeup = { earliest: this.switched };
     this.outgoing = new Outgoing(
       () => this.stack.at(-1),
-      (trace) => this.settle(trace),
+      (trace) => this.settle(trace)
     );
   }
 
@@ -102,7 +102,7 @@ class Tracer {
     const budget = this.budgets.find(
       (route) =>
         route.segments.length === segments.length &&
-        route.segments.every((part, index) => part === segments[index] || /[:*]/.test(part)),
+        route.segments.every((part, index) => part === segments[index] || /[:*]/.test(part))
     );
     if (budget !== undefined) trace.sites = new CallSites(budget);
     this.open.set(context, trace);
@@ -166,7 +166,9 @@ class Tracer {
     const earliest = wasIdle ? this.switched : Math.max(this.wakeup.earliest, this.turns[0]);
     const connection = this.outgoing.connections.get(resource);
     this.idleTime = idleTime;
-    this.wakeup = connection ? { earliest, trip: connection.receive() } : { earliest, job: this.jobs.get(resource) };
+    this.wakeup = connection
+      ? { earliest, trip: connection.receive() }
+      : { earliest, job: this.jobs.get(resource) };
     if (this.background.ms >= NOTABLE_MILLISECONDS && this.stalls.length < REPORTED_MAX) {
       this.stalls.push(this.background);
     }
@@ -189,7 +191,8 @@ class Tracer {
   enter() {
     const trace = this.stack.at(-1);
     const { id } = trace ?? this.background;
-    if (id !== this.timeline.at(-1) && this.callbacks < CALLBACKS_MAX) this.timeline.push(this.switched, id);
+    if (id !== this.timeline.at(-1) && this.callbacks < CALLBACKS_MAX)
+      this.timeline.push(this.switched, id);
     trace?.resume(this.switched, this.wakeup);
   }
 
@@ -229,7 +232,11 @@ class Tracer {
  * @param {object} resource
  */
 function isContinuation(resource) {
-  return isPromise(resource) || resource instanceof AsyncResource || ('callback' in resource && 'args' in resource);
+  return (
+    isPromise(resource) ||
+    resource instanceof AsyncResource ||
+    ('callback' in resource && 'args' in resource)
+  );
 }
 
 module.exports = { Tracer };

@@ -101,9 +101,11 @@ def explain(seen: Observation) -> list[Finding]:
         for stats in suspects
         if (slow := _slow_requests(seen, stats, requests[stats.route]))
     ]
-    held_up = [stats.route for stats in suspects if _is_held_up(stats, requests[stats.route])]
+    explained = {finding.route for finding in routes}
+    others = (stats for stats in suspects if stats.route not in explained)
+    held_up = [stats.route for stats in others if _is_held_up(stats, requests[stats.route])]
     server = [*_server(seen, held_up)]
-    found = [*server, *routes, *_background(seen, routes)]
+    found = [*routes, *_background(seen, routes), *server]
     if server or any(line.kind == "cpu" for finding in found for line in finding.evidence):
         return found
     return [*found, *_saturation(seen, held_up)]
@@ -156,13 +158,13 @@ def _route(seen: Observation, stats: RouteStats, slow: Sequence[_Request]) -> Fi
         for credit in process.tree.credits({one.trace.id for one in slow if one.process is process})
     )
     computing = DiagnosisEvidence(kind="cpu", text=f"{cpu:.0%} of the time is spent running code")
-    parts = [(cpu, functions if functions and cpu > MAJORITY else [computing, *functions])]
+    parts = [(cpu, functions if functions and cpu > MAJORITY else [computing, *functions[:1]])]
     peers = defaultdict[tuple[str, object], list[tuple[ProcessTrace, Wait]]](list)
     for request in slow:
         for wait in request.waits:
             peers[wait.kind, wait.port or wait.peer].append((request.process, wait))
     shares = {key: sum(wait.ms for _, wait in waits) / total for key, waits in peers.items()}
-    for (kind, peer), share in shares.items():
+    for (kind, peer), share in sorted(shares.items(), key=lambda item: -item[1]):
         # The queries explain why their pool is exhausted, even if they are the smaller part.
         rank = max(share, shares.get(("pool", peer), 0))
         if rank >= evidence.NOTABLE_SHARE:
@@ -173,7 +175,7 @@ def _route(seen: Observation, stats: RouteStats, slow: Sequence[_Request]) -> Fi
     if parts[0][0] < MAJORITY and not any(kind == "pool" for kind, _ in peers):
         lines.insert(0, DiagnosisEvidence(kind="note", text="There is no single cause"))
     blocks = cpu > MAJORITY and median(request.cpu_ms for request in slow) >= BLOCKING_MS
-    ms = median(request.own_ms - request.cpu_ms + request.trace.cpu_ms for request in slow)
+    ms = median(request.trace.ms for request in slow)
     summary = _takes(stats, ms) + (", and delays all other requests." if blocks else ".")
     return Finding(stats.route, summary, tuple(lines), (stats.route,), blocks and not functions)
 
@@ -210,7 +212,7 @@ def _is_held_up(stats: RouteStats, requests: Sequence[_Request]) -> bool:
     on_loop = [
         request
         for request in requests
-        if request.trace.cpu_ms + request.trace.delay_ms > MAJORITY * request.own_ms
+        if request.trace.cpu_ms + request.trace.delay_ms > MAJORITY * request.trace.ms
     ]
     return len(on_loop) >= REQUESTS_MIN and (stats.p50_ms or 0) >= STALL_MS
 

@@ -77,6 +77,10 @@ class RequestTrace(msgspec.Struct, frozen=True, rename="camel"):
     idle_ms: Milliseconds = 0
     waits: Annotated[tuple[Wait, ...], Meta(max_length=WAITS_MAX)] = ()
 
+    @property
+    def ms(self) -> float:
+        return self.cpu_ms + self.delay_ms + self.idle_ms + sum(wait.ms for wait in self.waits)
+
 
 class Stall(msgspec.Struct, frozen=True):
     """A callback outside any traced request that has blocked the event loop."""
