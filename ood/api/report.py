@@ -43,6 +43,7 @@ SOURCES = (
     ReportSource("diagnostics", "/apps/{app}/diagnostics"),
     ReportSource("profile", "/apps/{app}/profile"),
     ReportSource("history", "/apps/{app}/history?hours=24"),
+    ReportSource("recentHistory", "/apps/{app}/history?hours=3"),
     ReportSource(
         "routes",
         "/apps/{app}/routes?seconds=3600",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -10,7 +11,7 @@ from treq.testing import StubTreq
 from zope.interface import implementer
 
 from ood.api.operations.diagnostics import DiagnosticsHandlers
-from ood.api.report import SOURCES
+from ood.api.report import SOURCES, report_template
 from ood.api.site import Api
 from ood.common.clock import to_rfc3339, wall_time
 from ood.diagnostics.merging import merge_diagnoses, merge_machines
@@ -23,7 +24,10 @@ from ood.model.monitoring.diagnostics import (
     DiagnosisEvidence,
     ErrorGroup,
 )
+from ood.model.monitoring.problems import Trouble
+from ood.problems.service import ProblemService
 from tests.cli.support import CliCase
+from tests.support.apps import nodes
 
 NOW, LONG_AGO = to_rfc3339(wall_time()), "2020-01-02T03:04:05.000Z"
 ERROR = ErrorGroup(
@@ -55,9 +59,12 @@ class FixedDiagnostics:
 
 
 class DiagnosticsCase(CliCase):
+    problems: ProblemService | None = None
+
     def serve(self, *diagnoses: Diagnosis, errors: tuple[ErrorGroup, ...] = ()) -> None:
         found = FixedDiagnostics(AppDiagnostics(diagnoses=diagnoses, errors=errors))
-        self.stub = StubTreq(Api(self.controller, self.token, diagnostics=found).root)
+        api = Api(self.controller, self.token, diagnostics=found, problems=self.problems)
+        self.stub = StubTreq(api.root)
 
     def why(self) -> str:
         return self.ood("why", "shop.example").out.replace("sudo ", "")
@@ -77,6 +84,18 @@ shop.example: no table
 No worker of shop.example has crashed.
 """
         self.assertEqual(self.why(), expected)
+
+    def test_problem_keeps_its_cause_unless_a_diagnosis_has_it(self) -> None:
+        app = "shop.example"
+        trouble = Trouble(kind="route", subject=app, apps=(app,), cause="Checkout fails.")
+        self.problems = ProblemService(Path(self.mktemp()), self.clock, self.events)
+        self.problems.add("routes", lambda: [trouble])
+        self.problems.startService()
+        self.serve(replace(FAILING, kind="leak"))
+        self.assertIn(trouble.cause, self.why())
+        self.serve(FAILING)
+        self.assertNotIn(trouble.cause, self.why())
+        self.assertIn(self.problems.unresolved()[0].id, self.why())
 
     def test_only_a_few_recent_errors_are_listed(self) -> None:
         self.serve(errors=(*[ERROR] * 7, replace(ERROR, last_seen=LONG_AGO)))
@@ -115,6 +134,19 @@ class ReportTests(DiagnosticsCase):
         data = json.loads(file.read_text("utf-8").split('json">')[1].split("<")[0])
         self.assertEqual(data["diagnostics"]["diagnoses"][0]["summary"], "</script><!--")
         self.assertIn("Not included: history", result.err)
+
+    def test_script_has_no_imports_or_clashing_names(self) -> None:
+        if not nodes():
+            self.skipTest("there is no node")
+        script = report_template().tail.split('"module">')[1].split("</script")[0]
+        self.assertNotRegex(script, r"(?m)^import |<!--")
+        command = [next(iter(nodes().values())), "--check", "--input-type=module"]
+        subprocess.run(command, input=script.encode(), check=True)
+
+    def test_directory_is_refused_as_the_file(self) -> None:
+        directory = Path(self.mktemp())
+        directory.mkdir()
+        self.assertIn("can't write", self.ood("report", "shop.example", "-o", str(directory)).err)
 
     def test_settings_and_clients_are_left_out(self) -> None:
         sources = {source.key: source for source in SOURCES}

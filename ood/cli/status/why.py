@@ -162,7 +162,7 @@ def _show_problems(
     ]
     for problem in shown:
         if is_diagnosed(problem, diagnostics):
-            problem["cause"] = f"See above for {problem['subject']} ({problem['kind']})."
+            problem["cause"] = f"See the diagnosis of {problem['subject']} above."
     show_problems(output, shown)
     if shown:
         output.say()

@@ -9,8 +9,10 @@ from treq.testing import StubTreq
 from ood.cluster.features.view.fanout import BACKOFF_SECONDS, RECONNECT_SECONDS
 from ood.model.death import DeathList, DeathReport
 from ood.model.monitoring.actions import COMMAND, Actor
+from ood.model.monitoring.diagnostics import AppDiagnostics
 from ood.model.status import LogLine
 from ood.traffic.routes.counts import Counts, bucket_of
+from tests.cli.test_diagnostics import FAILING, FixedDiagnostics
 from tests.support.seen import BASE, HEADERS, SeenCase, SeenMachine
 
 
@@ -146,6 +148,12 @@ class PastTests(SeenCase):
         machines = [one["machine"] for one in found["deaths"]]
         self.assertEqual(machines, ["server1", "server2", "server1"])
         self.assertEqual(found["pattern"], "server2: all at noon")
+
+    def test_diagnosis_of_another_machine_is_shown(self) -> None:
+        found = FixedDiagnostics(AppDiagnostics(diagnoses=(FAILING,)))
+        self.patch(self.two.api.diagnostics_handlers, "_diagnostics", found)
+        (diagnosis,) = self.ask(self.one, "/apps/shop/diagnostics")["diagnoses"]
+        self.assertEqual(diagnosis["machine"], "server2")
 
     def test_request_rates_from_all_machines_are_summed_per_timestamp(self) -> None:
         self.one.history.requests = {60: 1.0, 120: 2.0}

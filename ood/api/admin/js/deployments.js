@@ -12,7 +12,7 @@ import { badge, button, checkField, customCell, dialog, empty, grid, showError }
 import { isPending, verdictView } from "./verdict.js";
 
 /** No event announces the end of a dump in the background, or a verdict. */
-const IN_PROGRESS_RELOAD_MS = 2000;
+const IN_PROGRESS_RELOAD_MS = 2000, VERDICT_RELOAD_MS = 10_000;
 
 function confirmRollback(name, release, label, snapshots) {
   const fitting = snapshots.filter((item) => item.kind !== "manual" && !item.partial && (item.release || "cwd") === release);
@@ -63,7 +63,8 @@ export async function deploymentList(name) {
     rows = deploymentRows(builds ?? [], releases, snapshots);
     show(none, !rows.length);
     clearTimeout(timer);
-    if (snapshots.some(({ inProgress }) => inProgress) || builds?.some(({ verdict }) => isPending(verdict))) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
+    if (snapshots.some(({ inProgress }) => inProgress)) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
+    else if (builds?.some(({ verdict }) => isPending(verdict))) timer = setTimeout(load, VERDICT_RELOAD_MS);
     redraw();
   }
   const buttons = ({ time, build, release }) => [

@@ -12,6 +12,8 @@ import { verdictView } from './verdict.js';
 
 /** The API's responses, by the keys of SOURCES in report.py. Those that failed are `missing`. */
 const report = JSON.parse(document.getElementById('data')?.textContent ?? '');
+/** The length of `recentHistory`, which has a point for each minute. */
+const RECENT_HOURS = 3;
 
 function reportedDiagnoses() {
   const { enabled, diagnoses, errors } = report.diagnostics;
@@ -20,11 +22,12 @@ function reportedDiagnoses() {
 }
 
 function reportedCharts() {
-  const { history, builds, releases } = report;
+  const { history, recentHistory, builds, releases } = report;
   const until = Date.parse(report.time);
   const first = history.points[0]?.time ?? Infinity;
   const hours = Math.max(Math.ceil((until / 1000 - first) / 3600), 1);
-  const { range, series } = storedRange(hours, history, until);
+  const finest = (hours <= RECENT_HOURS && recentHistory) || history;
+  const { range, series } = storedRange(hours, finest, until);
   const marks = deploymentMarks(builds?.builds, releases?.releases);
   const charts = appCharts().map(({ node, update, kinds }) => {
     update({ ...range, marks, to: dateTime(until) }, ...kinds.map(series));

@@ -62,6 +62,7 @@ export async function crashList(root, name, hasErrorGroups) {
       text(pattern, description);
       if (deaths.length) deaths[0].newest = true;
       rows.update(deaths, (item) => `${item.time} ${item.machine} ${item.instance} ${item.log.length}`);
+      show(list, deaths.length);
       show(none, !deaths.length);
     } catch (problem) {
       showError(problem);
