@@ -100,7 +100,7 @@ class ReleaseTests(ClusterCase):
         one.ood("init", "shop", str(self.site), "--user", "nobody", "--domain", HOST)
         one.ood("config", "-a", "shop", "-s", "releaseWatch", "5s")
         one.ood("start", "shop")
-        self.assertTrue(two.api("/apps/shop")["autoRollback"])
+        self.assertTrue(two.json("config", "-a", "shop")["autoRollback"])
         visitors = self.visitors(two)
         self.write("second")
         self.assertIn("verdict: passed", one.ood("deploy", "shop", "--wait"))
