@@ -67,7 +67,7 @@ test('concurrent requests each get their own waits', async (t) => {
     poll: () => once(events, 'news'),
     stream: (response) =>
       response.writeHead(200, { 'Content-Type': 'text/event-stream' }) && get(api),
-    fetch: async () => (await fetch(`http://127.0.0.1:${api}/secret?secret`)).text(),
+    fetch: async () => (await fetch(`http://127.0.0.1:${api}/?secret`)).text(),
     http: () => get(api).then(() => events.emit('news')),
     child: () => once(execFile('sleep', [String(MS / 1000)]), 'exit'),
     async loop() {

@@ -46,8 +46,9 @@ class Trace {
    * @param {import('./context.cjs').Context} context
    * @param {import('http').ServerResponse} response
    * @param {number} id
+   * @param {import('./callsites.cjs').CallSites} sites
    */
-  constructor(context, response, id) {
+  constructor(context, response, id, sites) {
     this.context = context;
     this.response = response;
     this.id = id;
@@ -66,8 +67,7 @@ class Trace {
     this.sent = null;
     /** @type {object | null} the latest round trip or job that was counted */
     this.counted = null;
-    /** @type {import('./callsites.cjs').CallSites | null} */
-    this.sites = null;
+    this.sites = sites;
   }
 
   /**
@@ -127,7 +127,7 @@ class Trace {
       this.credit(this.wait(job.kind, job.name), until - from, job);
     } else if (until > from && sent?.connection.awaits(sent)) {
       this.creditTrip(sent, from, until);
-    } else if (this.sites?.pool) {
+    } else if (this.sites.pool) {
       this.credit(this.wait('pool', this.sites.pool), until - from);
     } else {
       this.idleMs += until - from;
@@ -141,7 +141,7 @@ class Trace {
    */
   credit(wait, ms, operation) {
     if (ms * wait.count >= wait.ms || wait.site === null)
-      wait.site = this.sites?.latest ?? wait.site;
+      wait.site = this.sites.latest ?? wait.site;
     wait.ms += ms;
     if (operation === undefined || operation === this.counted) return;
     this.counted = operation;
@@ -164,7 +164,7 @@ class Trace {
     this.credit(wait, until - sent, trip);
     const last = wait.spans.at(-1);
     const localPort = socket.localPort ?? 0;
-    if (last?.[0] === localPort && trip.sent - last[2] <= this.cpuMs + this.delayMs)
+    if (last && last[0] === localPort && trip.sent - last[2] <= this.cpuMs + this.delayMs)
       last[2] = this.accounted;
     else if (wait.spans.length < SPANS_MAX) wait.spans.push([localPort, trip.sent, this.accounted]);
   }

@@ -39,6 +39,7 @@ class Tracer {
    */
   constructor(routes, onFull) {
     this.budgets = routes.map((route) => ({ segments: route.split('/'), ms: STACKS_MILLISECONDS }));
+    this.otherBudget = { ms: STACKS_MILLISECONDS }; // a route may turn out to be slow only now
     this.onFull = onFull;
     /** @type {Map<Context | undefined, Trace>} */
     this.open = new Map();
@@ -97,14 +98,18 @@ class Tracer {
    */
   request(context, _request, response) {
     if (this.open.size >= REPORTED_MAX) return;
-    const trace = new Trace(context, response, ++this.ids);
     const segments = `${context.method} ${context.path}`.split('/');
     const budget = this.budgets.find(
       (route) =>
         route.segments.length === segments.length &&
         route.segments.every((part, index) => part === segments[index] || /[:*]/.test(part))
     );
-    if (budget !== undefined) trace.sites = new CallSites(budget);
+    const trace = new Trace(
+      context,
+      response,
+      ++this.ids,
+      new CallSites(budget ?? this.otherBudget)
+    );
     this.open.set(context, trace);
     this.charge();
     this.stack.splice(-1, 1, trace);
@@ -122,7 +127,7 @@ class Tracer {
     const trace = this.open.get(context);
     if (trace === undefined) return;
     if (type === 'PROMISE') {
-      if (trace.sites?.promiseCreated(id, trigger)) this.pooled.set(id, trace.sites);
+      if (trace.sites.promiseCreated(id, trigger)) this.pooled.set(id, trace.sites);
     } else if (!(resource instanceof AsyncResource)) {
       const kind = JOBS.find(([types]) => types.test(type))?.[1];
       const name = kind === 'thread' || kind === 'addon' ? type.replace(/REQUEST$/, '') : '';

@@ -40,7 +40,7 @@ def cpu_evidence(times: Iterable[tuple[Credit, float]]) -> list[DiagnosisEvidenc
     total = sum(function.ms for function in functions)
     if not total:
         return []
-    found = []
+    found: list[DiagnosisEvidence] = []
     for function in functions[:LINES_MAX]:
         location, share = function.location, function.ms / total
         name = location.function or "an anonymous function"
