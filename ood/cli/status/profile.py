@@ -35,7 +35,7 @@ async def profile_command(
 ) -> None:
     """Record where an app's busiest worker spends its CPU time, and save the profile.
 
-    Chrome's DevTools and VS Code open the file. The worker pauses once, for about a quarter of a
+    Chrome's DevTools and VS Code open the file. The worker pauses for about a quarter of a
     second per 100 MB of heap. See: ood help diagnostics
     """
     path = file or f"{app}-{wall_time().astimezone():%Y%m%d-%H%M%S}.cpuprofile"

@@ -3,7 +3,7 @@
 
 /**
  * Begin an incremental collection; `gc()` and the inspector would block the app throughout.
- * @param {'default' | 'eager'} execution within 20 s, or now
+ * @param {'default' | 'eager'} execution within 20 s, or now, which Node 20 may finish in one pause
  * @returns {Promise<void>} fulfilled when it is over
  */
 function collectGarbage(execution) {

@@ -7,6 +7,8 @@ const { collectGarbage } = require('./collect.cjs');
 const SAMPLE_MICROSECONDS = 5000;
 /** Starting the profiler walks the heap; this is the measured time for a heap of small objects. */
 const PAUSE_MILLISECONDS_PER_MB = 2.5;
+/** It also visits all compiled functions; this is the time for those of Next.js. */
+const PAUSE_MILLISECONDS_FOR_CODE = 100;
 
 /** @type {{end: () => void, ended: Promise<unknown>} | null} */
 let recording = null;
@@ -36,10 +38,8 @@ class Profiler {
 function expectedPauseMs() {
   const spaces = require('v8').getHeapSpaceStatistics();
   const walked = spaces.filter((space) => !/large_object|^new/.test(space.space_name));
-  return (
-    (walked.reduce((sum, space) => sum + space.space_used_size, 0) / 2 ** 20) *
-    PAUSE_MILLISECONDS_PER_MB
-  );
+  const megabytes = walked.reduce((sum, space) => sum + space.space_used_size, 0) / 2 ** 20;
+  return PAUSE_MILLISECONDS_FOR_CODE + megabytes * PAUSE_MILLISECONDS_PER_MB;
 }
 
 /** @typedef {{seconds: number, pauseMsMax: number | null, routes: string[] | null}} Order */
