@@ -38,8 +38,9 @@ class DiagnosticsService(MultiService):
     def add(self, source: SourceT) -> SourceT:
         """Register a monitor. If it is a service without a parent, it becomes a child."""
         self._sources.append(source)
-        if isinstance(source, Service) and source.parent is None:
-            source.setServiceParent(self)  # type: ignore[no-untyped-call]
+        service: object = source
+        if isinstance(service, Service) and service.parent is None:
+            service.setServiceParent(self)  # type: ignore[no-untyped-call]
         return source
 
     def is_enabled(self, name: str) -> bool:
