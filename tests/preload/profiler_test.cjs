@@ -139,3 +139,14 @@ test('a recording ends by itself, and omits a profile that would pause for too l
   assert.strictEqual(profile, undefined);
   assert.deepStrictEqual(Object.getOwnPropertyDescriptors(net.Socket.prototype), before);
 });
+
+test('a stack overflow that the app catches does not end a traced process', async () => {
+  // In a process of its own, because the test runner has async hooks, too.
+  const script = `
+    require(process.argv[1]).follow({});
+    const recurse = async () => await recurse();
+    recurse().catch(() => (process.exitCode = 42));`;
+  const context = require.resolve('../../ood/procmon/preload/context.cjs');
+  const [status] = await once(execFile(process.execPath, ['-e', script, context]), 'exit');
+  assert.strictEqual(status, 42);
+});

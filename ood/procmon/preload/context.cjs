@@ -2,6 +2,8 @@
 /** Tells for which request code is running. The hooks slow every promise down, so use them only briefly. */
 const { createHook, executionAsyncResource } = require('async_hooks');
 const { channel } = require('diagnostics_channel');
+const { setImmediate } = require('timers');
+const { promiseHooks } = require('v8');
 const { pathOf } = require('./flight.cjs');
 
 /** @typedef {import('http').IncomingMessage} Request */
@@ -15,6 +17,13 @@ const { pathOf } = require('./flight.cjs');
  * @property {(id: number) => void} [resolved] a promise has settled
  */
 
+/** As arguments, these take 128 KB of the stack: more than a recursion needs between two checks. */
+const STACK_RESERVE = new Array(16384).fill(0);
+const PROMISES_PER_CHECK = 32;
+
+let promises = 0;
+/** @type {Function | null} */
+let stopChecking = null;
 const kContext = Symbol('ood.context');
 const requests = channel('http.server.request.start');
 /** @type {Set<Observer>} */
@@ -86,6 +95,35 @@ const hook = createHook({
   }),
 });
 
+function enableHooks() {
+  stopChecking?.();
+  hook.enable();
+  stopChecking = promiseHooks.onInit(checkStack);
+}
+
+function disableHooks() {
+  stopChecking?.();
+  stopChecking = null;
+  hook.disable();
+}
+
+/**
+ * Suspend the hooks if the stack is nearly full. Before Node 20.20, 22.22 and 24.13, an overflow inside a hook ends the
+ * process even if the app would catch it.
+ */
+function checkStack() {
+  if (++promises % PROMISES_PER_CHECK !== 0) return;
+  try {
+    Reflect.apply(Function.prototype, null, STACK_RESERVE);
+  } catch {
+    disableHooks();
+    // Enabling any hook makes Node drop its unused ones now, rather than in a microtask.
+    const empty = createHook({ after() {} }).enable();
+    empty.disable();
+    setImmediate(() => observers.size > 0 && enableHooks());
+  }
+}
+
 const onRequest = guarded((/** @type {any} */ { request, response }) => {
   const context = new Context(request, response);
   assign(executionAsyncResource(), context);
@@ -98,13 +136,13 @@ const onRequest = guarded((/** @type {any} */ { request, response }) => {
  */
 function follow(observer) {
   if (observers.size === 0) {
-    hook.enable();
+    enableHooks();
     requests.subscribe(onRequest);
   }
   observers.add(observer);
   return () => {
     if (!observers.delete(observer) || observers.size > 0) return;
-    hook.disable();
+    disableHooks();
     requests.unsubscribe(onRequest);
   };
 }

@@ -84,6 +84,7 @@ class Tracer {
   }
 
   turn() {
+    this.stack = this.stack.slice(-1); // callbacks may have ended while the hooks were suspended
     this.turns = [this.turns[1], performance.now()];
     if (this.callbacks >= CALLBACKS_MAX || this.requests.length >= REPORTED_MAX) this.onFull();
     for (const trace of this.open.values()) {
