@@ -13,11 +13,10 @@ from functools import cache
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+import msgspec
 from twisted.internet.address import IPv4Address
 from twisted.python.failure import Failure
 
-import msgspec
-from ood.api.report import FILES, report_template
 from ood.api.browser import session_cookie_of, set_cookie
 from ood.api.responses import (
     MethodNotAllowedError,
@@ -32,6 +31,7 @@ from ood.api.sessions import Sessions, SessionSecrets
 from ood.api.settingslayout import settings_layout
 from ood.api.types import UI_PATH
 from ood.api.users import UserStore
+from ood.common.html_report import FILES, report_template
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
 from ood.net.socketowners import connected_user

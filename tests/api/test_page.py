@@ -12,7 +12,7 @@ from treq.testing import RequestTraversalAgent
 from twisted.web.http_headers import Headers
 
 from ood.api.adminpage import POLICY, TYPES, Assets
-from ood.api.report import FILES
+from ood.common.html_report import FILES
 from ood.events.bus import KINDS
 from tests.api.support import BASE, Answer, ApiCase
 

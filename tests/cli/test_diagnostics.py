@@ -11,9 +11,9 @@ from treq.testing import StubTreq
 from zope.interface import implementer
 
 from ood.api.operations.diagnostics import DiagnosticsHandlers
-from ood.api.report import SOURCES, report_template
 from ood.api.site import Api
 from ood.common.clock import to_rfc3339, wall_time
+from ood.common.html_report import SOURCES, report_template
 from ood.diagnostics.merging import merge_diagnoses, merge_machines
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.model.death import DeathList

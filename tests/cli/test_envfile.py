@@ -8,8 +8,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.api.report import FILES
 from ood.cli.settings.env_file import read_env_file
+from ood.common.html_report import FILES
 from ood.errors import InvalidError
 from ood.text.dotenv import format_dotenv
 from tests.support.apps import every_node

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import click
 
-from ood.api.report import report_template
 from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request, segment
@@ -13,6 +12,7 @@ from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.common.clock import to_rfc3339, wall_time
+from ood.common.html_report import report_template
 
 
 @command("report", "ood report shop.example", "ood report shop.example -o shop.html")

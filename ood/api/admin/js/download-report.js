@@ -1,4 +1,4 @@
-// Fills in the template of ood/api/report.py, as `ood report` does.
+// Fills in the template of ood/common/html_report.py, as `ood report` does.
 
 import { request } from './api.js';
 import { saveFile } from './dom.js';

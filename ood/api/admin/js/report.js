@@ -1,4 +1,4 @@
-// The script of a report, which ood/api/report.py inlines together with its imports.
+// The script of a report, which ood/common/html_report.py inlines together with its imports.
 
 import { appCharts, deploymentMarks, storedRange } from './app-charts.js';
 import { deploymentRows } from './deployment-rows.js';
@@ -10,7 +10,7 @@ import { profileSections } from './profile.js';
 import { empty, factRows } from './ui.js';
 import { verdictView } from './verdict.js';
 
-/** The API's responses, by the keys of SOURCES in report.py. Those that failed are `missing`. */
+/** The API's responses, by the keys of SOURCES in that file. Those that failed are `missing`. */
 const report = JSON.parse(document.getElementById('data')?.textContent ?? '');
 /** The length of `recentHistory`, which has a point for each minute. */
 const RECENT_HOURS = 3;

@@ -15,7 +15,7 @@ from typing import Any
 
 import msgspec
 
-FILES = Path(__file__).parent / "admin"
+FILES = Path(__file__).parents[1] / "api/admin"
 """The web interface's files."""
 _IMPORT = re.compile(r"""^import \{[^}]*\} from ["'](.+)["'];$""", re.MULTILINE)
 
