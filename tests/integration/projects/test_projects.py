@@ -88,7 +88,7 @@ PROJECTS: Mapping[str, Project] = {
     "cloudcmd": Project(300, {"/": "cloudcmd"}, "@18.8.11"),
     "uptime-kuma": Project(180, {"/setup-database": "Uptime Kuma"}, "@2.0.0-dev.0"),
     "ghost": Project(200, {"/": "Ghost"}, "@6.65.0"),
-    "directus": Project(200, {"/admin/login": "Directus"}, "@12.4.1"),
+    "directus": Project(200, {"/admin/login": "Directus"}, "@12.4.0"),
 }
 
 FRONT_ENDS = {"front-and-api": "projects/vite", "sveltekit-and-api": "projects/sveltekit"}
