@@ -46,7 +46,7 @@ class DiagnosticsSubsystem:
         self.profiles = Profiles(
             subsystems.store, subsystems.runtime.monitor, self.locations, deferToThread
         )
-        self.service.add(make_slowness_monitor(subsystems, self.profiles))
+        self.slowness = self.service.add(make_slowness_monitor(subsystems, self.profiles))
         self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
         releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
         self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}

@@ -10,6 +10,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.common.paths import DATABASES_DIRECTORY
 from ood.composition.assembly import Subsystems
+from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.model.monitoring.problems import ProblemSource
 from ood.model.monitoring.resources import MachineUsage
 from ood.problems.sources.databases import DatabaseProbe
@@ -34,7 +35,7 @@ class MonitoringSubsystem:
     :ivar sources: by name. Problem IDs are derived from these names, so they must not change.
     """
 
-    def __init__(self, subsystems: Subsystems) -> None:
+    def __init__(self, subsystems: Subsystems, diagnostics: DiagnosticsSubsystem) -> None:
         self._subsystems = subsystems
         reactor, clock, store, problems = (
             subsystems.reactor,
@@ -79,6 +80,7 @@ class MonitoringSubsystem:
                 problems,
                 fatal_requests=fatalities,
                 home_pages=subsystems.records.home_pages,
+                failing_routes=diagnostics.errors.summary,
             ),
             "the sites' tables": ReadinessProbe(
                 clock,
@@ -92,7 +94,9 @@ class MonitoringSubsystem:
                 store, subsystems.runtime.analyzer.of, subsystems.controller.machines.leads
             ),
             "the sites' health": HealthPathProbe(clock, store, asker, problems),
-            "the workers' event loops": partial(stuck_worker_troubles, programs),
+            "the workers' event loops": partial(
+                stuck_worker_troubles, programs, diagnostics.slowness.is_computing
+            ),
             "redirects": subsystems.network.loops,
             "deployments": subsystems.control.interruptions,
             "the database servers": servers,

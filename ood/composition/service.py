@@ -144,8 +144,8 @@ def make_service(subsystems: Subsystems) -> OodService:
         first=first,
         last=last,
     )
-    monitoring = MonitoringSubsystem(subsystems)
     diagnostics = DiagnosticsSubsystem(subsystems)
+    monitoring = MonitoringSubsystem(subsystems, diagnostics)
     add_problem_sources(
         subsystems, diagnostics.first_sources | monitoring.sources | diagnostics.sources
     )

@@ -22,6 +22,7 @@ from ood.diagnostics.slowness.core.messages import (
 )
 from ood.diagnostics.slowness.core.observation import Contention, Observation, ProcessTrace
 from ood.diagnostics.slowness.core.schedule import TraceSchedule, expects_stall
+from ood.diagnostics.slowness.core.unanswered import unanswered_routes
 from ood.model.monitoring.diagnostics import DiagnosisEvidence, RouteStats
 
 ROUTE = "GET /a"
@@ -149,3 +150,14 @@ class LedgerTests(SynchronousTestCase):
         self.ledger.rename(lambda _: "GET /:name")
         self.ledger.review([], ["GET /:name"], 5, "")
         self.assertEqual(self.ledger.entries(), [])
+
+
+class UnansweredTests(SynchronousTestCase):
+    def test_only_a_route_that_answers_none_of_several_requests_is_reported(self) -> None:
+        waiting = [(route, 2e5) for route in ("GET /job", *["GET /hang", "GET /poll"] * 3)]
+        history = [
+            RouteStats(route="GET /hang", requests=2, abandoned=2),
+            RouteStats(route="GET /poll", requests=1),
+        ]
+        found = unanswered_routes(waiting, history)
+        self.assertEqual([finding.route for finding in found], ["GET /hang"])

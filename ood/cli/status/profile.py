@@ -63,5 +63,6 @@ def _show(output: Output, app: str, profile: responses.CpuProfile) -> None:
             function["callee"],
         )
         for function in profile["functions"]
+        if round(100 * function["ms"] / profile["busyMs"])
     ]
     output.table(("cpu", "function", "location", "mostly in"), rows, ("cpu",))

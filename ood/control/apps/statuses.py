@@ -12,10 +12,11 @@ import msgspec
 
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339
+from ood.control.databases.log_errors import masked_excerpt
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
-from ood.model.death import DeathList
+from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.remarks import NO_PASSWORD
@@ -123,14 +124,20 @@ class AppStatuses:
     @deferred
     async def diagnose(self, name: str) -> DeathList:
         deaths = self.deaths(name)
+        masked = tuple(self._masked(name, death) for death in deaths.deaths)
         needs, symptoms = await self._readiness.check_with_components(name)
         last = {} if needs else await self._readiness.last_errors(name)
         return msgspec.structs.replace(
             deaths,
+            deaths=masked,
             needs=tuple(needs),
             symptoms=tuple(chain(*last.values(), map(str, symptoms))),
             last_errors=tuple(last.get(name, ())),
         )
+
+    def _masked(self, name: str, death: DeathReport) -> DeathReport:
+        error, *log = (masked_excerpt(self._deps, name, line) for line in (death.error, *death.log))
+        return msgspec.structs.replace(death, error=error, log=tuple(log))
 
     def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:
         """Return the HTTPS addresses with certificates that browsers trust."""

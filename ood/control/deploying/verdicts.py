@@ -133,10 +133,14 @@ async def wait_for_verdict(
             break
         verdict = builds.verdict(name, build.name)
     if verdict is not None and verdict.state == "regressed":
-        raise RegressionError(verdict.summary, Remedy("for details", join(("ood", "why", name))))
+        remedies = [Remedy("for details", join(("ood", "why", name)))]
+        if verdict.rollback != "done":
+            remedies.append(Remedy("to go back", join(("ood", "rollback", name))))
+        error = RegressionError(f"release {release} is worse than the previous one", remedies)
+        raise error.with_details(verdict.summary)
     if verdict is None or verdict.state in {"watching", "interrupted"}:
         raise NoVerdictError(
             f"release {release} was deployed, but the wait ended without a verdict",
             Remedy("to check", join(("ood", "releases", name))),
-        )
+        ).with_details(verdict.summary if verdict else "")
     progress.note(f"verdict: {verdict.state}. {verdict.summary}")

@@ -198,7 +198,7 @@ _REASONS = (
         r"|Couldn't find (any versions for|package) ",
         "a package, or this version of it, is not in the registry",
         (
-            "correct its name or version in the source code, then repeat the command",
+            "correct its name or version, then repeat the command",
             "deploy another version of the app, which may not need it",
         ),
         detail="its name is in the lines above",

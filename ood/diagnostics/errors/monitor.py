@@ -103,6 +103,11 @@ class ErrorMonitor(BackgroundService):
         current = (route for route, failing in state.failing.items() if failing.is_current)
         return [self._diagnose(app, state, route) for route in current]
 
+    def summary(self, app: str) -> str:
+        """Describe an app's failing routes for an alert; empty if there are none."""
+        found = self.diagnoses(app)
+        return _describe_routes(found[0], [other.route for other in found[1:]]) if found else ""
+
     def troubles(self) -> Iterator[Trouble]:
         """Yield one trouble for each app with failing routes, which are its ``codes``."""
         for name, state in self._apps.items():
@@ -204,9 +209,8 @@ class ErrorMonitor(BackgroundService):
             route for route, one in state.failing.items() if one.is_problem and one.is_current
         ]
         if routes:
-            state.cause = _describe_problem(
-                name, self._diagnose(name, state, routes[0]), routes[1:]
-            )
+            worst = self._diagnose(name, state, routes[0])
+            state.cause = f"On {name}, {_describe_routes(worst, routes[1:])}"
 
     def _diagnose(self, name: str, state: _AppState, route: str) -> Diagnosis:
         failing, culprit = state.failing[route], self._culprit(name, state, route)
@@ -275,8 +279,8 @@ def _describe_deployment(release: Release) -> str:
     return f"{title} was deployed{day} at {time:%H:%M}"
 
 
-def _describe_problem(name: str, diagnosis: Diagnosis, others: Sequence[str]) -> str:
-    sentences = [f"On {name}, {diagnosis.summary}"]
+def _describe_routes(diagnosis: Diagnosis, others: Sequence[str]) -> str:
+    sentences = [diagnosis.summary]
     for evidence in diagnosis.evidence[:1]:
         place = evidence.location
         text = f"{evidence.text} ({place.file}:{place.line})" if place else evidence.text

@@ -16,6 +16,7 @@ from ood.diagnostics.slowness.core import schedule
 from ood.diagnostics.slowness.core.findings import Finding, explain
 from ood.diagnostics.slowness.core.ledger import FindingLedger
 from ood.diagnostics.slowness.core.schedule import EVENT_LOOP, TraceSchedule
+from ood.diagnostics.slowness.core.unanswered import HISTORY_SECONDS, unanswered_routes
 from ood.diagnostics.slowness.tracing import AppTracer, warm_strain
 from ood.diagnostics.workers import node_processes, serving_workers
 from ood.interfaces import IStore
@@ -76,7 +77,24 @@ class SlownessMonitor(BackgroundService):
 
     def diagnoses(self, app: str) -> Sequence[Diagnosis]:
         entries = self._apps[app].ledger.entries() if app in self._apps else ()
-        return [self._diagnosis(app, entry.finding, entry.time) for entry in entries]
+        traced = [self._diagnosis(app, entry.finding, entry.time) for entry in entries]
+        explained = {diagnosis.route for diagnosis in traced}
+        others = (finding for finding in self._unanswered(app) if finding.route not in explained)
+        return [*traced, *(self._diagnosis(app, finding, _stamp()) for finding in others)]
+
+    def is_computing(self, app: str) -> bool:
+        """Whether the app's CPU time is known to go into requests."""
+        routes = (diagnosis for diagnosis in self.diagnoses(app) if diagnosis.route)
+        return any(line.kind == "cpu" for route in routes for line in route.evidence)
+
+    def _unanswered(self, app: str) -> list[Finding]:
+        waiting = [
+            (self._routes.route_of(app, method, path), age)
+            for process in node_processes(self._monitor, app)
+            for method, path, age in process.endpoint.stats.unanswered
+        ]
+        history = self._routes.recent(app, HISTORY_SECONDS) if waiting else ()
+        return list(unanswered_routes(waiting, history))
 
     def _diagnosis(self, app: str, finding: Finding, time: str) -> Diagnosis:
         return Diagnosis(

@@ -13,6 +13,8 @@ from ood.text.truncation import TRUNCATION_MARK
 HIDDEN = "***"
 SECRET_CHARACTERS_MIN = 4
 """Masking shorter values would garble every line."""
+QUERY_STRING = re.compile(r"(?<=[\w/]\?)[^\s'\".][^\s'\"]*")
+"""The query of a URL in a text; not JavaScript's ``?.``."""
 _WORDS = r"pass|pwd|secret|token|key|auth|credential|salt|cookie|session|signature|private"
 _SHORT_WORDS = r"pin|psk|otp|code|seed|pepper|login|creds?"
 """These count only as whole words of a name, unlike in ``MAPPING``."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 from shlex import quote
@@ -96,7 +96,10 @@ class _Suspect:
 
 
 class HttpErrorProbe(PeriodicProbe):
-    """Reports apps whose visitors keep getting server errors or no response."""
+    """Reports apps whose visitors keep getting server errors or no response.
+
+    :param failing_routes: returns sentences about an app's failing routes; empty if there are none.
+    """
 
     def __init__(
         self,
@@ -108,6 +111,7 @@ class HttpErrorProbe(PeriodicProbe):
         *,
         fatal_requests: FatalRequestCounter,
         home_pages: HomePageHistory,
+        failing_routes: Callable[[str], str],
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._store, self._traffic, self._requester, self._problems = (
@@ -117,6 +121,7 @@ class HttpErrorProbe(PeriodicProbe):
             problems,
         )
         self._fatal_requests, self._home_pages = fatal_requests, home_pages
+        self._failing_routes = failing_routes
         self._now = problems.clock.seconds
         self._checks: ConcurrentChecks[str, bool | None] = ConcurrentChecks(clock, self._background)
         self._counted: dict[str, ResponseCounts] = {}
@@ -290,12 +295,14 @@ class HttpErrorProbe(PeriodicProbe):
                 cause += MAYBE_A_BOT
             cause += HOME_FAILS if home_fails else ""
             cause += f" Also check the log of {join_names(behind)}." if behind else ""
+            routes = "" if suspect.death or home_fails else self._failing_routes(name)
+            cause += f" {routes}" if routes else ""
             yield Trouble(
                 kind=KIND,
                 subject=name,
                 cause=cause,
                 codes=(HOME_PAGE_DOWN,) if home_fails else (),
-                command=f"ood {'why' if suspect.death else 'log'} {quote(name)}",
+                command=f"ood {'why' if suspect.death or routes else 'log'} {quote(name)}",
                 apps=(name,),
                 behind=behind,
                 relation=TroubleRelation.SYMPTOM,

@@ -29,18 +29,23 @@ REQUESTS_PER_SECOND = 5.0
 """With more requests than these, a busy worker is merely loaded."""
 
 
-def stuck_worker_troubles(apps: Callable[[], Iterable[NodeApp]]) -> list[Trouble]:
-    """Report apps with a worker whose event loop is blocked, or busy without requests."""
-    return list(filter(None, map(_trouble, apps())))
+def stuck_worker_troubles(
+    apps: Callable[[], Iterable[NodeApp]], is_computing: Callable[[str], bool] = lambda _: False
+) -> list[Trouble]:
+    """Report apps with a worker whose event loop is blocked, or busy without requests.
+
+    :param is_computing: whether an app is known to be busy with a few expensive requests.
+    """
+    return list(filter(None, (_trouble(app, is_computing) for app in apps())))
 
 
-def _trouble(app: NodeApp) -> Trouble | None:
+def _trouble(app: NodeApp, is_computing: Callable[[str], bool]) -> Trouble | None:
     if not app.settings.hang_timeout or app.settings.inspectors:
         return None
     online = [slot.worker for slot in app.slots.values() if slot.worker and slot.is_online]
     blocked = list(filter(is_blocked, online))
     stuck = blocked or list(filter(_is_busy, online))
-    if not stuck:
+    if not stuck or (not blocked and is_computing(app.name)):
         return None
     numbers = join_names([str(worker.instance) for worker in stuck])
     which = f"Worker {numbers} of {app.name} is stuck" if len(stuck) == 1 else ""

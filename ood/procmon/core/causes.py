@@ -41,6 +41,7 @@ LOGGED = re.compile(
 )
 """An exception that the app logged itself, after some text of its own."""
 LEVEL = re.compile(
+    r"(?!\{\"level\":[1-4]\d,)"
     r"(?:.*[\s\[(|])?(?:(?:ERROR|FATAL)[\])|:]*|(?:[Ee]rror|[Ff]atal)[\])]*:)\s+(?P<message>\S.+)"
     r"|\{.*\"level\":(?:[56]0|\"(?:error|fatal)\").*\"(?:msg|message)\":\"(?P<text>[^\"]+)\".*"
 )

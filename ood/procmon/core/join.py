@@ -140,6 +140,7 @@ class ProcessStats(msgspec.Struct, frozen=True, rename="camel"):
     piped: RouteStats = RouteStats()
     sessions: tuple[Count, Count] = (0, 0)
     slow: Annotated[tuple[SlowRequest, ...], Meta(max_length=SLOW_REQUESTS_MAX)] = ()
+    unanswered: Annotated[tuple[SlowRequest, ...], Meta(max_length=SLOW_REQUESTS_MAX)] = ()
     failed: Annotated[tuple[FailedRequests, ...], Meta(max_length=FAILED_MAX)] = ()
 
 

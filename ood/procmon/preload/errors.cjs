@@ -101,6 +101,16 @@ function rejections(promises) {
   return stacks;
 }
 
+/**
+ * Mask the words of an error's message that are values of the request's query.
+ * @param {string} stack
+ * @param {string} url
+ */
+function withoutQueryValues(stack, url) {
+  const values = new Set(new URLSearchParams(url.split('?')[1]).values());
+  return stack.replace(/ {4}at .*|[\p{L}\d_-]{3,}/gu, (word) => (values.has(word) ? '***' : word));
+}
+
 function currentStack() {
   const limit = Error.stackTraceLimit;
   Error.stackTraceLimit = ORIGIN_FRAMES;
@@ -198,6 +208,7 @@ class Capture {
       (one) => one.taken < REQUESTS_PER_ROUTE && one.pattern.test(`${method} ${path}`)
     );
     if (!route) return;
+    const url = String(request.url);
     /** @type {Findings} */
     const found = { reported: [], thrown: [], promises: [], origin: '' };
     const withExceptions = route.wantsExceptions;
@@ -213,7 +224,7 @@ class Capture {
         method,
         path,
         status: Number(response.statusCode),
-        errors,
+        errors: errors.map((stack) => withoutQueryValues(stack, url)),
         origin: found.origin,
         withExceptions,
       };

@@ -12,6 +12,8 @@ const { httpSockets } = require('./internals.cjs');
 
 /** Requests older than this are listed in `stats`. */
 const SLOW_MILLISECONDS = 1000;
+/** Long polls end sooner, so that no proxy cuts them off. */
+const UNANSWERED_MILLISECONDS = 150000;
 /** Maximum number of requests in `stats`, and in a crash report. */
 const MAX_SLOW = 8;
 const MAX_REPORTED = 32;
@@ -67,12 +69,19 @@ class FlightRecorder {
     return slow.sort((a, b) => b[2] - a[2]).slice(0, MAX_SLOW);
   }
 
-  all() {
+  /** Return some of the requests that have waited very long for a response to begin. `slow` is from `slow()`. */
+  unanswered(slow) {
+    if (slow[0][2] <= UNANSWERED_MILLISECONDS) return undefined;
+    const waiting = this.all((response) => response.req.complete && !response.headersSent);
+    return waiting.filter((entry) => entry[2] > UNANSWERED_MILLISECONDS).slice(0, MAX_SLOW);
+  }
+
+  all(isWanted = () => true) {
     const found = [];
     const now = performance.now();
     for (const socket of httpSockets(this.servers.open)) {
       const response = socket._httpMessage;
-      if (!response || !response.req) continue;
+      if (!response || !response.req || !isWanted(response)) continue;
       const age = Math.round(now - this.requests.since(socket));
       found.push([methodOf(response.req), pathOf(this.requests.target(response)), age]);
     }

@@ -127,7 +127,7 @@ class Stats {
     const numbers = { ...counts, inFlight, connections, handed: handed.numbers(), piped: piped.numbers() };
     if (sessions.foreign > 0) numbers.sessions = [sessions.own, sessions.foreign];
     const slow = this.flight.slow();
-    return slow.length > 0 ? { ...numbers, slow } : numbers;
+    return slow.length > 0 ? { ...numbers, slow, unanswered: this.flight.unanswered(slow) } : numbers;
   }
 }
 

@@ -98,6 +98,7 @@ class GroupTests(SynchronousTestCase):
         self.add("Error: no product 9a", line=8, release="2")
         (group,) = self.groups.records
         self.assertEqual((group.count, group.first_release), (3, "1"))
+        self.assertEqual(group.message, "Error: no product ***")
         self.assertEqual(group.location, CodeLocation(file="a.js", line=8))
 
     def test_other_place_or_name_is_another_error(self) -> None:

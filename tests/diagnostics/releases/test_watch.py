@@ -4,7 +4,6 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
-from ood.traffic.routes.samples import RequestSample
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 
@@ -20,6 +19,7 @@ from ood.model.deployment.release import DeployOrder
 from ood.model.monitoring.problems import TroubleRelation
 from ood.snapshots.core.losses import TableStats
 from ood.snapshots.loss_detection.detector import LossWatch
+from ood.traffic.routes.samples import RequestSample
 from ood.traffic.routes.statistics import RouteStatistics
 from tests.control.test_controller import ControllerCase
 

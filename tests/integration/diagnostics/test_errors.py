@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from itertools import count
 
 from tests.integration.alerts.watched import OVER, WatchedTests
@@ -95,6 +96,33 @@ class ErrorTests(WatchedTests):
             r"/logged/:id fails.* was deployed.*\n +TypeError.* src/cart.ts:10\n.*ood rollback shop"
         )
         self.assertRegex(why, r"/silent/:id fails: \d+ of \d+ requests\.")
+
+    def test_alert_for_many_errors_names_the_route_but_no_value_of_its_query(self) -> None:
+        self.service.add_script("shop", SHOP.replace("${process.env.API_KEY}", "sesame"))
+
+        def browse() -> None:
+            for path in ("/silent?code=sesame", "/"):
+                self.visit("shop", path)
+
+        def is_named() -> bool:
+            browse()
+            return any("Error: no ***" in problem["cause"] for problem in self.problems())
+
+        self.told("GET /silent fails", "ood why shop", meanwhile=browse)
+        wait_until(is_named, "the problem has the error")
+
+    def test_crash_is_shown_without_secrets_and_query_strings(self) -> None:
+        script = """require('http').createServer(({ url }, response) => {
+          if (url !== '/') throw new Error(`${process.env.API_KEY} failed for ${url}`);
+          response.end();
+        }).listen(process.env.PORT);"""
+        self.service.add_script("shop", script, "--env", "API_KEY=swordfish")
+        with suppress(OSError):
+            self.visit("shop", "/mail?to=ann")
+        wait_until(lambda: "last lines" in self.service.run("why", "shop").stdout, "it has crashed")
+        why = self.service.run("why", "shop").stdout
+        self.assertIn("*** failed for /mail?***", why)
+        self.assertNotRegex(why, "swordfish|to=ann")
 
     def test_rejection_is_found_without_the_debugger(self) -> None:
         self.service.add_script(

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import msgspec
 
-from ood.diagnostics.errors.core.messages import are_alike, without_ids
+from ood.diagnostics.errors.core.messages import are_alike, without_differences, without_ids
 from ood.diagnostics.errors.core.stacks import CAUSED_BY
 from ood.model.monitoring.diagnostics import CodeLocation
 
@@ -69,7 +69,7 @@ class ErrorGroups:
             self.records.remove(group)
         self.records.append(group)
         if CAUSED_BY in message or CAUSED_BY not in group.message:  # Express logs no cause
-            group.message = message
+            group.message = without_differences(message, group.message)
         group.location, group.last_seen, group.last_release = location, time, release
         if route:
             group.captured += count

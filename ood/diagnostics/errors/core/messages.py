@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from functools import lru_cache
+from itertools import zip_longest
 
 from ood.diagnostics.errors.core.stacks import CAUSED_BY
-from ood.notify.core.secrets import HIDDEN
+from ood.notify.core.secrets import HIDDEN, QUERY_STRING
 from ood.text.truncation import truncate
 from ood.traffic.routes.segments import without_tokens
 
@@ -28,7 +29,7 @@ _BEFORE_NAME = re.compile(
 """Words after which quoted text is a name in the code or schema, rather than a value."""
 _CALL = re.compile(r"[\w$.]+\(\)")
 _DATA = re.compile(
-    r"(?<=[\w/]\?)[^\s'\"]+"  # a query string
+    rf"{QUERY_STRING.pattern}"
     r"|\{.*\}|\{.+|(?<=\)=\().*(?=\))"  # an object; the values of a key in PostgreSQL
     r"|(?<=\w=)[^\s'\",;)]+"
     r"|(?<=Unexpected token ).*(?= is not valid JSON)"
@@ -69,6 +70,13 @@ def _unless_name(quoted: re.Match[str]) -> str:
 def without_ids(text: str) -> str:
     """Reduce a message or a bundle's name to what stays the same in all occurrences."""
     return _ID.sub("#", text.partition(CAUSED_BY)[0])
+
+
+def without_differences(message: str, earlier: str) -> str:
+    """Mask the words that differ from an earlier occurrence of the error: they are values."""
+    own, mark, cause = message.partition(CAUSED_BY)
+    pairs = zip_longest(own.split(), earlier.partition(CAUSED_BY)[0].split())
+    return " ".join(new if new == old else HIDDEN for new, old in pairs if new) + mark + cause
 
 
 def are_alike(first: str, second: str) -> bool:

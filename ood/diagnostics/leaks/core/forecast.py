@@ -18,6 +18,8 @@ FULL_SHARE = 0.7
 """A worker that ends above this share of a limit has probably reached it since the last reading."""
 RESTART_SHARE = 0.7
 """Suggested ``maxMemoryRestart`` as a share of the fatal size: leaves time for the replacement."""
+RESTART_GROWTH_BYTES = 512 << 20
+"""The suggestion lets a worker grow by at most this much, so that other apps keep their memory."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -73,9 +75,10 @@ def forecast(
         ends.append(((limits.restart - limits.rss) / rate, event, False))
     seconds, event, is_fatal = min(ends)
     lasted = max(leak.seconds for leak in leaks.values())
+    restart = min(RESTART_SHARE * (limits.rss + rate * seconds), limits.rss + RESTART_GROWTH_BYTES)
     return Forecast(
         seconds,
         f"At this rate, {event} in about {rough_duration(seconds)}",
-        RESTART_SHARE * (limits.rss + rate * seconds) if is_fatal else None,
+        restart if is_fatal else None,
         is_near=is_fatal and seconds <= min(ALERT_SECONDS, EXTRAPOLATION_MAX * lasted),
     )
