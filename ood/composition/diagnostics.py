@@ -48,7 +48,9 @@ class DiagnosticsSubsystem:
         )
         self.slowness = self.service.add(make_slowness_monitor(subsystems, self.profiles))
         self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
-        releases = self.service.add(make_release_monitor(subsystems, self.release_traffic))
+        releases = self.service.add(
+            make_release_monitor(subsystems, self.release_traffic, self.slowness)
+        )
         self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
 
 

@@ -132,11 +132,11 @@ async def wait_for_verdict(
         except CancelledError:
             break
         verdict = builds.verdict(name, build.name)
-    if verdict is not None and verdict.state == "regressed":
+    if verdict is not None and verdict.state in {"regressed", "failing"}:
         remedies = [Remedy("for details", join(("ood", "why", name)))]
         if verdict.rollback != "done":
             remedies.append(Remedy("to go back", join(("ood", "rollback", name))))
-        error = RegressionError(f"release {release} is worse than the previous one", remedies)
+        error = RegressionError(f"{name} got worse after release {release} was deployed", remedies)
         raise error.with_details(verdict.summary)
     if verdict is None or verdict.state in {"watching", "interrupted"}:
         raise NoVerdictError(

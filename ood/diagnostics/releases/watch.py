@@ -33,7 +33,7 @@ from ood.text.durations import rough_duration
 
 LOOK_SECONDS = 5.0
 """Interval between comparisons; visitors get errors meanwhile."""
-FAILURES = frozenset({"crash", "errors", "spin"})
+FAILURES = frozenset({"crash", "errors", "route", "spin"})
 """Kinds of problems with which no release passes: a dead worker's requests aren't counted."""
 
 
@@ -43,6 +43,7 @@ class WatchDependencies:
 
     :ivar clock: the monitoring clock.
     :ivar problems: returns those of an app.
+    :ivar unanswered: describes each route of an app whose requests wait without an end.
     """
 
     clock: IReactorTime
@@ -52,6 +53,7 @@ class WatchDependencies:
     traffic: ReleaseTraffic
     rollback: AutoRollback
     problems: Callable[[str], Sequence[Problem]]
+    unanswered: Callable[[str], Sequence[str]]
 
 
 class ReleaseWatch:
@@ -143,8 +145,13 @@ class ReleaseWatch:
     def _conclude(self) -> None:
         verdict = closing_verdict(self._comparisons.values())
         problems = (problem for app in self._comparisons for problem in self._deps.problems(app))
-        if failure := next((problem for problem in problems if problem.kind in FAILURES), None):
-            self._end("inconclusive", f"The app has a problem: {failure.cause}")
+        failures = [problem for problem in problems if problem.kind in FAILURES]
+        new = [problem.cause for problem in failures if problem.since >= self._since]
+        new += (text for app in self._comparisons for text in self._deps.unanswered(app))
+        if new:
+            self._end("failing", new[0])
+        elif failures:
+            self._end("inconclusive", f"The app already had a problem: {failures[0].cause}")
         elif missing := self._missing():
             self._end("inconclusive", f"{verdict.summary} However, {missing}.")
         else:

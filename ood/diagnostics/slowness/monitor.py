@@ -79,7 +79,7 @@ class SlownessMonitor(BackgroundService):
         entries = self._apps[app].ledger.entries() if app in self._apps else ()
         traced = [self._diagnosis(app, entry.finding, entry.time) for entry in entries]
         explained = {diagnosis.route for diagnosis in traced}
-        others = (finding for finding in self._unanswered(app) if finding.route not in explained)
+        others = (finding for finding in self.unanswered(app) if finding.route not in explained)
         return [*traced, *(self._diagnosis(app, finding, _stamp()) for finding in others)]
 
     def is_computing(self, app: str) -> bool:
@@ -87,13 +87,16 @@ class SlownessMonitor(BackgroundService):
         routes = (diagnosis for diagnosis in self.diagnoses(app) if diagnosis.route)
         return any(line.kind == "cpu" for route in routes for line in route.evidence)
 
-    def _unanswered(self, app: str) -> list[Finding]:
+    def unanswered(self, app: str) -> list[Finding]:
+        """Return the routes of the current release that never respond."""
         waiting = [
             (self._routes.route_of(app, method, path), age)
             for process in node_processes(self._monitor, app)
             for method, path, age in process.endpoint.stats.unanswered
         ]
-        history = self._routes.recent(app, HISTORY_SECONDS) if waiting else ()
+        if not waiting or app not in self._apps:
+            return []
+        history = self._routes.recent(app, HISTORY_SECONDS, self._apps[app].release)
         return list(unanswered_routes(waiting, history))
 
     def _diagnosis(self, app: str, finding: Finding, time: str) -> Diagnosis:

@@ -6,14 +6,15 @@ from typing import Literal
 
 import msgspec
 
-VerdictState = Literal["watching", "passed", "regressed", "inconclusive", "interrupted"]
+VerdictState = Literal["watching", "passed", "regressed", "failing", "inconclusive", "interrupted"]
 RollbackState = Literal["none", "running", "done", "withheld", "failed"]
 
 
 class ReleaseVerdict(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """How a deployment's release compares with the previous one.
 
-    :ivar state: ``inconclusive`` as with too little traffic; ``interrupted`` if it ended early.
+    :ivar state: ``inconclusive`` as with too little traffic; ``interrupted`` if it ended early;
+        ``failing`` if the app has begun to fail, but no comparison ties that to the release.
     :ivar summary: sentences for people: what was measured, and what became of the rollback.
     :ivar rollback: the automatic rollback; ``none`` without a regression.
     """

@@ -115,3 +115,14 @@ class SimulationTests(SynchronousTestCase):
         _, verdict = update(1, 2, {"GET /coupons": (1, 5)})
         self.assertEqual(verdict.state, "inconclusive")
         self.assertIn("GET /coupons", verdict.summary)
+
+    def test_route_that_has_become_as_slow_as_a_long_poll_does_not_pass(self):
+        self.assertEqual(update(1, 2, {CHECKOUT: (0, 30_000)})[1].state, "inconclusive")
+
+    def test_route_whose_clients_now_give_up_has_regressed(self):
+        comparison, found = ReleaseComparison(), []
+        before = merge_routes([RouteStats(route=CHECKOUT, requests=50, p50_ms=3, p95_ms=9)])
+        for n in range(0, 150, STEP_SECONDS):
+            after = RouteStats(route=CHECKOUT, requests=n, abandoned=n, seconds=15 * n, p50_ms=15e3)
+            found += comparison.update(n, before, {CHECKOUT: after})
+        self.assertEqual({regression.symptom for regression in found}, {"slow"})

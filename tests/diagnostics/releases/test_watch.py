@@ -29,7 +29,7 @@ APP = "example.com"
 class WatchTests(ControllerCase):
     def setUp(self):
         super().setUp()
-        self.clock, self.steps = Clock(), []
+        self.clock, self.steps, self.unanswered = Clock(), [], []
         self.tables = TableStats({"orders": 5, "migrations": 1}, {("orders", "id"): "int"})
         self.databases = Databases(self.directory / "databases.json", self.directory, dict)
         self.routes = self.make_statistics()
@@ -62,6 +62,7 @@ class WatchTests(ControllerCase):
             traffic=self.traffic,
             rollback=self.controller.make_auto_rollback(ActionLog(self.directory / "actions")),
             problems=lambda _: (),
+            unanswered=lambda _: self.unanswered,
         )
         self.watcher = ReleaseMonitor(deps, self.directory / "builds")
         self.controller.deployments.switched = self.watcher.watch
@@ -105,6 +106,13 @@ class WatchTests(ControllerCase):
         self.successResultOf(waiting)
         self.assertEqual((self.verdict().state, self.clock.getDelayedCalls()), ("passed", []))
 
+    def test_route_that_never_responds_fails_the_wait(self):
+        waiting = self.deploy(wait=True)
+        self.unanswered.append("GET /cart doesn't respond.")
+        self.visit(200, 305)
+        self.failureResultOf(waiting, RegressionError)
+        self.assertEqual(self.verdict().state, "failing")
+
     def test_release_without_traffic_is_inconclusive(self):
         self.deploy()
         self.clock.advance(300)
@@ -114,7 +122,7 @@ class WatchTests(ControllerCase):
         waiting = self.deploy(wait=True)
         self.tables = self.tables._replace(rows={"orders": 9, "migrations": 1})
         self.visit(500)
-        self.assertIn("rolled back", self.failureResultOf(waiting, RegressionError).value.message)
+        self.assertIn("rolled back", self.failureResultOf(waiting, RegressionError).value.hint)
         self.assertEqual(self.app().release, self.good)
         self.restart_service()
         self.visit(200, 300)

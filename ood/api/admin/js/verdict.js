@@ -8,6 +8,7 @@ const VERDICT_BADGES = {
   watching: 'pending',
   passed: 'good',
   regressed: 'troubled',
+  failing: 'troubled',
   inconclusive: 'stopped',
   interrupted: 'stopped',
 };

@@ -37,7 +37,9 @@ REQUESTS_MIN = 20
 SLOW_MS = 300.0
 """Visitors don't notice a response that is faster."""
 LONG_POLL_MS = 10_000.0
-"""A route whose usual response takes longer is probably waiting on purpose."""
+"""A route whose usual response takes longer is probably waiting on purpose, unless its clients
+give up.
+"""
 
 
 class Regression(msgspec.Struct, frozen=True, kw_only=True):
@@ -163,6 +165,15 @@ class ReleaseComparison:
         known = {route for route, stats in self._before.items() if _is_mostly_unserved(stats)}
         return [self._after[route] for route in sorted(suspects | (unserved - known))]
 
+    def waiting(self) -> list[RouteStats]:
+        """Return the routes that have become as slow as long polls, which they may be."""
+        return [
+            stats
+            for route, stats in self._after.items()
+            if route in self._before
+            and (stats.p50_ms or 0) >= max(LONG_POLL_MS, _slow_ms(self._before[route]))
+        ]
+
     @property
     def compared_requests(self) -> int:
         """The new release's requests for routes that the previous one has served, too."""
@@ -211,7 +222,10 @@ def _since(earlier: RouteStats, total: RouteStats) -> RouteStats:
     requests = max(total.requests - earlier.requests, 0)
     errors = min(max(total.errors - earlier.errors, 0), requests)
     seconds = total.seconds - earlier.seconds
-    return msgspec.structs.replace(total, requests=requests, errors=errors, seconds=seconds)
+    abandoned = max(total.abandoned - earlier.abandoned, 0)
+    return msgspec.structs.replace(
+        total, requests=requests, errors=errors, abandoned=abandoned, seconds=seconds
+    )
 
 
 def _failing_share(before: RouteStats) -> float:
@@ -255,4 +269,5 @@ def _is_slow(before: RouteStats, sample: RouteStats) -> bool:
     if before.errors + before.client_errors > before.requests / 2:  # refusing is fast
         return False
     usual_ms = min(sample.p50_ms or 0, 1000 * sample.seconds / sample.requests)
-    return _slow_ms(before) <= usual_ms < LONG_POLL_MS
+    hangs = sample.abandoned > sample.requests / 2 and not _is_mostly_unserved(before)
+    return usual_ms >= _slow_ms(before) and (usual_ms < LONG_POLL_MS or hangs)

@@ -123,6 +123,11 @@ def closing_verdict(comparisons: Collection[ReleaseComparison]) -> ReleaseVerdic
             f"{worst.route} failed or didn't respond in {worst.errors + worst.abandoned} of "
             f"{worst.requests} requests, but ood can't tell whether the release is the cause."
         )
+    elif waiting := [stats for comparison in comparisons for stats in comparison.waiting()]:
+        summary = (
+            f"{waiting[0].route} now takes {waiting[0].p50_ms or 0:,.0f} ms, which is only normal "
+            "for a long poll."
+        )
     elif requests < REQUESTS_MIN:
         summary = (
             f"Too little traffic: {requests} of the {REQUESTS_MIN} requests needed, on routes "
