@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
-from contextlib import suppress
 from itertools import count
 
 from tests.integration.alerts.watched import OVER, WatchedTests
@@ -117,7 +117,7 @@ class ErrorTests(WatchedTests):
           response.end();
         }).listen(process.env.PORT);"""
         self.service.add_script("shop", script, "--env", "API_KEY=swordfish")
-        with suppress(OSError):
+        with contextlib.suppress(OSError):
             self.visit("shop", "/mail?to=ann")
         wait_until(lambda: "last lines" in self.service.run("why", "shop").stdout, "it has crashed")
         why = self.service.run("why", "shop").stdout
