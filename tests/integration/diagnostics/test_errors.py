@@ -101,14 +101,14 @@ class ErrorTests(WatchedTests):
         self.service.add_script("shop", SHOP.replace("${process.env.API_KEY}", "sesame"))
 
         def browse() -> None:
-            for path in ("/silent?code=sesame", "/"):
+            for path in ("/silent/1?code=sesame", "/"):
                 self.visit("shop", path)
 
         def is_named() -> bool:
             browse()
             return any("Error: no ***" in problem["cause"] for problem in self.problems())
 
-        self.told("GET /silent fails", "ood why shop", meanwhile=browse)
+        self.told("GET /silent/:id fails", "ood why shop", meanwhile=browse)
         wait_until(is_named, "the problem has the error")
 
     def test_crash_is_shown_without_secrets_and_query_strings(self) -> None:
