@@ -15,6 +15,7 @@ from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordFile
 from ood.control.deploying.verdicts import Switch
+from ood.diagnostics.releases.core.comparison import is_mostly_unserved
 from ood.diagnostics.releases.core.findings import Finding
 from ood.diagnostics.releases.traffic import TrafficQuery
 from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies
@@ -143,5 +144,6 @@ class ReleaseMonitor(BackgroundService):
         if finding.rollback == "done":
             is_fresh = self._deps.clock.seconds() - self._reported_at[name] < EXPLAINS_SECONDS
             return TroubleRelation.CAUSE if is_fresh else TroubleRelation.NONE
-        is_failing = finding.regression.symptom == "errors"
+        regression = finding.regression
+        is_failing = regression.symptom == "errors" or is_mostly_unserved(regression.after)
         return TroubleRelation.SYMPTOM if is_failing else TroubleRelation.NONE

@@ -160,9 +160,9 @@ class ReleaseComparison:
         unserved = {
             route
             for route, stats in self._after.items()
-            if _is_mostly_unserved(stats) and (_clients(stats) or stats.abandoned >= ERRORS_MIN)
+            if is_mostly_unserved(stats) and (_clients(stats) or stats.abandoned >= ERRORS_MIN)
         }
-        known = {route for route, stats in self._before.items() if _is_mostly_unserved(stats)}
+        known = {route for route, stats in self._before.items() if is_mostly_unserved(stats)}
         return [self._after[route] for route in sorted(suspects | (unserved - known))]
 
     def waiting(self) -> list[RouteStats]:
@@ -213,7 +213,8 @@ def _clients(stats: RouteStats) -> int:
     return stats.failed_clients - stats.failed_scanners
 
 
-def _is_mostly_unserved(stats: RouteStats) -> bool:
+def is_mostly_unserved(stats: RouteStats) -> bool:
+    """Whether most of a route's requests failed, or their clients gave up."""
     return stats.errors + stats.abandoned > stats.requests / 2
 
 
@@ -269,5 +270,5 @@ def _is_slow(before: RouteStats, sample: RouteStats) -> bool:
     if before.errors + before.client_errors > before.requests / 2:  # refusing is fast
         return False
     usual_ms = min(sample.p50_ms or 0, 1000 * sample.seconds / sample.requests)
-    hangs = sample.abandoned > sample.requests / 2 and not _is_mostly_unserved(before)
+    hangs = sample.abandoned > sample.requests / 2 and not is_mostly_unserved(before)
     return usual_ms >= _slow_ms(before) and (usual_ms < LONG_POLL_MS or hangs)
