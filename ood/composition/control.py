@@ -111,7 +111,7 @@ class ControlSubsystem:
                     state.intrusions.findings,
                     partial(interrupted_rotation_findings, network.secrets),
                 ),
-                mask_secrets=state.masker.masked,
+                secrets=state.masker.secrets,
                 problems=records.problems.of_app,
                 building=state.intrusions.during_build,
                 watch_tables=LossDetector(

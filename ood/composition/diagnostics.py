@@ -57,7 +57,7 @@ class DiagnosticsSubsystem:
 def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> ErrorMonitor:
     store, runtime, records = subsystems.store, subsystems.runtime, subsystems.records
     directory = subsystems.base.home.path / ERRORS_DIRECTORY
-    recorder = ErrorRecorder(directory, store, locations, subsystems.state.masker.masked)
+    recorder = ErrorRecorder(directory, store, locations, subsystems.state.masker.secrets)
     runtime.context.watch_output = recorder.watch_output
     processes = partial(node_processes, runtime.monitor)
     capturer = ErrorCapturer(processes, records.routes, recorder, locations)

@@ -69,7 +69,7 @@ class Dependencies:
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar audits: scans apps for vulnerable packages.
     :ivar findings: each returns security findings about an app, from memory.
-    :ivar mask_secrets: returns a text without an app's secrets.
+    :ivar secrets: returns the strings to mask in an app's output.
     :ivar problems: returns the problems that affect an app.
     :ivar facts: returns the result of an app's source analysis.
     :ivar watch_tables: ``watch_tables(name, app, exact)`` counts an app's rows, to detect losses.
@@ -108,7 +108,7 @@ class Dependencies:
     overlap_objection: Callable[[str, App], str]
     audits: IAudits
     findings: Sequence[Callable[[str], Iterable[SecurityFinding]]]
-    mask_secrets: Callable[[str, str], str]
+    secrets: Callable[[str], set[str]]
     problems: Callable[[str], tuple[Problem, ...]]
     facts: Callable[[str, App], Awaitable[Facts]]
     watch_tables: Callable[[str, App, bool], Awaitable[LossWatch]]

@@ -103,7 +103,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         overlap_objection=lambda *_: "",
         audits=Unused(),
         findings=(),
-        mask_secrets=lambda _, text: text,
+        secrets=lambda _: set(),
         problems=lambda _: (),
         facts=lambda *_: succeed(Facts()),
         watch_tables=lambda *_: succeed(LossWatch()),

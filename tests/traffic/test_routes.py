@@ -249,7 +249,8 @@ class StorageTests(RoutesCase):
         self.clock.pump([60, DAY - 120])
         report = self.report(2 * DAY)
         self.assertEqual((report.requests, report.clients), (1, ()))
-        self.assertFalse(b"192.0.2.1" in self.stop())
+        files = self.path.parent.iterdir()
+        self.assertEqual([file for file in files if b"192.0.2.1" in file.read_bytes()], [])
 
     def test_a_new_app_inherits_nothing_from_a_deleted_one(self) -> None:
         self.get("/", times=5)

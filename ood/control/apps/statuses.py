@@ -12,7 +12,6 @@ import msgspec
 
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339
-from ood.control.databases.log_errors import masked_excerpt
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
@@ -22,6 +21,7 @@ from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.remarks import NO_PASSWORD
 from ood.model.schema import changed_settings
 from ood.model.status import Advice, AppCertificate, AppStatus
+from ood.notify.core.secrets import mask_excerpt
 from ood.system.command import depends_on
 
 UNSAVED = (
@@ -124,7 +124,8 @@ class AppStatuses:
     @deferred
     async def diagnose(self, name: str) -> DeathList:
         deaths = self.deaths(name)
-        masked = tuple(self._masked(name, death) for death in deaths.deaths)
+        secrets = self._deps.secrets(name)
+        masked = tuple(_masked(death, secrets) for death in deaths.deaths)
         needs, symptoms = await self._readiness.check_with_components(name)
         last = {} if needs else await self._readiness.last_errors(name)
         return msgspec.structs.replace(
@@ -135,10 +136,6 @@ class AppStatuses:
             last_errors=tuple(last.get(name, ())),
         )
 
-    def _masked(self, name: str, death: DeathReport) -> DeathReport:
-        error, *log = (masked_excerpt(self._deps, name, line) for line in (death.error, *death.log))
-        return msgspec.structs.replace(death, error=error, log=tuple(log))
-
     def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:
         """Return the HTTPS addresses with certificates that browsers trust."""
         settings = changed_settings(self._store.document.settings, self._deps.overrides)
@@ -148,6 +145,11 @@ class AppStatuses:
         suffix = "" if port == HTTPS_PORT else f":{port}"
         hosts = [host for host in certificate.names if not host.startswith("*")]
         return [f"https://{host}{suffix}" for host in hosts if host not in app.redirects]
+
+
+def _masked(death: DeathReport, secrets: set[str]) -> DeathReport:
+    error, *log = (mask_excerpt(line, secrets) for line in (death.error, *death.log))
+    return msgspec.structs.replace(death, error=error, log=tuple(log))
 
 
 def _missing_parent_warning(document: Document, name: str) -> Iterator[str]:

@@ -14,7 +14,7 @@ from ood.model.data.engines import MONGODB, PORTS, SQL
 from ood.model.data.tables import has_own_tables
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.notify.core.secrets import HIDDEN, QUERY_STRING
+from ood.notify.core.secrets import mask_excerpt
 from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
 from ood.procmon.core.missing_schema import schema_still_lacks
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
@@ -45,11 +45,6 @@ async def logged_error_warnings(deps: Dependencies, name: str) -> list[str]:
     return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
 
 
-def masked_excerpt(deps: Dependencies, name: str, text: str) -> str:
-    """Return text from an app's log without its secrets and visitors' query strings."""
-    return QUERY_STRING.sub(HIDDEN, deps.mask_secrets(name, text))
-
-
 async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
     """Quote the last error that an app's current workers have logged, unless ood can explain it."""
     placed, first_start = _running(deps, name), deps.first_start
@@ -57,7 +52,7 @@ async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
         return []
     log = await first_start.workers_log(name, deps.apps.find(name))
     error = last_error(log) if first_start.logged_cause(name, placed, log) is None else ""
-    error = masked_excerpt(deps, name, error)
+    error = error and mask_excerpt(error, deps.secrets(name))
     return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
 
 

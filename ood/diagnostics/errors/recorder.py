@@ -15,6 +15,7 @@ from ood.diagnostics.errors.core.stacks import CAUSED_BY, FRAME_MARK, StackTrace
 from ood.diagnostics.locations import LocationResolver, own_location
 from ood.interfaces import IStore
 from ood.model.document import App, Document
+from ood.notify.core.secrets import mask
 
 PARSED_CHARACTERS_MAX = 256 << 10
 """Output with stack traces to parse for an app between two checks: about 200 errors in 20 ms."""
@@ -33,7 +34,7 @@ class _Pending:
 class ErrorRecorder:
     """Keeps the error groups of all apps, in a file for each.
 
-    :param mask_secrets: returns a text without an app's secrets.
+    :param secrets: returns the strings to mask in an app's output.
     :ivar pending: the apps that have logged errors since :meth:`group_logged`.
     """
 
@@ -42,10 +43,10 @@ class ErrorRecorder:
         directory: Path,
         store: IStore,
         locations: LocationResolver,
-        mask_secrets: Callable[[str, str], str],
+        secrets: Callable[[str], set[str]],
     ) -> None:
         self._directory, self._store = directory, store
-        self._locations, self._mask_secrets = locations, mask_secrets
+        self._locations, self._secrets = locations, secrets
         self.pending: dict[str, _Pending] = {}
         self._groups: dict[str, ErrorGroups] = {}
         self._names = set(store.document.apps)
@@ -101,8 +102,9 @@ class ErrorRecorder:
             }
             found = [*own.values()] if own else fullest_last[-1:]
         groups, time, added = self.of(name), to_rfc3339(wall_time()), []
+        secrets = self._secrets(name)
         for (trace, count), place in found:
-            text = scrub_message(self._mask_secrets(name, trace.message))
+            text = scrub_message(mask(trace.message, secrets))
             added.append(
                 groups.add(text, place, release=release, time=time, count=count, route=route)
             )

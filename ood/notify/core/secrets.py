@@ -74,6 +74,11 @@ def mask(text: str, secrets: Iterable[str]) -> str:
     return _LABELLED.sub(rf"\1{HIDDEN}", text)
 
 
+def mask_excerpt(text: str, secrets: Iterable[str]) -> str:
+    """Mask secrets and visitors' query strings in text from an app's log."""
+    return QUERY_STRING.sub(HIDDEN, mask(text, secrets))
+
+
 def _without_beginnings(text: str, secret: str) -> str:
     beginning = secret[:SECRET_CHARACTERS_MIN]
     at = text.find(beginning) if TRUNCATION_MARK in text else -1

@@ -86,6 +86,7 @@ class RouteHistory:
             statistics.deleted -= deleted
             if is_due:
                 self._expired_quarter = minute // QUARTER
+                await self._file.write(_truncate_log)
 
     def _take(self) -> Iterator[tuple[str, TrafficTables, SavedRoutes]]:
         for app, routes in [*self._statistics.apps.items()]:
@@ -147,6 +148,11 @@ def _forget(database: Connection, apps: Iterable[str]) -> None:
     for app in apps:
         database.execute("DELETE FROM route_counts WHERE app = ?", (app,))
         database.execute("DELETE FROM route_state WHERE app = ?", (app,))
+
+
+def _truncate_log(database: Connection) -> None:
+    """Empty the write-ahead log, which would keep expired addresses."""
+    database.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
 
 
 def _expire(database: Connection, now: int, apps: Collection[str]) -> None:

@@ -19,7 +19,8 @@ _PART = re.compile(r"|[A-Z]?[a-z]+(?:[A-Z][a-z]+)*[A-Z]{0,4}\d{0,2}|[a-z]?\d{1,2
 """Such as ``users``, ``getByID``, ``oauth2`` or ``2fa``."""
 _IMPROBABLE = re.compile(r"[a-z]{24}|[b-df-hj-np-tv-xz]{7}|(?:[A-Z][a-z]){3}[A-Z]|\d\D+\d")
 _PRECEDES_PRIVATE = re.compile(
-    r"(?:^|[-_])(?:token|reset|verify|confirm|activate|invite|unsubscribe|magic|search)(?:$|[-_])"
+    r"(?:^|[-_])(?:token|reset|verify|confirm|activate|invite|unsubscribe|magic|search)"
+    r"(?:$|[-_A-Z])"
 )
 _NAMESPACES = frozenset(("api", "rest", "rpc", "trpc", "admin", "auth"))
 

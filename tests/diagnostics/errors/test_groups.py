@@ -78,6 +78,8 @@ class MessageTests(SynchronousTestCase):
             ("GET /reset/%s failed", "aXk3Lq9z"),
             ("no user %s", "ann@example.com"),
             ("blocked %s", "203.0.113.9"),
+            ("too many requests from %s:51234", "203.0.113.9"),
+            ("blocked ip_%s", "203.0.113.9"),
             ("blocked %s", "2001:db8::9"),
             ("a %s b", "\x1b"),
         ):

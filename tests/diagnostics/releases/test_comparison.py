@@ -126,3 +126,11 @@ class SimulationTests(SynchronousTestCase):
             after = RouteStats(route=CHECKOUT, requests=n, abandoned=n, seconds=15 * n, p50_ms=15e3)
             found += comparison.update(n, before, {CHECKOUT: after})
         self.assertEqual({regression.symptom for regression in found}, {"slow"})
+
+    def test_route_that_now_serves_nobody_does_not_pass_whoever_has_asked(self):
+        before = {CHECKOUT: RouteStats(route=CHECKOUT, requests=50)}
+        for counts in ({"client_errors": 60}, {"errors": 60}):
+            comparison = ReleaseComparison()
+            after = RouteStats(route=CHECKOUT, requests=60, **counts)
+            comparison.update(0, before, {CHECKOUT: after})
+            self.assertIn("didn't serve 60 of 60", closing_verdict([comparison]).summary)

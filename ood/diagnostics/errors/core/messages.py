@@ -35,7 +35,8 @@ _DATA = re.compile(
     r"|(?<=Unexpected token ).*(?= is not valid JSON)"
     r"|(?<![\w.+-])[\w.+-]+(?:@|%40)[\w-]+\.[A-Za-z][\w.]*"
     r"|(?<![\w%+-])(?=[\w%+-]*\d)[\w%+-]{16,}"  # a token
-    r"|\b(?!127\.)\d{1,3}(?:\.\d{1,3}){3}\b(?!:\d)"  # an address; a server's has a port
+    r"|(?<![\d.])(?!127\.)(?:(?<![A-Z]{4} )|(?![\d.]+:\d))"  # but a server's: ETIMEDOUT host:port
+    r"\d{1,3}(?:\.\d{1,3}){3}\b"  # an address
     r"|\b[0-9a-f]{4}:(?:[0-9a-f]{0,4}:){2,6}[0-9a-f]{1,4}\b"
 )
 _PATH = re.compile(r"(?<!/)/(?!/)[\w/%~-]+")

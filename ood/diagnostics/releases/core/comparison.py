@@ -155,7 +155,7 @@ class ReleaseComparison:
         return self._regressions(failing, is_confirmed=False)
 
     def doubtful(self) -> list[RouteStats]:
-        """Return the routes that are still suspected of errors, or now mostly fail or hang."""
+        """Return the routes that are still suspected of errors, or now fail, refuse or hang."""
         suspects = {route for route, symptom in self._suspects() if symptom == "errors"}
         unserved = {
             route
@@ -163,7 +163,13 @@ class ReleaseComparison:
             if is_mostly_unserved(stats) and (_clients(stats) or stats.abandoned >= ERRORS_MIN)
         }
         known = {route for route, stats in self._before.items() if is_mostly_unserved(stats)}
-        return [self._after[route] for route in sorted(suspects | (unserved - known))]
+        lost = {
+            route
+            for route, stats in self._after.items()
+            if stats.requests >= REQUESTS_MIN and route in self._before
+            if _served_share(stats) <= 1 - BROKEN_SHARE and _served_share(self._before[route]) > 0.5
+        }
+        return [self._after[route] for route in sorted(suspects | lost | (unserved - known))]
 
     def waiting(self) -> list[RouteStats]:
         """Return the routes that have become as slow as long polls, which they may be."""
@@ -183,6 +189,15 @@ class ReleaseComparison:
 def error_share(stats: RouteStats) -> float:
     """Return the share of a route's requests that got a server error."""
     return stats.errors / stats.requests if stats.requests else 0.0
+
+
+def unserved_requests(stats: RouteStats) -> int:
+    """Return how many of a route's requests failed, were refused or were abandoned."""
+    return stats.errors + stats.client_errors + stats.abandoned
+
+
+def _served_share(stats: RouteStats) -> float:
+    return 1 - unserved_requests(stats) / max(stats.requests, 1)
 
 
 def merge_routes(parts: Iterable[RouteStats]) -> dict[str, RouteStats]:

@@ -14,6 +14,7 @@ from ood.diagnostics.releases.core.comparison import (
     Regression,
     ReleaseComparison,
     error_share,
+    unserved_requests,
 )
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup
@@ -120,7 +121,7 @@ def closing_verdict(comparisons: Collection[ReleaseComparison]) -> ReleaseVerdic
     if doubtful:
         worst = max(doubtful, key=lambda stats: stats.requests)
         summary = (
-            f"{worst.route} failed or didn't respond in {worst.errors + worst.abandoned} of "
+            f"{worst.route} didn't serve {unserved_requests(worst)} of "
             f"{worst.requests} requests, but ood can't tell whether the release is the cause."
         )
     elif waiting := [stats for comparison in comparisons for stats in comparison.waiting()]:
