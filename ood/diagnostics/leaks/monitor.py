@@ -80,14 +80,16 @@ class LeakMonitor(BackgroundService):
         if not workers:
             return ()
         end = _forecast(workers)
-        limit = max(round(end.restart_bytes / MB), 1) if end.restart_bytes else None
+        limit = f"{max(round(end.restart_bytes / MB), 1)}M" if end.restart_bytes else ""
         diagnosis = Diagnosis(
             kind="leak",
             summary=f"Memory {_growth(workers)}.",
             evidence=(*_origins(workers), DiagnosisEvidence(kind="note", text=end.text)),
             time=max(worker.time for worker in workers),
             advice="To replace workers in time" if limit else "",
-            command=f"ood config -a {quote(app)} -s maxMemoryRestart {limit}M" if limit else "",
+            command=f"ood config -a {quote(app)} -s maxMemoryRestart {quote(limit)}"
+            if limit
+            else "",
         )
         return (diagnosis,)
 
