@@ -62,7 +62,11 @@ GROUPS = {
     "promises": Group(
         "integration.promises integration.guarded integration.commands.test_random_commands", jobs=3
     ),
-    "cluster": Group("integration.cluster integration.raft integration.web.test_cluster", jobs=2),
+    "cluster": Group(
+        """integration.cluster integration.raft integration.web.test_cluster
+        cluster.features.test_apps""",
+        jobs=2,
+    ),
     "kernel": Group(
         "integration.ktls integration.processes.test_cgroups integration.balancer", jobs=3
     ),
@@ -93,7 +97,7 @@ LISTS = {
 QUICK = "quick"
 NOT_QUICK = """
     backups.test_inplace backups.test_path
-    backups.test_backups backups.test_restore cli.test_remote cluster.features.test_apps
+    backups.test_backups backups.test_restore cli.test_remote
     cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_replicated
     store.test_cluster databases.test_service databases.test_redis sandbox deploy.test_mirrors
     deploy.test_nodes deploy.test_releases
