@@ -14,6 +14,8 @@ const FLUSH_MILLISECONDS = 250;
 const BATCH_LENGTH = 24 * 1024;
 /** Batches are dropped while more than this is waiting for ood to read it; at twice as much, heartbeats would be. */
 const MAX_BACKLOG_BYTES = 32 * 1024;
+/** Such a body fits into the socket's buffer, so its end stands for its head, which saves reading the clock. */
+const SHORT_BODY_BYTES = 8192;
 const EVENT_STREAM = /\ncontent-type: *text\/event-stream/i;
 
 /** On a response: when its head was sent, or 0 until then. Unset if it isn't sampled. */
@@ -27,7 +29,8 @@ const { random } = Math;
 
 /**
  * @typedef {import('http').ServerResponse & {
- *   _header?: string, [kHeadSent]?: number, [kUpload]?: { began: number, ended: number }
+ *   _header?: string, _contentLength?: number | null,
+ *   [kHeadSent]?: number, [kUpload]?: { began: number, ended: number }
  * }} Response
  * @typedef {{ backlog: number, sendText(message: string): void }} Channel
  */
@@ -80,12 +83,13 @@ class Samples {
   end(response, target, status, began, now) {
     if (response[kHeadSent] === undefined) return;
     try {
-      const ms = waited(response, began, response[kHeadSent] || now);
+      const headSent = response[kHeadSent] || now;
       response[kHeadSent] = undefined;
-      const budget =
-        status >= 500 ? this.failed : ms >= SLOW_MILLISECONDS ? this.slow : this.ordinary;
-      const weight = budget.weight(now);
+      const isSlow =
+        now - began >= SLOW_MILLISECONDS && waited(response, began, headSent) >= SLOW_MILLISECONDS;
+      const weight = (status >= 500 ? this.failed : isSlow ? this.slow : this.ordinary).weight(now);
       if (weight === 0 || !(status >= 200 && status <= 999)) return;
+      const ms = waited(response, began, headSent);
       const { method, headers } = response.req;
       // A web server in front of the app's own port appends its client; otherwise ood has set the header.
       const forwarded = String(headers['x-forwarded-for'] || headers['x-real-ip'] || '');
@@ -131,9 +135,10 @@ function timeHeads() {
   const send = prototype._send;
   if (send === undefined) return;
   /** @this {Response} */
-  prototype._send = function sendTimed(...args) {
-    if (this[kHeadSent] === 0) this[kHeadSent] = performance.now();
-    return send.apply(this, args);
+  prototype._send = function sendTimed(data, encoding, callback, length) {
+    const isShort = (this._contentLength ?? Infinity) <= SHORT_BODY_BYTES;
+    if (!isShort && this[kHeadSent] === 0) this[kHeadSent] = performance.now();
+    return send.call(this, data, encoding, callback, length);
   };
 }
 
