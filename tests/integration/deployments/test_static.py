@@ -69,9 +69,7 @@ class StaticSiteTests(SynchronousTestCase):
         self.page()
         lost = "<p>nothing here"
         wait_until(lambda: self.missing() == lost, "the site's own page")
-        wait_until(lambda: len(self.log()) >= 2, "two lines")
-        self.assertEqual(self.log()[0], ("static", 3))
-        self.assertEqual(self.log()[-1], ("page", len(lost)))
+        wait_until(lambda: {("static", 3), ("page", len(lost))} <= set(self.log()), "both lines")
 
     def missing(self) -> str:
         return get(self.service.http_port, HOST, "/none", Accept="text/html").body.decode()

@@ -90,7 +90,8 @@ class ReleaseWatchTests(WatchedTests):
 
         self.assertIn("to deploy it anyway", self.service.ood("update", HOST))
         self.assertEqual(self.check_out(), {200})
-        self.assertEqual(len(self.mail.matching("Run on")), 1)
+        alerts = [mail.text for mail in self.mail.matching("Run on")]
+        self.assertEqual(len(alerts), 1, alerts)
         self.assertIn("deployed again", self.failure_of("deploy"))
         self.assertEqual(self.check_out(), {500})
 

@@ -15,8 +15,8 @@ from tests.support.ood import RunningOod, wait_until
 
 SERVER = """const http = require('http');
 function rankProducts() {
-  const start = process.cpuUsage();
-  while (process.cpuUsage(start).user < 400000) for (let i = 0; i < 1e6; i++);
+  const end = Date.now() + 600;
+  while (Date.now() < end) for (let i = 0; i < 1e6; i++);
 }
 const rates = http.createServer((_, response) => setTimeout(() => response.end(), 1500));
 http.createServer(async (request, response) => {
@@ -44,7 +44,7 @@ class SlownessTests(SynchronousTestCase):
             self.addCleanup(done.set)
 
     def visit(self, path: str, done: threading.Event) -> None:
-        while not done.wait(0.3):
+        while not done.wait(0.8):
             with closing(HTTPConnection("127.0.0.1", self.service.http_port, timeout=30)) as client:
                 client.request("GET", path, headers={"Host": "shop"})
                 client.getresponse().read()

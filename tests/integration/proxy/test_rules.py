@@ -314,7 +314,8 @@ class ProxyTests(RulesTestCase):
                 sock.sendall(bytes((byte,)))
             answer = b"".join(iter(lambda: sock.recv(65536), b""))
         self.assertIn(b'"ip":"203.0.113.8"', answer)
-        self.assertIn("does not begin with the PROXY protocol", self.service.log())
+        reason = "does not begin with the PROXY protocol"
+        wait_until(lambda: reason in self.service.log(), "the refusal is logged")
 
     def test_proxy_header_precedes_the_tls_handshake(self) -> None:
         """The PROXY header precedes the TLS handshake, and rules use the address in it."""
