@@ -54,6 +54,9 @@ class TrafficAggregator:
             size=counts.size,
         )
 
+    def add_queue(self, proxy_number: int, use: m.QueueUse) -> None:
+        self.traffic.of(use.app).queue.add(self.traffic.now(), proxy_number, use.counts)
+
     def add_lines(self, message: m.AccessLines) -> None:
         log = self._access.of(message.app)
         log.lost += message.lost
@@ -64,6 +67,8 @@ class TrafficAggregator:
         """Remove a proxy process that has exited, with its open requests."""
         for number, entry in [key for key in self._in_flight if key[0] == proxy_number]:
             entry.in_flight -= self._in_flight.pop((number, entry))
+        for entry in self.traffic.all_apps():
+            entry.queue.gone(proxy_number)
         last = self._totals.pop(proxy_number, None)
         if last is not None:
             self._ended = _sum(self._ended, msgspec.structs.replace(last, in_flight=0))

@@ -388,6 +388,8 @@ class ProxySupervisor(Service):
                 deps.counts.add_lines(message)
             case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
                 self._workers.record(number, message)
+            case m.QueueUse(app=app) if app in known:
+                deps.counts.add_queue(number, message)
             case m.Wake(app=app):
                 deps.wake(app)
             case m.RedirectLoop(app=app, proxy=proxy) if app in known:

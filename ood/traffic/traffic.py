@@ -13,6 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.model.document import Document
 from ood.traffic import histogram
 from ood.traffic.failures import FailingPaths
+from ood.traffic.queues import QueueStats
 from ood.traffic.records import OFF, RequestRecord
 from ood.traffic.routes.sampler import Sampler
 from ood.traffic.routes.samples import TEXT_LENGTH_MAX, RequestSample
@@ -192,6 +193,7 @@ class AppRequestStats:
     :ivar notable: paths of failed or slow requests that haven't been passed on or judged yet.
     :ivar sampler: None if the app has no statistics by route.
     :ivar samples: in a proxy process, those that haven't been reported yet.
+    :ivar queue: in the service, the requests that wait in proxy processes.
     """
 
     def __init__(self, app: str, count_samples: CountSamples | None = None) -> None:
@@ -205,6 +207,7 @@ class AppRequestStats:
         self.tallies: dict[str, RequestCounts] = {}
         self.workers: dict[int, RequestCounts] = {}
         self.failing = FailingPaths()
+        self.queue = QueueStats()
         self.notable = FailingPaths()
         self.log: AccessSink | None = None
 

@@ -290,6 +290,7 @@ if TYPE_CHECKING:
         errorPages: dict[str, str]
         maintenanceAllow: list[str]
         requestId: bool
+        concurrency: NotRequired[int | str]
         cronJobs: NotRequired[dict[str, AppCronJob]]
         backgroundWorkers: NotRequired[dict[str, str]]
         runTasks: NotRequired[bool]

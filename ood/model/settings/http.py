@@ -17,6 +17,8 @@ from ood.model.values.kinds import ValueType, checked_text
 HSTS_SECONDS = 63_072_000
 """The value of ``true``: two years, as browsers' preload lists require."""
 HSTS_SECONDS_MAX = 10 * HSTS_SECONDS
+CONCURRENCY_MAX = 100_000
+"""Requests at once: as many connections as four proxy processes open to one app."""
 
 
 _DAYS = re.compile(r"(\d{1,5})\s*d")
@@ -32,6 +34,19 @@ _FILE_PATH = checked_text(
 )
 _HEADER_VALUE = checked_text(
     _FIELD_VALUE.fullmatch, "is not a valid header value", "a header value such as max-age=3600"
+)
+
+
+def _concurrency(value: Any) -> int | str:
+    word = "off" if value is False else str(value).strip().lower()
+    return word if word in {"auto", "off"} else _FIXED_CONCURRENCY.parse(value)
+
+
+_FIXED_CONCURRENCY = kinds.integer(1, CONCURRENCY_MAX)
+_CONCURRENCY = ValueType(
+    _concurrency,
+    f"auto, off, or {_FIXED_CONCURRENCY.allowed}",
+    {"anyOf": [_FIXED_CONCURRENCY.json_schema, {"type": "string", "enum": ["auto", "off"]}]},
 )
 
 
@@ -619,3 +634,15 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             group=Group.REQUESTS,
         ),
     ] = False
+    concurrency: Annotated[
+        int | str,
+        Key(
+            _CONCURRENCY,
+            "How many requests the app gets at once on each server; the rest wait in ood. With "
+            "auto, there is a limit only while the app is overloaded.",
+            types=(NODE, PROXY),
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            group=Group.REQUESTS,
+        ),
+    ] = "auto"

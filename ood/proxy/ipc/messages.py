@@ -13,6 +13,7 @@ from ood.interfaces import Certificate
 from ood.model.monitoring.health import HealthState
 from ood.model.status import AppStatus
 from ood.proxy.ipc.state import Update
+from ood.traffic.queues import QueueCounts
 from ood.traffic.routes.samples import RequestSample
 
 
@@ -304,6 +305,13 @@ class Counted(FromProxy, frozen=True):
 
     totals: ProxyTotals
     apps: tuple[AppCounts, ...] = ()
+
+
+class QueueUse(FromProxy, frozen=True):
+    """Reports on an app's queue while it has a concurrency limit, and once when that ends."""
+
+    app: str
+    counts: QueueCounts
 
 
 class CacheUse(FromProxy, frozen=True):
