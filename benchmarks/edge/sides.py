@@ -1,4 +1,4 @@
-"""The compared sides: ood and other proxies, each in front of two Node processes."""
+"""The compared sides: ood and other proxies, each in front of the same Node.js app."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import tempfile
 from abc import ABC, abstractmethod
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
+from typing import NamedTuple
 
 import psutil
 from cryptography import x509
@@ -29,6 +30,20 @@ WORKERS = 2
 STOP_SECONDS = 10
 INSTALL_SECONDS = 300
 HTTP_PROXY = "http-proxy-3@1"
+
+
+class NodeApp(NamedTuple):
+    """The app behind a proxy.
+
+    :ivar arguments: for Node, in ``directory``. ood detects how to start an app.
+    """
+
+    directory: Path
+    arguments: tuple[str, ...] = ("server.js",)
+    workers: int = WORKERS
+
+
+MINIMAL_APP = NodeApp(HERE)
 
 
 class MissingError(Exception):
@@ -53,14 +68,17 @@ def answers(port: int) -> bool:
 
 
 class OodSide:
-    """ood running one app with two workers.
+    """ood running one app.
 
     :param setting: an app setting (key and value) that makes ood proxy every request, as with
         HTTPS, instead of handing the connection off to a worker.
     :param python: interpreter of another ood installation to run.
     """
 
-    def __init__(self, name: str = "ood", *setting: str, python: str = "") -> None:
+    def __init__(
+        self, name: str = "ood", *setting: str, python: str = "", app: NodeApp = MINIMAL_APP
+    ) -> None:
+        self._app = app
         self.name = name
         self._setting = setting
         self._service = RunningOod(environment={"OOD_TEST_PYTHON": python} if python else None)
@@ -69,11 +87,11 @@ class OodSide:
 
     def start(self) -> None:
         """Start the service and the app."""
-        self._site.chmod(0o755)
-        for name in ("server.js", "echo.cjs"):
-            shutil.copy(HERE / name, self._site)
+        directory = self._app.directory
+        if not (directory / "node_modules").exists():  # keep ood out of the checkout
+            directory = shutil.copytree(directory, self._site, dirs_exist_ok=True)
         self._service.start()
-        self._service.add("bench", self._site, "--instances", str(WORKERS), "--script", "server.js")
+        self._service.add("bench", directory, "--instances", str(self._app.workers))
         if self._setting:
             self._service.ood("config", "-a", "bench", "-s", *self._setting)
         wait_until(lambda: answers(self.ports.http), "ood answers")
@@ -106,7 +124,7 @@ class OodSide:
 
 
 class RivalSide(ABC):
-    """Another proxy in front of two Node processes."""
+    """Another proxy in front of an app's Node processes."""
 
     name = ""
     workers = WORKERS
@@ -114,12 +132,13 @@ class RivalSide(ABC):
     cache_path = cache = ""
     """Configuration lines that enable a cache."""
 
-    def __init__(self) -> None:
+    def __init__(self, app: NodeApp = MINIMAL_APP) -> None:
+        self._app = app
         self.directory = Path(tempfile.mkdtemp(prefix="ood-bench-"))
         self.directory.chmod(0o755)  # nginx's unprivileged workers must reach their cache
         self._nodes: list[subprocess.Popen[bytes]] = []
         self._rival: subprocess.Popen[bytes] | None = None
-        http, https, *self.node_ports = free_ports(2 + WORKERS)
+        http, https, *self.node_ports = free_ports(2 + app.workers)
         self.ports = Ports(http, https)
 
     @abstractmethod
@@ -135,10 +154,10 @@ class RivalSide(ABC):
         node = self.program("node")
         for port in self.node_ports:
             environment = {"NODE_ENV": "production", "PORT": str(port), "HOST": "127.0.0.1"}
-            command = [node, str(HERE / "server.js")]
-            self._nodes.append(self._run(command, environment))
+            command = [node, *self._app.arguments]
+            self._nodes.append(self._run(command, environment, self._app.directory))
             wait_until(lambda port=port: answers(port), "node answers")
-        self._rival = self._run(self.command(), self.environment())
+        self._rival = self._run(self.command(), self.environment(), self.directory)
         wait_until(lambda: answers(self.ports.http), f"{self.name} answers")
 
     def program(self, name: str) -> str:
@@ -198,10 +217,12 @@ class RivalSide(ABC):
         )
         return paths
 
-    def _run(self, command: list[str], environment: dict[str, str]) -> subprocess.Popen[bytes]:
+    def _run(
+        self, command: list[str], environment: dict[str, str], cwd: Path
+    ) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
             command,
-            cwd=self.directory,
+            cwd=cwd,
             env={**os.environ, **environment},
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
@@ -219,14 +240,15 @@ class RivalSide(ABC):
 
     def stop(self) -> None:
         """Stop all processes and remove the directory."""
-        started = [*self._nodes, *([self._rival] if self._rival else [])]
-        for process in started:
-            process.terminate()
-        for process in started:
+        for node in self._nodes:
+            node.kill()  # or it might finish its backlog first
+            node.wait()
+        if self._rival is not None:
+            self._rival.terminate()
             try:
-                process.wait(STOP_SECONDS)
+                self._rival.wait(STOP_SECONDS)
             except subprocess.TimeoutExpired:
-                process.kill()
+                self._rival.kill()
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
@@ -258,13 +280,15 @@ class HaproxySide(RivalSide):
     """HAProxy."""
 
     name = "haproxy"
+    backend: tuple[str, ...] = ()
+    """Further configuration lines for the backend."""
 
     def command(self) -> list[str]:
         """Return the command line."""
         servers = (
             f"server node{number} 127.0.0.1:{port}" for number, port in enumerate(self.node_ports)
         )
-        path = self.configured("haproxy.cfg", "\n    ".join(servers))
+        path = self.configured("haproxy.cfg", "\n    ".join((*self.backend, *servers)))
         return [self.program("haproxy"), "-f", path]
 
 

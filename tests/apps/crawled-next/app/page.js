@@ -1,0 +1,3 @@
+export default function Home() {
+  return <a href="/products/1">Products</a>;
+}
