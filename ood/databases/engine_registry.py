@@ -13,12 +13,14 @@ from ood.common.background import wait_shielded
 from ood.errors import NotFoundError
 from ood.interfaces.data import ICloneEngine, IDatabaseEngine, ISharedEngine, ITrialEngine
 from ood.model.document import App
-from ood.model.logins import Login
+from ood.model.logins import STANDBY_INSTANCE, Login
 
 CLONES = "clones"
 """Follows the engine in the name of an instance, as in ``postgres-clones-15``."""
 REMOVED = ".removed"
 """The name of an instance's directory while it is deleted, so that half of it never starts."""
+PATRONI_FILE = "patroni.yml"
+"""Exists in an instance's directory as long as only Patroni may start it."""
 
 EngineFactories = Mapping[str, Callable[[], IDatabaseEngine]]
 
@@ -90,6 +92,11 @@ class EngineRegistry:
         engine = ITrialEngine(self._engines.get(login.engine), None)
         return {login.port, *(engine.trial_ports(login) if engine else ())}
 
+    def is_replicated(self, instance: object) -> bool:
+        """Whether an instance belongs to a standby, which starts, stops and deletes it."""
+        name = str(instance)
+        return name.startswith(STANDBY_INSTANCE) and (self.servers / name / PATRONI_FILE).exists()
+
     def is_shared(self, engine: str) -> bool:
         return engine in self.makers and ISharedEngine.providedBy(self.named(engine))
 
@@ -99,6 +106,8 @@ class EngineRegistry:
             self.named(name)
             for path in self.servers.glob(f"{name}-{CLONES}*"):
                 self.instance(name, path.name)
+        for path in self.servers.glob(f"{STANDBY_INSTANCE}*"):
+            self.instance("postgres", path.name)
         known = [login for login in logins if login.engine in self.makers]
         for engine in self:
             if own := [login for login in known if self.of(login) is engine]:
@@ -118,7 +127,8 @@ class EngineRegistry:
     async def stop_unused(self, logins: Collection[Login]) -> None:
         """Stop the instances that have none of these databases."""
         for name in self._instances.keys() - {login.instance for login in logins}:
-            await self._instances[name].end()
+            if not name.startswith(STANDBY_INSTANCE):
+                await self._instances[name].end()
 
     async def remove_instance(self, engine: str, name: str) -> None:
         """Stop an instance, and delete it with all its databases."""

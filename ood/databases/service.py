@@ -167,7 +167,8 @@ class Databases(Service):
             if login in self._in_use:
                 continue
             try:
-                if login.instance and all(login.instance != one.instance for one in self._needed()):
+                is_last = all(login.instance != one.instance for one in self._needed())
+                if login.instance and is_last and not self._engines.is_replicated(login.instance):
                     await self._engines.remove_instance(login.engine, login.instance)
                 elif await self._is_leftover(login):
                     await self.engine_of(login).drop(login)
@@ -341,6 +342,19 @@ class Databases(Service):
 
     # -- for ood itself
 
+    @property
+    def registry(self) -> EngineRegistry:
+        return self._engines
+
+    def has_standby(self, app: str) -> bool:
+        """Whether an app's databases on this machine are one of two copies."""
+        return any(self._engines.is_replicated(login.instance) for login in self.stored(app))
+
+    def keep_copy(self, app: str, login: Login) -> None:
+        """Record a standby's copy of a database, which the app uses once it is announced."""
+        if login.stored() not in self.stored(app):
+            self._finish(login.stored(), app)
+
     def ports(self, app: str) -> set[int]:
         """Return the local ports of the databases that ood runs for an app."""
         logins = (*self.of(app), *(one.here for one in self.remote(app)))
@@ -380,21 +394,29 @@ class Databases(Service):
         return [one for one in own if not one.external and self._engines.is_shared(one.engine)]
 
     def misplaced(self, app: str) -> Sequence[Login]:
-        logins = self.movable(app)
+        logins = () if self.has_standby(app) else self.movable(app)
         return [one for one in logins if bool(one.instance) != bool(self._apps()[app].clone_of)]
 
     @asynccontextmanager
-    async def successor(self, app: str, old: Login) -> AsyncIterator[Login | None]:
+    async def successor(
+        self, app: str, old: Login, instance: str = ""
+    ) -> AsyncIterator[Login | None]:
         """Yield an empty database on the server where ``old`` belongs; None if it is there.
 
         Afterwards, or after a crash, the one that the app doesn't have is dropped.
+
+        :param instance: the running instance of a new standby, where it belongs from now on.
         """
         original = self._apps()[app].clone_of
         if old.instance and original and old.engine not in self.engines(original):
             yield None  # there is no version to follow
             return
         async with self._lock:
-            new = await self._new_login(old.engine, old.database, original)
+            if instance:
+                new = await self._engines.instance(old.engine, instance).login(old.database)
+                new = replace(new, instance=instance)
+            else:
+                new = await self._new_login(old.engine, old.database, original)
             new = replace(new, password=old.password)
             if moves := new.instance != old.instance:
                 await self._create(new, temporary=True)

@@ -6,6 +6,9 @@ from collections.abc import Mapping
 
 import msgspec
 
+STANDBY_INSTANCE = "postgres-standby-"
+"""Begins the name of the PostgreSQL instance of an app with a standby."""
+
 
 class Login(msgspec.Struct, frozen=True, kw_only=True):
     """An app's credentials for its database.
@@ -16,7 +19,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     :ivar password: secret; only ever put in root-only files, pipes and the app's environment.
     :ivar external: whether the database is managed outside ood, which never creates or drops it.
     :ivar options: URL parameters, such as ``sslmode=require``.
-    :ivar instance: the name of its server, if that is a separate instance for clones.
+    :ivar instance: the name of its server, if that is a separate instance for clones or a standby.
     :ivar system_user: the app's user on this machine, which runs the client programs. It is looked
         up whenever a login is handed out, and is never stored.
     """
