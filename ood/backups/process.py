@@ -12,13 +12,21 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, diagnose_restic_failure
-from ood.backups.errors import BackupError, RepositoryTimeoutError
+from ood.backups.diagnosis import (
+    INSTALL,
+    NOISE,
+    diagnose_restic_failure,
+    diagnose_stall,
+    is_retrying_in_vain,
+)
+from ood.backups.errors import BackupError
+from ood.backups.rest_server import with_credentials
 from ood.common import stall_detector
 from ood.common.clock import run_with_checks
 from ood.model.data.backups import is_remote_repository
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
+from ood.system.command_result import CommandResult
 from ood.system.environment import INHERITED
 from ood.system.runner import LINES_KEPT, Runner
 
@@ -84,7 +92,7 @@ class ResticRunner:
             "HOME": account.home,
             "USER": account.name,
             "TZ": "UTC",
-            "RESTIC_REPOSITORY": self._repository,
+            "RESTIC_REPOSITORY": with_credentials(self._repository, Path(account.home)),
             "RESTIC_PASSWORD_FILE": str(self._key),
             "RESTIC_CACHE_DIR": str(self._cache),
             "RESTIC_PROGRESS_FPS": "1",
@@ -104,13 +112,13 @@ class ResticRunner:
             on_start(pid)
 
         def check_activity() -> None:
+            if is_retrying_in_vain(said):
+                raise diagnose_restic_failure(CommandResult(lines=tuple(said)), self._repository)
             now = self._clock.seconds()
             if stdin is not None and _is_empty(stdin):  # it is only waiting for its input
                 running.update({pid: stall_detector.StallDetector(pid, now) for pid in running})
             if any(process.has_stalled(now) for process in running.values()):
-                minutes = stall_detector.STALLED_SECONDS / 60
-                text = f"{self._repository} hasn't responded for {minutes:g} minutes"
-                raise RepositoryTimeoutError(text, SILENT_HINT)
+                raise diagnose_stall(said, self._repository, stall_detector.STALLED_SECONDS)
 
         work = self._runner.run(
             ResolvedCommand(argv, cwd, account),

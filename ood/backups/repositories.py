@@ -15,6 +15,7 @@ from ood.backups.core.keys import KEY_BYTES, format_recovery_key, parse_recovery
 from ood.backups.disks import DiskReserve, TimedDiskAccess
 from ood.backups.errors import KeyNeededError, NoRepositoryError, WrongKeyError
 from ood.backups.machine import MachineIdentity
+from ood.backups.rest_server import REST, refuses_deletions
 from ood.backups.restic import Restic
 from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.background import InThread
@@ -22,6 +23,7 @@ from ood.common.paths import BACKUPS_DIRECTORY, recovery_key_path
 from ood.errors import OodError
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import is_remote_repository
+from ood.system.accounts import find_account
 
 
 class Repositories:
@@ -43,6 +45,7 @@ class Repositories:
         self._reactor = reactor
         self._clock = clock
         self._home = home
+        self._in_thread = in_thread
         self._mounts = TimedDiskAccess(clock, in_thread)
         self.directory = home / BACKUPS_DIRECTORY
         self.scratch = self.directory / "work"
@@ -110,6 +113,16 @@ class Repositories:
             restic = self._restic(repository, file)
             await restic.create()
         return restic
+
+    async def is_append_only(self, repository: str) -> bool:
+        """Whether a repository is on a REST server that refuses deletions.
+
+        :raises BackupError: the server gives no clear answer.
+        """
+        if not repository.startswith(REST):
+            return False
+        home = Path(find_account(None, None).home)
+        return bool(await self._in_thread(refuses_deletions, repository, home))
 
     def _restic(self, repository: str, key: Path) -> Restic:
         cache = self.directory / "cache"
