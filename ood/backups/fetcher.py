@@ -67,11 +67,18 @@ class BackupFetcher:
             name, app = rename.apply_to_backup(name), with_renamed_references(name, app, rename)
         file.write_bytes(encode(Document(apps={saved_as: app})))
 
-    async def fetch_copied_files(self) -> None:
-        """Fetch all but the files that were read in place."""
+    async def fetch_dumps(self) -> None:
+        """Fetch only the app's records and database dumps."""
+        await self.fetch_copied_files(("/*.json", "/databases"))
+
+    async def fetch_copied_files(self, patterns: Sequence[str] = ()) -> None:
+        """Fetch all but the files that were read in place.
+
+        :param patterns: the only paths to fetch besides streamed dumps; empty for all.
+        """
         dumps = [piece for piece in self.snapshot.pieces if piece.path]
         with self._metered(self.snapshot.copied_bytes):
-            await self._restore(self.snapshot.id, self.directory)
+            await self._restore(self.snapshot.id, self.directory, patterns)
             for dump in dumps:
                 await self._restore(dump.id, (self.directory / dump.path).parent)
 

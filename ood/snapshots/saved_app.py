@@ -90,6 +90,7 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar real_directory: where that path led, if it has a symlink; otherwise empty.
     :ivar closed: whether a parent of that directory kept other users out.
     :ivar partial: whether only databases were saved.
+    :ivar files_only: whether databases were left out on purpose.
     :ivar borrowed: other apps' databases that this app's variables point to, with their owners.
     :ivar lenders: the apps whose ood-generated database credentials are in this app's variables.
     :ivar sharers: the other apps that use a database which is being removed.
@@ -116,6 +117,7 @@ class SavedAppInfo(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     real_directory: str = ""
     closed: bool = False
     partial: bool = False
+    files_only: bool = False
     borrowed: Mapping[str, tuple[str, ...]] = {}
     lenders: tuple[str, ...] = ()
     sharers: tuple[str, ...] = ()

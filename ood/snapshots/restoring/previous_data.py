@@ -53,6 +53,7 @@ class PreviousData:
         self._target, self._name, self._plan = target, target.name, target.plan
         self._app = former_settings(deps, target)
         self._inventory = Inventory(trees={}, databases=())
+        self._files_only = target.saved is not None and target.saved.read_info().files_only
 
     @property
     def _work(self) -> RestoreJournal:
@@ -97,7 +98,7 @@ class PreviousData:
         old = [
             login
             for login in inventory.databases
-            if login.engine not in work.created
+            if login.engine not in work.created and not self._files_only
             # Undoing a move must not take back what is written there meanwhile.
             if login.engine in work.staged or not target.loads.stays_after_move(login)
             if not any(includes_database(other, login) for other in restored)
@@ -163,7 +164,10 @@ class PreviousData:
                 )
         self._deps.snapshots.label(snapshot.path, self._occasion)
         pending = replace(
-            saved_app, partial=True, gaps=(*saved_app.gaps, DataGap(app=name, text=PENDING))
+            saved_app,
+            partial=True,
+            files_only=self._files_only,
+            gaps=(*saved_app.gaps, DataGap(app=name, text=PENDING)),
         )
         await saver.complete(snapshot, pending, self._app)
         for database in saved_app.databases:

@@ -385,6 +385,8 @@ class RestoreTransaction:
                 is_home = userfiles.status(path).st_dev == snapshots.directory.stat().st_dev
                 await (snapshots.with_room(work) if is_home and not target.spent else work())
         await in_thread(self._restore_extras, target, saved, plan, owners)
+        if saved_app.files_only:
+            target.notes.append("only files were restored; databases keep their current contents")
         if saved_app.exclusions:
             paths = ", ".join(saved_app.exclusions)
             target.notes.append(f"not restored, because backupExclude left them out: {paths}")
@@ -547,6 +549,8 @@ class RestoreTransaction:
     def _unchanged(self, target: RestoreTarget) -> list[str]:
         """Name the databases that a whole saved app doesn't contain."""
         if target.plan is None or not target.plan.trees:
+            return []
+        if target.saved is not None and target.saved.read_info().files_only:
             return []
         loaded = {load.engine for load in target.loads.loads}
         shared = [login for other in self._targets for login in other.loads.replaced()]

@@ -163,6 +163,7 @@ class UndoSnapshots:
             described,
             time=saved_app.time,
             databases=saved_app.databases,
+            files_only=saved_app.files_only,
             borrowed=saved_app.borrowed,
             lenders=saved_app.lenders,
             gaps=tuple(dict.fromkeys(described.gaps)),

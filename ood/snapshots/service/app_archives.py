@@ -12,7 +12,7 @@ from zope.interface import implementer
 
 from ood.common.atomic import unreserved_bytes
 from ood.common.reporting import append_error_to
-from ood.errors import ConflictError, DataLossRiskError
+from ood.errors import ConflictError, DataLossRiskError, NotFoundError
 from ood.interfaces.data import IAppArchives, IStagingEngine
 from ood.model.apps.types import PROXY
 from ood.model.data.snapshots import AdaptationRemark, DataGap, ReplacementResult, SnapshotOccasion
@@ -21,6 +21,7 @@ from ood.snapshots import referenced_files
 from ood.snapshots.inventory import read_app_variables, service_files
 from ood.snapshots.replaceable_directory import ReplaceableDirectory
 from ood.snapshots.restore_journal import RestoreJournal
+from ood.snapshots.restoring import selective
 from ood.snapshots.restoring.data_replacer import parse_app_settings, remove_empty_directories
 from ood.snapshots.restoring.database_loads import DatabaseLoads, is_remote
 from ood.snapshots.restoring.restore_checks import check_saved_database, check_saved_files
@@ -154,6 +155,43 @@ class AppArchives(PathRestorer):
                 with append_error_to(error, f"can't remove the partly restored app {name}"):
                     await self._remove_new(name)
             raise
+
+    async def load_databases(
+        self, name: str, directory: Path, *, overwrite: bool
+    ) -> ReplacementResult | str:
+        saved = SavedAppDirectory(directory)
+        has_dumps, gaps = bool(saved.read_info().databases), selective.sqlite_gaps(name, saved)
+        if not has_dumps and not gaps:
+            raise NotFoundError(f"this backup of {name} has no database")
+        if not has_dumps and len(gaps) > 1:
+            hints = [gap.hint for gap in gaps]
+            raise ConflictError(f"{name} has several SQLite databases", hints)
+        if not overwrite:
+            selective.require_same_release(name, self._store.document.app(name), saved)
+        if not has_dumps:
+            return selective.sqlite_paths(saved)[0]
+        selective.reduce_to_dumps(saved)
+        result = await self.load(name, directory, overwrite=overwrite)
+        return replace(result, gaps=(*result.gaps, *gaps))
+
+    async def load_files(self, name: str, directory: Path, *, overwrite: bool) -> ReplacementResult:
+        saved = SavedAppDirectory(directory)
+        if not overwrite:
+            selective.require_same_release(name, self._store.document.app(name), saved)
+        await self._in_thread(selective.reduce_to_files, saved)
+        result = await self.load(name, directory, spent=True, overwrite=overwrite)
+        if not result.copy:
+            return result
+        replaced = SavedAppDirectory(self._snapshots.find(name, result.copy))
+        gaps = (
+            DataGap(
+                app=name,
+                text=f"the current SQLite database {path}, which is now only in the snapshot",
+                hint=result.undo,
+            )
+            for path in selective.sqlite_paths(replaced)
+        )
+        return replace(result, gaps=(*result.gaps, *gaps))
 
     @shielded
     async def unload(self, name: str, occasion: str) -> None:
