@@ -340,5 +340,6 @@ def _connect(
         previews=subsystems.cloning.previews,
         preview_queue=subsystems.cloning.preview_queue,
         secrets=subsystems.network.secrets,
+        backups=subsystems.backups,
     )
     cluster.connect(deps)

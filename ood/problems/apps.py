@@ -22,6 +22,7 @@ from ood.model.monitoring.problems import (
     NO_UPSTREAM_LEFT,
     Trouble,
     TroubleRelation,
+    group_by_topic,
     with_full_stop,
 )
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
@@ -156,9 +157,9 @@ def _shared_by(apps: Collection[str]) -> str:
 
 def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
     """Merge the troubles that several apps share."""
-    groups: dict[tuple[str, str], list[Trouble]] = {}
+    groups: dict[tuple[str, str, str], list[Trouble]] = {}
     for trouble in troubles:
-        groups.setdefault((trouble.kind, trouble.subject), []).append(trouble)
+        groups.setdefault((trouble.kind, trouble.subject, trouble.topic), []).append(trouble)
     for group in groups.values():
         if len(group) == 1:
             yield group[0]
@@ -221,13 +222,14 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
     texts = [
         text for text in status.trouble if text not in elsewhere and not text.startswith(upstreams)
     ]
-    if texts:
+    for topic, text in group_by_topic(texts).items():
         is_down = status.state == "errored" and not (status.workers or status.upstreams)
         yield Trouble(
             kind="app",
+            topic=topic,
             subject=status.name,
             apps=(status.name,),
-            cause=with_full_stop(f"{status.name}: {'; '.join(texts)}"),
+            cause=with_full_stop(f"{status.name}: {text}"),
             command=f"ood status {quote(status.name)}",
             relation=TroubleRelation.CAUSE if is_down else TroubleRelation.NONE,
         )
@@ -301,5 +303,10 @@ def _of_task(
     for trouble in islice(chain(_crashes(own, deaths), _faults(own, ())), 1):
         command = f"ood why {quote(app.name)}"
         yield replace(
-            trouble, kind="task", apps=(app.name,), command=command, relation=TroubleRelation.NONE
+            trouble,
+            kind="task",
+            topic="",
+            apps=(app.name,),
+            command=command,
+            relation=TroubleRelation.NONE,
         )

@@ -15,7 +15,15 @@ import msgspec
 from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339
-from ood.model.monitoring.problems import BEGAN, ENDED, LASTS, Problem, Trouble, TroubleRelation
+from ood.model.monitoring.problems import (
+    BEGAN,
+    ENDED,
+    LASTS,
+    Problem,
+    Trouble,
+    TroubleRelation,
+    without_numbers,
+)
 
 SETTLE_SECONDS = 10.0
 """Age at which a problem is announced; what is over sooner needs nobody."""
@@ -55,6 +63,7 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
     :ivar told_as_warning: whether no app failed because of it then.
     :ivar told_kind: its kind then.
     :ivar returns: how often it has come back.
+    :ivar topic: the topic of its trouble.
     """
 
     problem: Problem
@@ -65,6 +74,7 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
     told_as_warning: bool = False
     told_kind: str = ""
     returns: int = 0
+    topic: str = ""
 
 
 class LedgerRecord(msgspec.Struct, kw_only=True):
@@ -82,6 +92,10 @@ class LedgerRecord(msgspec.Struct, kw_only=True):
 
 SourceReports = Mapping[str, Sequence[Trouble] | None]
 """Troubles by source; None for a source that can't tell now."""
+
+
+def _key(trouble: Trouble) -> tuple[str, str, str]:
+    return trouble.kind, trouble.subject, trouble.topic
 
 
 class ProblemLedger:
@@ -104,7 +118,7 @@ class ProblemLedger:
         self._start = start
         self._machine = machine
         self._at_rest = at_rest
-        self._seen: dict[tuple[str, str], ClockReading] = {}
+        self._seen: dict[tuple[str, str, str], ClockReading] = {}
         self._entered: dict[str, float] = {}
         self._turned: dict[str, float] = {}  # when each entry last began or ended
         self._explained: dict[str, float] = {}  # until when, by app
@@ -149,8 +163,7 @@ class ProblemLedger:
         """Compare the sources' reports with the list; return the news, as outcome and problem."""
         troubles = list(self._admitted(reports))
         self._seen = {
-            key: self._seen.get(key, now)
-            for key in ((trouble.kind, trouble.subject) for _, trouble in troubles)
+            key: self._seen.get(key, now) for key in (_key(trouble) for _, trouble in troubles)
         }
         ripe = [(source, trouble) for source, trouble in troubles if self._is_ripe(trouble, now)]
         self._explain((trouble for _, trouble in ripe), reports, now)
@@ -169,7 +182,19 @@ class ProblemLedger:
 
     def _id(self, trouble: Trouble) -> str:
         kind = "" if trouble.relation is TroubleRelation.SYMPTOM else trouble.kind
-        key = "\0".join((self._machine, kind, trouble.subject))
+        plain = self._hash(kind, trouble.subject)
+        entry = self.record.entries.get(plain)
+        # Earlier versions had one problem for all topics. The first of them continues it.
+        continues = entry is not None and (
+            entry.topic == trouble.topic
+            or (not entry.topic and trouble.topic in without_numbers(entry.problem.cause))
+        )
+        if continues or not trouble.topic:
+            return plain
+        return self._hash(kind, trouble.subject, trouble.topic)
+
+    def _hash(self, *parts: str) -> str:
+        key = "\0".join((self._machine, *parts))
         return hashlib.sha256(key.encode(errors="replace")).hexdigest()[:ID_DIGITS]
 
     def _is_unresolved(self, id_: str) -> bool:
@@ -191,7 +216,7 @@ class ProblemLedger:
         A crash whose end isn't announced yet continues with any further death.
         """
         age, id_ = (
-            now.seconds - self._seen[trouble.kind, trouble.subject].seconds,
+            now.seconds - self._seen[_key(trouble)].seconds,
             self._id(trouble),
         )
         entry = self.record.entries.get(id_)
@@ -217,6 +242,8 @@ class ProblemLedger:
         is_told = self._is_unresolved(id_) and self.record.entries[id_].told
         if is_told:
             return False
+        if trouble.is_reported_elsewhere:
+            return True
         if trouble.relation is not TroubleRelation.SYMPTOM:
             return bool(trouble.behind) and all(app in self._explained for app in trouble.behind)
         behind = (self.explains(app, besides=trouble.kind) for app in trouble.behind)
@@ -227,7 +254,7 @@ class ProblemLedger:
 
     def _enter(self, id_: str, source: str, trouble: Trouble, now: ClockReading) -> None:
         entry = self.record.entries.get(id_)
-        seen = self._seen[trouble.kind, trouble.subject]
+        seen = self._seen[_key(trouble)]
         problem = Problem(
             id=id_,
             kind=trouble.kind,
@@ -252,6 +279,7 @@ class ProblemLedger:
         elif entry.problem.ended:
             self._turn(id_, now)
         entry.problem, entry.source, entry.relation = problem, source, trouble.relation
+        entry.topic = trouble.topic
 
     def _leave(self, entry: LedgerEntry, now: ClockReading) -> None:
         if entry.problem.ended is None:
@@ -309,7 +337,7 @@ class ProblemLedger:
     def _is_worse(self, entry: LedgerEntry, now: ClockReading) -> bool:
         """Whether a warning has come true, or an app that still ran is down now."""
         if entry.problem.kind == CRASH and entry.told_kind not in ("", CRASH):
-            seen = self._seen.get((CRASH, entry.problem.subject), now)
+            seen = self._seen.get((CRASH, entry.problem.subject, ""), now)
             return now.seconds - seen.seconds >= SYMPTOM_SETTLE_SECONDS
         return entry.told_as_warning and entry.relation is TroubleRelation.CAUSE
 

@@ -8,8 +8,9 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
+from ood.cluster.store.replicated import ISwappingStore
 from ood.errors import UnavailableError
-from ood.interfaces import IMembers, IReplicatedStore
+from ood.interfaces import IMembers
 from ood.model.cluster.members import Machine
 
 Changed = Callable[[Mapping[str, "bytes | None"]], None]
@@ -37,7 +38,7 @@ class _Lease:
             self._values.released(self._what)
 
 
-@implementer(IReplicatedStore)
+@implementer(ISwappingStore)
 class SharedValues:
     """Cluster-wide values; pass the same instance to every machine of a test.
 
@@ -82,6 +83,10 @@ class SharedValues:
             return fail(_no_majority())
         self._set(values)
         return succeed(None)
+
+    def swap(self, key: str, old: bytes | None, new: bytes) -> Deferred[bool]:
+        matches = self.values.get(key) == old
+        return self.put({key: new} if matches else {}).addCallback(lambda _: matches)
 
     def announce(self, key: str, value: bytes) -> Callable[[], None]:
         self._set({key: value})

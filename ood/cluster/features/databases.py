@@ -27,7 +27,7 @@ from twisted.logger import Logger
 
 from ood.api.responses import WebRequest, json_response
 from ood.api.router import Route, Router
-from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, Consequence, FeatureDependencies
 from ood.cluster.membership.client import accept_upgrade
 from ood.cluster.membership.standing import MemberState
 from ood.common.atomic import replace_file
@@ -442,7 +442,7 @@ class SharedDatabases(BackgroundService):
             else:
                 self._errors.pop(key, None)
 
-    def problems(self) -> Iterator[str]:
+    def problems(self) -> Iterator[str | Consequence]:
         """Yield the apps' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
             app, machine = self._store.document.apps.get(key[0]), one.machine
@@ -463,7 +463,18 @@ class SharedDatabases(BackgroundService):
                     why += (
                         f"; to restore it: ood restore {quote(key[0])} --machine {quote(machine)}"
                     )
-                yield f"{key[0]} can't reach its {title} database on {machine}: {why}"
+                text = f"{key[0]} can't reach its {title} database on {machine}: {why}"
+                yield text if self._alerts_here(app, machine) else Consequence(text, (key[0],))
+
+    def _alerts_here(self, app: Any, machine: str) -> bool:
+        """Whether an app's unreachable database on ``machine`` needs an alert from this member."""
+        members = self._members
+        if not self._shared.quorum:
+            return False
+        if machine in members.machines:
+            return machine in members.answering
+        running = (name for name in members.answering if self._runs_on(app, name))
+        return min(running, default=members.me) == members.me
 
     def _runs_on(self, app: Any, machine: str) -> bool:
         found = self._members.machines.get(machine)

@@ -11,9 +11,11 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.api.members import MemberRoutes
 from ood.api.site import Api
+from ood.backups.service import Backups
 from ood.balancer.subsystem import BalancerSubsystem
 from ood.certs.service import CertificateService
 from ood.cluster.membership.standing import MemberStanding
+from ood.cluster.store.replicated import ISwappingStore
 from ood.common.home import StateDirectory
 from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
@@ -25,7 +27,7 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.events.bus import EventBus
-from ood.interfaces import IAppData, IMembers, IReplicatedStore, IStatsHistory, IStore
+from ood.interfaces import IAppData, IMembers, IStatsHistory, IStore
 from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
@@ -77,7 +79,22 @@ class FeatureDependencies:
     previews: PreviewLifecycle
     preview_queue: PreviewQueue
     secrets: AppSecrets
+    backups: Backups
     release_traffic: ReleaseTraffic
+
+
+@dataclass(frozen=True)
+class Consequence:
+    """A fault of this machine that sends no alert, because its cause has one.
+
+    :ivar apps: the apps whose errors and crashes it explains.
+    """
+
+    text: str
+    apps: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return self.text
 
 
 async def _up_to_date() -> None:
@@ -92,11 +109,13 @@ class ClusterContext:
     :ivar problem_sources: functions that describe this machine's problems; features add theirs.
     :ivar catch_up: returns when this machine has applied the cluster's present document.
     :ivar standing: whether this machine may act as a member.
+    :ivar syncs: like ``catch_up``, for shared state outside the document; features add theirs.
     """
 
     members: IMembers
-    shared: IReplicatedStore
+    shared: ISwappingStore
     routes: MemberRoutes
-    problem_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
+    problem_sources: list[Callable[[], Iterable[str | Consequence]]] = field(default_factory=list)
     catch_up: Callable[[], Awaitable[None]] = _up_to_date
     standing: MemberStanding = field(default_factory=MemberStanding)
+    syncs: list[Callable[[], Awaitable[None]]] = field(default_factory=list)

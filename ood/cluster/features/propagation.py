@@ -69,6 +69,7 @@ class PropagationChecker(BackgroundService):
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
+        self._syncs = cluster.syncs
         self._clock = deps.clock
         self._trouble = deps.controller.machines.trouble
         self._store = store
@@ -153,6 +154,8 @@ class PropagationChecker(BackgroundService):
 
     async def _reason_here(self, name: str | None) -> str:
         await self._store.catch_up()
+        for sync in self._syncs if name is None else ():
+            await sync()
         unread = self._store.unread
         for subject in unread.keys if name is None else {name} & unread.keys.keys():
             if not subject or unread.apps[subject].get("running"):

@@ -37,7 +37,17 @@ KEPT_ALIVE_SECONDS = 3.0
 FAILURES = (UnavailableError, NoAnswerError, EtcdRefusedError)
 
 
-@implementer(IReplicatedStore)
+class ISwappingStore(IReplicatedStore):
+    """Replicated values that several members may change at once."""
+
+    def swap(key: str, old: bytes | None, new: bytes) -> Deferred[bool]:
+        """Set a value if it is still ``old``, or absent for None; fire with whether it was set.
+
+        Fails as :meth:`put` does.
+        """
+
+
+@implementer(ISwappingStore)
 class ReplicatedStore(Service):
     """The cluster's key-value store with watches and leases, backed by etcd.
 
@@ -119,6 +129,16 @@ class ReplicatedStore(Service):
             done = await self._values.change({SHARED + name: one for name, one in values.items()})
             assert isinstance(done, int)
             await self._values.mirror.wait_for_revision(done)
+
+    def swap(self, key: str, old: bytes | None, new: bytes) -> Deferred[bool]:
+        return self._run(self._swap(SHARED + key, old, new))
+
+    async def _swap(self, name: str, old: bytes | None, new: bytes) -> bool:
+        end = self._values.clock.seconds() + CHANGE_SECONDS
+        found = (await self._values.read(name, end)).get(name, VersionedValue())
+        if (found.content if found.revision else None) != old:
+            return False
+        return isinstance(await self._values.change({name: new}, {name: found.revision}, end), int)
 
     # -- leases
 

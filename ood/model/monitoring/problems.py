@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable
 from enum import Enum
 
@@ -39,8 +40,8 @@ class TroubleRelation(Enum):
 class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     """A fault that a monitoring check currently detects; if it lasts, it becomes a problem.
 
-    Its kind and subject identify it, and are hashed into the problem's id: rewording either would
-    announce the problem again and drop its silence after an upgrade.
+    Its kind, subject and topic identify it, and are hashed into the problem's id: rewording one
+    would announce the problem again and drop its silence after an upgrade.
 
     :ivar kind: a stable word for programs.
     :ivar subject: the app, server, disk or other thing that it is about.
@@ -52,6 +53,9 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     :ivar after_seconds: how long it must last without a break to be a problem.
     :ivar since: its start, RFC 3339 in UTC, if the source knows it.
     :ivar codes: circumstances that the source needs to know again, also after a restart.
+    :ivar topic: distinguishes faults of the same kind and subject; see :func:`group_by_topic`.
+    :ivar is_reported_elsewhere: whether another problem, perhaps another member's, covers it. It
+        is then not listed, but still explains its apps' symptoms if it is a cause.
     """
 
     kind: str
@@ -64,6 +68,25 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     relation: TroubleRelation = TroubleRelation.NONE
     since: str = ""
     codes: tuple[str, ...] = ()
+    topic: str = ""
+    is_reported_elsewhere: bool = False
+
+
+def without_numbers(text: str) -> str:
+    """Replace the counts and measurements in a message, but not the digits in names."""
+    return re.sub(r"(?<![^\s(])[0-9]+(?:[.,][0-9]+)?(?:m?s|[mhd%])?(?![\w-]|\.\w)", "#", text)
+
+
+def group_by_topic(texts: Iterable[str]) -> dict[str, str]:
+    """Join the messages that describe the same fault; return them by topic.
+
+    Messages have the form ``fault: reason; remedy``. A fault stays the same while its reason, its
+    remedy and its numbers change.
+    """
+    groups: dict[str, list[str]] = {}
+    for text in texts:
+        groups.setdefault(without_numbers(re.split(r"[:;] ", text)[0]), []).append(text)
+    return {topic: "; ".join(group) for topic, group in groups.items()}
 
 
 def with_full_stop(text: str) -> str:

@@ -119,7 +119,7 @@ class DatabasesTests(ChannelCase):
         )
         cluster = ClusterContext(member.members, self.shared, member.channel.routes)
         connect(cluster, cast(FeatureDependencies, parts))
-        self.troubles[member.machine.name] = lambda: [*cluster.problem_sources[0]()]
+        self.troubles[member.machine.name] = lambda: [*map(str, cluster.problem_sources[0]())]
         return databases
 
     def port(self) -> int:

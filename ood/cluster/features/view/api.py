@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 from urllib.parse import urlencode
@@ -30,10 +30,12 @@ from ood.cluster.features.view.logs import ClusterLogs, ClusterLogSearch
 from ood.cluster.features.view.merge import Plain, merge_app_statuses, merge_deaths, merge_history
 from ood.cluster.features.view.problemlist import (
     ClusterProblems,
+    explain_unreachable_apps,
     find_stranded_apps,
     find_unreachable_machines,
 )
 from ood.cluster.membership.identity import MACHINE_FILE
+from ood.cluster.membership.standing import MemberState
 from ood.common.background import collect_in_slices
 from ood.common.leafresource import LeafResource
 from ood.common.paths import CLUSTER_DIRECTORY
@@ -43,6 +45,7 @@ from ood.interfaces import IController, IStatsHistory
 from ood.model.cluster.members import runs_on
 from ood.model.monitoring.actions import Action
 from ood.model.monitoring.diagnostics import AppDiagnostics
+from ood.model.monitoring.problems import Trouble
 from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic, sum_traffic
 from ood.model.security.sandbox import SandboxStatus
@@ -222,7 +225,13 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     events = ClusterEvents(deps.events, others, clock)
     events.bus.subscribe(deps.proxies.caches.follow)  # visitors of all machines see a new release
     problems = ClusterProblems(deps.problems, others)
-    deps.problems.add("the machines", lambda: find_unreachable_machines(others.summary()))
+
+    def unreachable() -> Iterator[Trouble]:
+        is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
+        yield from find_unreachable_machines(others.summary(), is_member=is_member)
+        yield from explain_unreachable_apps(cluster.members, deps.store.document.apps)
+
+    deps.problems.add("the machines", unreachable)
     deps.problems.add(
         "the apps' machines", lambda: find_stranded_apps(cluster.members, deps.store.document.apps)
     )

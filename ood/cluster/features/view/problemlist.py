@@ -17,19 +17,20 @@ from ood.errors import NotFoundError
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
 from ood.model.document import App
-from ood.model.monitoring.problems import Trouble
+from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 AWAY_SECONDS = 45.0
 """A machine is away for less than this when ood restarts or is upgraded."""
 
 
-def find_unreachable_machines(cluster: Plain) -> Iterator[Trouble]:
+def find_unreachable_machines(cluster: Plain, *, is_member: bool = True) -> Iterator[Trouble]:
     """Yield a problem for each unreachable machine, or for the loss of quorum.
 
     Only the first responsive machine with a recent ood reports the others, to avoid duplicates.
     Without a quorum no machine knows who else is alive, so each reports that.
 
     :param cluster: as :meth:`FanoutClient.summary` returns it.
+    :param is_member: false if this machine already reports that it waits, or was removed.
     """
     machines = cluster["machines"]
     able = (
@@ -56,6 +57,24 @@ def find_unreachable_machines(cluster: Plain) -> Iterator[Trouble]:
             cause=cause,
             command="ood cluster",
             after_seconds=AWAY_SECONDS,
+            is_reported_elsewhere=not is_member,
+        )
+
+
+def explain_unreachable_apps(members: IMembers, apps: Mapping[str, App]) -> Iterator[Trouble]:
+    """Yield the cause of errors in apps whose machines are all away, which has its own alert."""
+    present = {members.me, *members.answering}
+    names = [
+        name for name, app in apps.items() if app.machines and present.isdisjoint(app.machines)
+    ]
+    if names:
+        yield Trouble(
+            kind="machine",
+            subject="the apps of unreachable servers",
+            apps=tuple(names),
+            cause=f"No server of {', '.join(names)} responds.",
+            relation=TroubleRelation.CAUSE,
+            is_reported_elsewhere=True,
         )
 
 

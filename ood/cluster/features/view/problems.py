@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, Consequence, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
-from ood.model.monitoring.problems import Trouble, with_full_stop
+from ood.model.monitoring.problems import Trouble, TroubleRelation, group_by_topic, with_full_stop
 
 PROBLEMS = "troubles/"
 CHECK_SECONDS = 5.0
@@ -38,14 +38,32 @@ class ProblemReporter(BackgroundService):
         self._periodic = PeriodicCall(deps.clock, CHECK_SECONDS, self._check)
         self._seen: frozenset[str] = frozenset()
         self._reported: frozenset[str] = frozenset()
+        self._errored: frozenset[str] = frozenset()
+        self._consequences: dict[str, Consequence] = {}
         self._withdraw: Callable[[], None] = lambda: None
         deps.problems.add("the cluster's programs", self._troubles)
 
     def _troubles(self) -> Iterator[Trouble]:
-        if self._reported:
-            me = self._cluster.members.me
-            cause = with_full_stop(f"{me}: {'; '.join(sorted(self._reported))}")
-            yield Trouble(kind="cluster", subject=me, cause=cause, command="journalctl -u ood")
+        me = self._cluster.members.me
+        for topic, text in group_by_topic(sorted({*self._reported, *self._consequences})).items():
+            consequence = self._consequences.get(text)
+            yield Trouble(
+                kind="cluster",
+                subject=me,
+                topic=topic,
+                cause=with_full_stop(f"{me}: {text}"),
+                command="journalctl -u ood",
+                is_reported_elsewhere=consequence is not None,
+            )
+        if apps := {app for found in self._consequences.values() for app in found.apps}:
+            yield Trouble(
+                kind="cluster",
+                subject=f"the apps of {me}",
+                apps=tuple(sorted(apps)),
+                cause=f"Apps on {me} depend on a server that can't be reached.",
+                relation=TroubleRelation.CAUSE,
+                is_reported_elsewhere=True,
+            )
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -54,17 +72,28 @@ class ProblemReporter(BackgroundService):
 
     def _check(self) -> None:
         before = self._seen
-        self._seen = frozenset(one for source in self._cluster.problem_sources for one in source())
+        faults = [fault for source in self._cluster.problem_sources for fault in source()]
+        self._consequences = {
+            fault.text: fault for fault in faults if isinstance(fault, Consequence)
+        }
+        self._seen = frozenset(map(str, faults))
         lasting = before & self._seen
+        self._publish(lasting.difference(self._consequences))
         if lasting != self._reported:
             self._report(lasting)
 
+    def _publish(self, problems: frozenset[str]) -> None:
+        me = self._cluster.members.me
+        for text in sorted(problems - self._errored):
+            self._events.publish("errored", f"{me}: {text}")
+        if problems:
+            self._errored = problems
+        elif self._errored and not self._consequences:
+            self._errored = frozenset()
+            self._events.publish("recovered", f"{me}: all cluster daemons are running again")
+
     def _report(self, problems: frozenset[str]) -> None:
         me = self._cluster.members.me
-        for text in sorted(problems - self._reported):
-            self._events.publish("errored", f"{me}: {text}")
-        if not problems:
-            self._events.publish("recovered", f"{me}: all cluster daemons are running again")
         self._reported = problems
         self._withdraw()
         self._withdraw = (
