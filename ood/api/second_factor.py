@@ -59,6 +59,20 @@ class SecondFactor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
     def is_recovery_code(self, code: str) -> bool:
         return digest_of(_normalize(code)) in self.recovery
 
+    def merged(self, other: SecondFactor, base: SecondFactor | None) -> SecondFactor:
+        """Combine two servers' copies of ``base``: a code that either has seen counts."""
+        common = base.wrong if base and base.key == self.key else min(self.wrong, other.wrong)
+        return SecondFactor(
+            self.key,
+            self.recovery & other.recovery,
+            max(self.used_step, other.used_step),
+            max(self.wrong + other.wrong - common, 0),
+        )
+
+    def code_id(self, used: SecondFactor) -> str:
+        """Identify the code for which :meth:`use` has returned ``used``, however it was typed."""
+        return f"{self.key.hex()} {b''.join(self.recovery - used.recovery).hex() or used.used_step}"
+
     def use(self, code: str, now: float) -> SecondFactor | None:
         """Return the factor with ``code`` used up; None if the code is refused."""
         code = _normalize(code)

@@ -14,10 +14,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from ood.api.access.peers import AccountPeers, NoPeers
 from ood.api.client_queues import ClientQueues
 from ood.api.responses import TooManyRequestsError
 from ood.api.second_factor import SecondFactor, UserInvitation
-from ood.api.sessions import Caller, LimitedCaller
+from ood.api.sessions import Caller, LimitedCaller, digest_of
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
 from ood.errors import Fault, InvalidError, NotFoundError, StartupError
@@ -36,7 +37,7 @@ PENDING_MAX = 64
 """Maximum number of one system user's logins in progress; each keeps a connection."""
 
 
-class _StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+class StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A user's record in ``users.json``.
 
     :ivar grants: None if the user isn't limited to some apps.
@@ -48,8 +49,28 @@ class _StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omi
     factor: SecondFactor | None = None
     invitation: UserInvitation | None = None
 
+    @property
+    def fingerprint(self) -> bytes:
+        """A value that only copies of this record share, because the password's hash is salted."""
+        return digest_of(self.password)
 
-def _for_file(entry: _StoredUser) -> _StoredUser:
+    def same_as(self, other: StoredUser | None) -> bool:
+        """Whether two records differ at most in the one-time codes that were entered."""
+        return other is not None and self._without_codes() == other._without_codes()
+
+    def _without_codes(self) -> StoredUser:
+        return replace(self, factor=self.factor and SecondFactor(self.factor.key, frozenset()))
+
+    def merged(self, other: StoredUser, base: StoredUser | None) -> StoredUser:
+        """Return ``other`` if it has changed since ``base``, else this; used codes stay used."""
+        chosen = self if other.same_as(base) else other
+        if self.factor and other.factor and self.factor.key == other.factor.key:
+            factor = self.factor.merged(other.factor, base.factor if base else None)
+            return replace(chosen, factor=factor)
+        return chosen
+
+
+def _for_file(entry: StoredUser) -> StoredUser:
     """Put a limited user's role before the hash, so that no older ood lets that user log in.
 
     It would ignore ``grants``, and drop them when it writes the file.
@@ -60,7 +81,7 @@ def _for_file(entry: _StoredUser) -> _StoredUser:
     return replace(entry, password=f"{role}:{entry.password}", read_only=True)
 
 
-def _from_file(entry: _StoredUser) -> _StoredUser:
+def _from_file(entry: StoredUser) -> StoredUser:
     role, _, hashed = entry.password.rpartition(":")
     if not role:
         return entry
@@ -85,7 +106,8 @@ class UserStore:
         self._hashing = DeferredLock()  # each hash takes a processor, and 16 MB
         self._turns = ClientQueues("logins", WAITING_MAX + 1)
         self._pending: Counter[object] = Counter()
-        self._entries: dict[str, _StoredUser] = {}
+        self.stored: dict[str, StoredUser] = {}
+        self.peers: AccountPeers = NoPeers()
         self.read()
 
     def read(self) -> None:
@@ -96,20 +118,21 @@ class UserStore:
         path = self._path
         if path is not None and path.exists():
             try:
-                entries = msgspec.json.decode(path.read_bytes(), type=dict[str, _StoredUser])  # noqa: TID251 - ood's own record
+                entries = msgspec.json.decode(path.read_bytes(), type=dict[str, StoredUser])  # noqa: TID251 - ood's own record
             except (OSError, msgspec.MsgspecError) as error:
                 raise StartupError(
                     f"can't read the web interface's users from {path}: {error}",
                     "fix the file, or remove it and add the users again: ood user add NAME",
                 ) from None
-            self._entries = {name: _from_file(entry) for name, entry in entries.items()}
+            self.stored = {name: _from_file(entry) for name, entry in entries.items()}
+            self.peers.sync_soon()
 
     def listed(self) -> list[Caller]:
-        return [self.who(name) for name in sorted(self._entries)]
+        return [self.who(name) for name in sorted(self.stored)]
 
     def who(self, name: str) -> Caller:
         """Return an existing user with all limits, as a session needs it."""
-        entry = self._entries[name]
+        entry = self.stored[name]
         if entry.grants is None:
             return Caller(name=name, read_only=entry.read_only)
         return LimitedCaller(name=name, read_only=entry.read_only, grants=entry.grants)
@@ -129,24 +152,24 @@ class UserStore:
         self._check_change(name, password)
         stored = "" if password is None else await self.hash_password(password)
         self._check_change(name, password)  # another change may have come first
-        known = self._entries.get(name, _StoredUser(password=stored))
+        known = self.stored.get(name, StoredUser(password=stored))
         entry = replace(
             known,
             password=stored or known.password,
             read_only=known.read_only if read_only is None else read_only,
             grants=known.grants if grants is msgspec.UNSET else grants,
         )
-        self._save({**self._entries, name: entry})
+        self.replace_all({**self.stored, name: entry})
         return self.who(name)
 
     def __contains__(self, name: str) -> bool:
-        return name in self._entries
+        return name in self.stored
 
     def factor(self, name: str) -> SecondFactor | None:
-        return self._entries[name].factor if name in self else None
+        return self.stored[name].factor if name in self else None
 
     def invitations(self) -> dict[str, UserInvitation]:
-        return {name: entry.invitation for name, entry in self._entries.items() if entry.invitation}
+        return {name: entry.invitation for name, entry in self.stored.items() if entry.invitation}
 
     def set_factor(
         self,
@@ -157,16 +180,14 @@ class UserStore:
         hashed: str = "",
     ) -> None:
         """Replace a user's second factor and invitation, and with ``hashed`` the password."""
-        known = self._entries[name]
+        known = self.stored[name]
         entry = replace(
             known, factor=factor, invitation=invitation, password=hashed or known.password
         )
-        self._save({**self._entries, name: entry})
+        self.replace_all({**self.stored, name: entry})
 
     def _check_change(self, name: str, password: str | None) -> None:
-        check_user(
-            name, password, known=name in self._entries, full=len(self._entries) >= USERS_MAX
-        )
+        check_user(name, password, known=name in self.stored, full=len(self.stored) >= USERS_MAX)
 
     async def hash_password(self, password: str) -> str:
         salt = secrets.token_bytes(SALT_BYTES)
@@ -178,15 +199,15 @@ class UserStore:
 
         :raises NotFoundError: there is no such user.
         """
-        if name not in self._entries:
+        if name not in self.stored:
             raise NotFoundError(f"there is no user {name}", "see: ood user list")
-        self._save({key: entry for key, entry in self._entries.items() if key != name})
+        self.replace_all({key: entry for key, entry in self.stored.items() if key != name})
 
-    def _save(self, entries: Mapping[str, _StoredUser]) -> None:
+    def replace_all(self, entries: Mapping[str, StoredUser]) -> None:
         if self._path is not None:
             stored = {name: _for_file(entry) for name, entry in entries.items()}
             replace_file(self._path, msgspec.json.format(msgspec.json.encode(stored), indent=2))
-        self._entries = dict(entries)
+        self.stored = dict(entries)
 
     async def check(self, name: str, password: str, source: object) -> Caller | None:
         """Verify a login; return the user, or None after a delay if it is wrong.
@@ -199,11 +220,11 @@ class UserStore:
         """
         if self._pending[source] >= PENDING_MAX:
             raise TooManyRequestsError("too many logins are in progress", "try again in a minute")
-        known = name if name in self._entries else ""  # others may be mistyped passwords
+        known = name if name in self.stored else ""  # others may be mistyped passwords
         self._pending[source] += 1
         try:
             async with self._turns.turn((source, known)):
-                entry = self._entries.get(name)
+                entry = self.stored.get(name)
                 if entry is None or not await self._password_matches(entry, password):
                     entry = None
                     who = known or "an unknown user"
@@ -212,9 +233,9 @@ class UserStore:
         finally:
             self._pending -= Counter([source])
         # The user may have been changed or removed meanwhile.
-        return self.who(name) if entry is not None and self._entries.get(name) == entry else None
+        return self.who(name) if entry and entry.same_as(self.stored.get(name)) else None
 
-    async def _password_matches(self, entry: _StoredUser, password: str) -> bool:
+    async def _password_matches(self, entry: StoredUser, password: str) -> bool:
         if len(password) > PASSWORD_BYTES[1]:
             return False
         async with self._hashing:

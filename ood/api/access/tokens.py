@@ -12,6 +12,7 @@ from shlex import quote
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from ood.api.access.peers import AccountPeers, NoPeers
 from ood.api.responses import WebRequest
 from ood.api.sessions import SECRET_BYTES, LimitedCaller, digest_of
 from ood.api.streams import abort_response
@@ -38,6 +39,17 @@ class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     created: datetime
     expires: datetime | None
 
+    @property
+    def fingerprint(self) -> bytes:
+        return self.digest
+
+    def same_as(self, other: StoredToken | None) -> bool:
+        return self == other
+
+    def merged(self, other: StoredToken, base: StoredToken | None) -> StoredToken:
+        """Return ``other`` if it has changed since ``base``, else this."""
+        return self if other == base else other
+
 
 class TokenStore:
     """Creates, stores, revokes and authenticates named API tokens.
@@ -51,6 +63,7 @@ class TokenStore:
         self, path: Path | None, clock: IReactorTime, now: Callable[[], datetime] = wall_time
     ) -> None:
         self._path, self._clock, self._now = path, clock, now
+        self.peers: AccountPeers = NoPeers()
         self._requests: dict[WebRequest, str] = {}
         self.stored: Mapping[str, StoredToken] = {}
         if path is not None and path.exists():
@@ -80,7 +93,7 @@ class TokenStore:
             created=now,
             expires=None if seconds is None else now + timedelta(seconds=seconds),
         )
-        self._save({**self.stored, name: token})
+        self.replace_all({**self.stored, name: token})
         return secret
 
     def revoke(self, name: str) -> None:
@@ -90,14 +103,16 @@ class TokenStore:
         """
         if name not in self.stored:
             raise NotFoundError(f"there is no token {name}", "see: ood token list")
-        self._save({other: token for other, token in self.stored.items() if other != name})
-        for request in [request for request, used in self._requests.items() if used == name]:
-            abort_response(request)
+        self.replace_all({other: token for other, token in self.stored.items() if other != name})
 
-    def _save(self, tokens: Mapping[str, StoredToken]) -> None:
+    def replace_all(self, tokens: Mapping[str, StoredToken]) -> None:
+        """Store these tokens, and abort the open requests of all others."""
         if self._path is not None:
             replace_file(self._path, msgspec.json.format(msgspec.json.encode(tokens), indent=2))
-        self.stored = tokens
+        before, self.stored = self.stored, tokens
+        for request, name in list(self._requests.items()):
+            if tokens.get(name) != before.get(name):
+                abort_response(request)
 
     def has_expired(self, token: StoredToken) -> bool:
         return token.expires is not None and token.expires <= self._now()

@@ -75,7 +75,7 @@ class TokenHandlers(OperationGroup):
 
     @operation("GET /tokens", "TokenList", place=RunsOn.THIS)
     async def list_tokens(self, _request: WebRequest) -> object:
-        """The named API tokens of this server."""
+        """The named API tokens of this server or cluster."""
         return {"tokens": [self._shown(name) for name in sorted(self._tokens.stored)]}
 
     @operation(
@@ -95,16 +95,20 @@ class TokenHandlers(OperationGroup):
             raise InvalidError([Fault("apps", "is empty", APPS.allowed)])
         name, read_only = values["name"], values.get("readOnly", False)
         grants = await self._grants.issue(values["apps"], read_only=read_only)
+        await self._tokens.peers.sync()
         secret = self._tokens.add(name, grants, read_only, values.get("seconds"))
-        return msgspec.structs.replace(self._shown(name), token=secret)
+        shown = self._shown(name)
+        await self._tokens.peers.sync()
+        return msgspec.structs.replace(shown, token=secret)
 
     @operation(
         "DELETE /tokens/{token}",
         status=204,
         place=RunsOn.THIS,
-        propagates=False,
         action=ActionTemplate("Revoke the API token {token}"),
     )
-    async def revoke_token(self, _request: WebRequest, token: str) -> None:
+    async def revoke_token(self, request: WebRequest, token: str) -> None:
         """Revoke an API token by its name, and end its open requests."""
+        await self._tokens.peers.sync()
         self._tokens.revoke(token)
+        await self._tokens.peers.remove(request.path.decode())

@@ -124,12 +124,15 @@ class WebInterfaceHandlers(OperationGroup):
         body=USER_CHANGES,
         errors=(409,),
         place=RunsOn.THIS,
-        propagates=False,
         action=ActionTemplate("Add or change the user {user}"),
     )
     async def put_user(self, request: WebRequest, user: str) -> object:
         """Add a user of the web interface, or change one."""
-        return await self._put(request, user, USER_CHANGES.read(request))
+        values = USER_CHANGES.read(request)
+        await self._users.peers.sync()
+        changed = await self._put(request, user, values)
+        await self._users.peers.sync()
+        return changed
 
     @operation(
         "POST /users/{user}/invitation",
@@ -138,7 +141,6 @@ class WebInterfaceHandlers(OperationGroup):
         body=USER_ACCESS,
         errors=(409,),
         place=RunsOn.THIS,
-        propagates=False,
         action=ActionTemplate("Invite the user {user}"),
     )
     async def invite_user(self, request: WebRequest, user: str) -> object:
@@ -149,9 +151,11 @@ class WebInterfaceHandlers(OperationGroup):
         if not url:
             hint = "set one: ood config --set webDomain ood.example.com"
             raise ConflictError("an invitation needs a public domain for the web interface", hint)
+        await self._users.peers.sync()
         password = None if user in self._users else secrets.token_urlsafe()
         invited = await self._put(request, user, {**values, "password": password})
         link = f"{url}{UI_PATH}#invitation={self._accounts.invite(user)}"
+        await self._users.peers.sync()
         return {"user": invited, "url": link, "seconds": INVITATION_SECONDS}
 
     async def _put(self, request: WebRequest, user: str, values: Mapping[str, Any]) -> Caller:
@@ -166,13 +170,14 @@ class WebInterfaceHandlers(OperationGroup):
         "DELETE /users/{user}",
         status=204,
         place=RunsOn.THIS,
-        propagates=False,
         action=ActionTemplate("Remove the user {user}"),
     )
     async def remove_user(self, request: WebRequest, user: str) -> None:
         """Remove a user, and end the user's sessions."""
+        await self._users.peers.sync()
         self._users.remove(user)
         self._sessions.end_all_of(user, request)
+        await self._users.peers.remove(request.path.decode())
 
     @operation("POST /password-hash", "PasswordHash", body=PASSWORD, place=RunsOn.ANY, action=None)
     async def hash_password(self, request: WebRequest) -> object:

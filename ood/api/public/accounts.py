@@ -71,8 +71,12 @@ class PublicAccounts:
         if factor is None:
             raise InvalidError([Fault("otp", "is wrong", NEXT_CODE)])
         hashed = await self._users.hash_password(password)
+        await self._users.peers.sync()
+        if not await self._users.peers.claim(secret):
+            raise NotFoundError("this link was already used", ASK_FOR_INVITATION)
         name = self.invited_user(secret)  # it may have been used or cancelled meanwhile
         self._users.set_factor(name, factor, hashed=hashed)
+        await self._share(name)
         self.log.info("{name} has accepted an invitation", name=name)
         return self._users.who(name), recovery_codes
 
@@ -92,12 +96,15 @@ class PublicAccounts:
             who = await self._users.check(name if factor else "", password, client)
         finally:
             self._logins -= 1
+        if who is not None:
+            await self._share(name)
         factor = self._users.factor(name)
         if who is None or factor is None:
             hint = "your first login here needs an invitation from an administrator"
             raise UnauthorizedError("the name or the password is wrong", hint)
         if used := factor.use(code, self.now().timestamp()):
             self._users.set_factor(name, used)
+            await self._share(name, factor.code_id(used))
             return who
         self.log.warn(
             "correct password but wrong code for {name} from {client}", name=name, client=client
@@ -108,4 +115,22 @@ class PublicAccounts:
                 f"too many wrong codes were entered with {name}'s password", hint
             )
         self._users.set_factor(name, replace(factor, wrong=factor.wrong + 1))
-        raise UnauthorizedError("the code is wrong or was already used", f"enter {NEXT_CODE}")
+        await self._users.peers.sync()
+        raise _wrong_code()
+
+    async def _share(self, name: str, code_id: str = "") -> None:
+        """Synchronize with the cluster during a login, and claim the code that it has used.
+
+        :raises UnauthorizedError: another member has accepted the code, or changed the user.
+        """
+        user = self._users.stored[name]
+        is_first = not code_id or await self._users.peers.claim(code_id)
+        await self._users.peers.sync()
+        if not is_first:
+            raise _wrong_code()
+        if not user.same_as(self._users.stored.get(name)):
+            raise UnauthorizedError(f"the user {name} has just been changed", "log in again")
+
+
+def _wrong_code() -> UnauthorizedError:
+    return UnauthorizedError("the code is wrong or was already used", f"enter {NEXT_CODE}")

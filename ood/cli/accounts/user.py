@@ -137,5 +137,5 @@ async def invite(
 async def remove(session: CommandContext, name: str) -> None:
     """Remove a user and log them out."""
     await session.client.ask(routes.remove_user(name))
-    text = f"{name} can no longer log in on this server."
+    text = f"{name} can no longer log in."
     session.output.result({"name": name, "removed": True}, text)

@@ -65,6 +65,7 @@ def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) 
 
 async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
     """Add this server to the cluster of ``body["host"]``, and print the other members."""
+    users = (await session.client.ask(routes.list_users()))["users"]
     with session.waiting(f"joining the cluster of {body['host']}"):
         status = await _become_member(session, routes.join_cluster(), body)
     if session.output.json:
@@ -72,6 +73,11 @@ async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
         return
     names = [one["name"] for one in status["machines"] if not one["here"]]
     session.output.say(f"This server is now in a cluster with {', '.join(names)}.")
+    if unlimited := [user["name"] for user in users if "apps" not in user]:
+        session.output.sentence(
+            f"{', '.join(unlimited)}: access to this whole server doesn't extend to the cluster. "
+            "To grant it: sudo ood user add NAME --whole-server --keep-password"
+        )
     session.output.advise("To see all servers: ood cluster")
 
 

@@ -27,6 +27,7 @@ from ood.cluster.features import (
     release_traffic,
     visitors,
 )
+from ood.cluster.features.accounts import service as accounts
 from ood.cluster.features.channel import MemberChannel
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.lifecycle.admin import ClusterAdmin
@@ -45,6 +46,7 @@ from ood.model.cluster.members import ETCD_CLIENTS_PORT
 from ood.store.config_file import FileStore
 
 FEATURES = (
+    accounts,
     permits,
     address,
     apps,

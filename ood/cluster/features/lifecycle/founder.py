@@ -30,6 +30,7 @@ from ood.cluster.etcd.external import (
 from ood.cluster.etcd.files import last_log_message
 from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_url
 from ood.cluster.etcd.process import EtcdProcess, check_version, find_etcd
+from ood.cluster.features.accounts.replica import record_join
 from ood.cluster.features.lifecycle.admission import JoinData, remove_etcd_member
 from ood.cluster.features.lifecycle.documents import (
     KEEP,
@@ -269,7 +270,10 @@ class ClusterFounder:
                 if data.peers:
                     check_source_address(machine, source, members)
                 await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
-                check_name_reuse((await read_document(link.values))[1], machine, self._has_data)
+                _, shared, _ = await read_document(link.values)
+                check_name_reuse(shared, machine, self._has_data)
+                brought = self._store.document if order.apps == KEEP else Document()
+                record_join(self._directory, brought, shared)
                 if order.apps == KEEP:
                     await change_document(link.values, partial(self._add_apps, machine, members))
                 return await self._become_member(membership, data.machines)

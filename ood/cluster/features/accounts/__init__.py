@@ -1,0 +1,1 @@
+"""Shares users and API tokens between the members."""
