@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -14,8 +14,9 @@ from typing import Any, TypeVar
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from ood.backups.core.intervals import BackupCost, Interval, choose_interval
 from ood.backups.core.plan import BackupRecord
-from ood.backups.core.restic_snapshots import BackupOrigin, ResticSnapshot
+from ood.backups.core.restic_snapshots import BackupOrigin, ResticSnapshot, newest_complete_backup
 from ood.backups.core.selection import RestoreSelection, select_snapshots
 from ood.backups.errors import BackupSpaceError
 from ood.backups.repositories import Repositories
@@ -109,6 +110,7 @@ class BackupContext:
     :ivar locked: returns a context manager that excludes deployments of an app.
     :ivar is_locked: returns whether an app is being deployed, restored or moved.
     :ivar find_unresponsive: waits for apps to answer; returns a reason for each one that doesn't.
+    :ivar latencies: returns the histogram of all of an app's response times so far.
     :ivar member: this machine's name in its cluster; empty if it is standalone.
     """
 
@@ -132,6 +134,7 @@ class BackupContext:
     locked: AppLock
     is_locked: Callable[[str], bool]
     find_unresponsive: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
+    latencies: Callable[[str], Sequence[int]]
     member: str = ""
 
     @property
@@ -152,6 +155,13 @@ class BackupContext:
         """The location of this machine's backups."""
         return self.store.document.settings.backup_to or str(default_backup_location(self.home))
 
+    def interval(self, name: str) -> Interval:
+        """Return the time between an app's backups; those of a new app count as cheap."""
+        record = self.record.record
+        is_new = not record.place if record.saved is None else name not in record.saved
+        cost = record.costs.get(name, BackupCost() if is_new else None)
+        return choose_interval(self.apps[name].backup_interval, cost, self.wall())
+
     def adopt(self, repository: str) -> None:
         """Record an initialized repository as this machine's; its backups are yet to be tested."""
         if repository != self.record.record.place:
@@ -159,6 +169,19 @@ class BackupContext:
                 self.record.change(good=None, since=self.wall())
             self.record.change(place=repository, checked=None, fault="", fault_hint="")
             self.record.change(saved={}, faults={}, only_read=())
+
+    def note_saved(self, snapshots: Sequence[ResticSnapshot], apps: Iterable[str]) -> None:
+        """Record the last good backups of some apps, as the repository has them."""
+        record = self.record
+        usable = [found for found in snapshots if found.has_all_pieces]
+        last = {app: newest_complete_backup(usable, app) for app in apps}
+        others = {app: time for app, time in (record.record.saved or {}).items() if app not in last}
+        record.change(saved=others | {app: found.time for app, found in last.items() if found})
+
+    def recover_saved_times(self, snapshots: Sequence[ResticSnapshot]) -> None:
+        """Record each app's last good backup, if an earlier version of ood has made them."""
+        if self.record.record.saved is None:
+            self.note_saved(snapshots, {*self.local_apps} - self.record.record.deleted)
 
     def select(self, snapshots: Sequence[ResticSnapshot], order: RestoreOrder) -> RestoreSelection:
         now = self.wall().astimezone(find_time_zone(None))

@@ -62,6 +62,7 @@ class PieceUploader:
         directory: Path,
     ) -> None:
         self.directory = directory
+        self.has_paused = False
         self._context, self._restic = context, restic
         self._app, self._time = app, time
         self._earlier, self._saved = earlier, saved

@@ -17,7 +17,6 @@ from twisted.internet.task import deferLater
 from ood.backups.core.renames import with_present_names
 from ood.backups.core.restic_snapshots import (
     LAST_TAG,
-    TAG,
     RepositoryContents,
     ResticSnapshot,
     parse_contents,
@@ -45,6 +44,8 @@ LOCKED_SECONDS = 60.0
 """Pause before a command on a locked repository is retried."""
 LOCKED_ATTEMPTS = 15
 """Maximum number of such retries: removing old data takes minutes."""
+FORGOTTEN_MAX = 1500
+"""Snapshot IDs in one command line, which Linux may limit to 128 KiB."""
 
 UNFINISHED = f"{'?' * 64}-tmp-*"
 """Names of temporary files that a killed restic never removes."""
@@ -132,7 +133,7 @@ class Restic:
         :param time: in UTC.
         :raises BackupError: it failed, or some files could not be read.
         """
-        command = [*self._backup(time, (TAG, *tags)), "."]
+        command = [*self._backup(time, tags), "."]
         stored: list[str] = []
 
         def parse_line(line: str) -> None:
@@ -205,17 +206,12 @@ class Restic:
             await self._run(command, READ, seconds=QUERY_SECONDS, stdout=target.fileno())
 
     async def forget(self, snapshots: Sequence[str]) -> None:
-        await self._run_locked(["forget", *snapshots])
+        for start in range(0, len(snapshots), FORGOTTEN_MAX):
+            await self._run_locked(["forget", *snapshots[start : start + FORGOTTEN_MAX]])
 
     async def keep_as_last(self, snapshots: Sequence[str]) -> None:
-        """Exempt snapshots from :meth:`retain`; this changes their IDs."""
+        """Exempt snapshots from retention; this changes their IDs."""
         await self._run_locked(["tag", f"--add={LAST_TAG}", *snapshots])
-
-    async def retain(self, *policy: str) -> None:
-        """Remove the snapshots that a policy doesn't keep, but only this machine's."""
-        own = ("--tag", f"{TAG},{self._machine.origin.tag}")
-        kept = (*policy, f"--keep-tag={LAST_TAG}")
-        await self._run_locked(["forget", "--group-by", "paths", *own, *kept])
 
     async def prune(self) -> None:
         """Remove the data that no snapshot needs."""

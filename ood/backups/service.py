@@ -20,6 +20,7 @@ from ood.backups.context import AppLock, BackupContext, Configure, StepReporter
 from ood.backups.core import plan
 from ood.backups.core.restic_snapshots import group_into_backups
 from ood.backups.diagnosis import INSTALL
+from ood.backups.extras import ExtraBackups
 from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
 from ood.backups.schedule import BackupSchedule
@@ -72,6 +73,7 @@ class Backups(TaskService):
     :param member: this machine's name in its cluster; empty if it is standalone.
     :param locked: returns a context manager that excludes deployments of an app.
     :param is_locked: returns whether an app is being deployed, restored or moved.
+    :param latencies: returns the histogram of all of an app's response times so far.
     :param actions: the history of actions, in which scheduled backups and tests are recorded.
     :param renames: returns this machine's renames of apps, oldest first.
     :ivar lock: held during a backup, a test or a restore.
@@ -102,6 +104,7 @@ class Backups(TaskService):
         wall: Callable[[], datetime] = wall_time,
         locked: AppLock,
         is_locked: Callable[[str], bool],
+        latencies: Callable[[str], Sequence[int]],
         actions: ActionLog | None = None,
         renames: Callable[[], Sequence[Rename]],
     ) -> None:
@@ -130,6 +133,7 @@ class Backups(TaskService):
             clock=clock,
             locked=locked,
             is_locked=is_locked,
+            latencies=latencies,
             find_unresponsive=partial(readiness.find_unresponsive_apps, clock, status_of),
         )
         self._clock = clock
@@ -151,6 +155,8 @@ class Backups(TaskService):
             wall=wall,
         )
         self.lock = DeferredLock()
+        self._ready = ready
+        self._extras = ExtraBackups(self._context, self.save_due, lambda: bool(self.lock.waiting))
         self._background = Background()
         self._listing = DeferredLock()  # read-only users can request lists, too
         self._progress: StepReporter | None = None
@@ -173,6 +179,7 @@ class Backups(TaskService):
         self._context.stopping.set()
         await self._background.stop()
         await self._schedule.stop()
+        await self._extras.stop()
         await super().stopService()
 
     def converge(self, document: Document) -> None:
@@ -185,9 +192,18 @@ class Backups(TaskService):
         if deleted and record.record.place:
             saved = record.record.saved
             remaining = saved and {name: saved[name] for name in saved.keys() - deleted}
-            record.change(deleted=record.record.deleted | deleted, saved=remaining)
+            costs = {
+                name: cost for name, cost in record.record.costs.items() if name not in deleted
+            }
+            record.change(deleted=record.record.deleted | deleted, saved=remaining, costs=costs)
         if self.running:
             self._schedule.converge(wanted=document.settings.backup_to != OFF)
+            self._extras.schedule()
+
+    async def save_due(self) -> None:
+        """Create an extra backup of the apps whose interval has passed."""
+        await self._ready()
+        await self._exclusively(lambda _, progress: self._extras.save_due(progress), lambda _: None)
 
     # -- for the API
 
@@ -197,7 +213,7 @@ class Backups(TaskService):
 
     def status(self) -> BackupStatus:
         record, repository, installed = (
-            self._context.record.record,
+            self._record_with_extras(),
             self._context.repository,
             is_installed(),
         )
@@ -229,17 +245,47 @@ class Backups(TaskService):
             gaps=self._recorded_gaps(),
             apps=self._app_states(record, installed=installed),
             only_read=record.only_read,
+            excluded=tuple(
+                name
+                for name, app in self._context.apps.items()
+                if not (app.backups or app.clone_of) and self._context.runs_here(app)
+            ),
+        )
+
+    def _record_with_extras(self) -> plan.BackupRecord:
+        """Return the record, with lasting failures of extra backups as its errors."""
+        record, failed = self._context.record.record, self._extras.errors()
+        if record.error or not failed:
+            return record
+        return replace(
+            record,
+            tried=self._extras.last_attempt,
+            error="; ".join(f"{name}: {error.message}" for name, error in failed.items()),
+            hint=next(iter(failed.values())).hint,
+            errors={name: (error.message, error.hint) for name, error in failed.items()},
         )
 
     def _app_states(self, record: plan.BackupRecord, *, installed: bool) -> dict[str, AppBackup]:
         context, states = self._context, {}
         repository, now = context.repository, context.wall()
         is_unknown = record.saved is None and record.place
+        is_off_site = repository == record.place and is_remote_repository(repository)
         for name in () if is_unknown else context.local_apps:
-            own = record.for_app(name)
+            own, interval, cost = (
+                record.for_app(name),
+                context.interval(name),
+                record.costs.get(name),
+            )
             state = plan.backup_state(own, repository, now, installed=installed)
             states[name] = AppBackup(
-                state=state, good=_stamp(own.good), error=own.error, hint=own.hint
+                state=state,
+                good=_stamp(own.good),
+                error=own.error,
+                hint=own.hint,
+                off_site=_stamp(self._extras.saved_until(name)) if is_off_site else None,
+                interval_ms=round(interval.length.total_seconds() * 1000),
+                interval_reason=interval.reason,
+                duration_ms=round(cost.seconds * 1000) if cost else 0,
             )
         return states
 
@@ -334,6 +380,7 @@ class Backups(TaskService):
             self._progress = None
             self.lock.release()
             self._schedule.report_recovery()
+            self._extras.schedule()
 
 
 def _stamp(moment: datetime | None) -> str | None:

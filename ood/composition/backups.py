@@ -17,6 +17,7 @@ from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
 from ood.interfaces import IStore
 from ood.snapshots.service.app_archives import AppArchives
+from ood.traffic import histogram
 
 
 def make_backups(
@@ -59,6 +60,9 @@ def make_backups(
         member=member,
         locked=controller.release_commands.restoring,
         is_locked=controller.is_locked,
+        latencies=lambda name: histogram.merge(
+            tally.buckets for tally in records.traffic.of(name).tallies.values()
+        ),
         users_changed=lambda: api().users.read(),  # noqa: PLW0108 - created later
     )
 

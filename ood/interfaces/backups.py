@@ -19,6 +19,7 @@ class IPieceUploader(Interface):
 
     directory: Path = Attribute("A private directory for the paths to read, and for lists.")
     is_used: bool = Attribute("Whether the saved app is incomplete without pieces.")
+    has_paused: bool = Attribute("Set if the app had to be paused for a consistent copy.")
 
     def store_files(
         targets: Sequence[str], skipped: Sequence[str], report: Path, files: int, size: int
@@ -41,7 +42,7 @@ class IPieceUploader(Interface):
 
 
 class IBackups(Interface):
-    """Saves all apps each night, and restores them.
+    """Saves all apps each night and at their intervals, and restores them.
 
     Each Deferred fails with :class:`~ood.errors.OodError`. Operations continue if a caller is
     cancelled.

@@ -175,6 +175,13 @@ class IMeasuringEngine(Interface):
         """Return the bytes that a database takes in its server, with its indexes."""
 
 
+class IFingerprintingEngine(Interface):
+    """A database engine that can prove that a database is unchanged, without reading it."""
+
+    def fingerprint(login: Login) -> Awaitable[str]:
+        """Return a value that never recurs after a change; empty if there is none."""
+
+
 class ICountingEngine(Interface):
     """A database engine that can count rows without reading whole tables."""
 
@@ -384,6 +391,15 @@ class IAppArchives(ISnapshotBase):
         :param pieces: takes what needs no consistent copy, and dumps that are too large.
         :raises PartlySavedError: the archive is usable, but lacks the app's own directory.
         :raises BackupInterruptedError: it has given way to a command.
+        """
+
+    def interrupt_save(app: str) -> None:
+        """Abort :meth:`save` if it is copying the app or dumping its databases."""
+
+    def fingerprint(app: str, scratch: Path) -> Awaitable[str]:
+        """Return a value that changes with anything that :meth:`save` saves; empty if uncertain.
+
+        :param scratch: an empty, private directory.
         """
 
     def add_stored(directory: Path, fetched: Path, only: Sequence[str] = ()) -> Awaitable[None]:

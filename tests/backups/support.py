@@ -99,6 +99,9 @@ class Sites:
             raise PartlySavedError("its directory is missing")
         return self.lacking.get(app, ())
 
+    async def fingerprint(self, app: str, scratch: Path) -> str:
+        return repr(self.read(app))
+
     async def make_room(self, size: int = 0) -> bool:
         return False
 
@@ -189,6 +192,7 @@ class Machine:
             wall=lambda: self.now,
             locked=self.deployments.locked,
             is_locked=self.deployments.busy.__contains__,
+            latencies=lambda _: (),
             runs_here=lambda app: not app.machines,
             hosted=lambda _: ["postgres"],
             is_out=lambda: self.is_out,
@@ -213,6 +217,11 @@ class Machine:
         """Advance the wall clock by ``later``, then make a backup."""
         self.now += timedelta(**later)
         await self.backups.make(self.steps.append)
+
+    async def save_due(self, **later: float) -> None:
+        """Advance the wall clock by ``later``, then make an extra backup."""
+        self.now += timedelta(**later)
+        await self.backups.save_due()
 
     async def join(self, other: Machine) -> None:
         """Keep backups in the same place as another machine."""

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 
 import msgspec
 
+from ood.backups.core.intervals import BackupCost
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import FAILED, GOOD, LATE, NONE, OFF, WAITING
 from ood.model.data.snapshots import DataGap
@@ -22,6 +23,8 @@ CHECK_AFTER = timedelta(days=6, hours=12)
 """Age of the last test after which the next nightly backup is tested; yields weekly tests."""
 RETRY_SECONDS = (600.0, 3600.0, 10_800.0)
 """Delays between retries of a failed backup; after the last, wait for the next night."""
+SECOND = timedelta(seconds=1)
+"""Resolution of backups' names."""
 RESUMED_WITHIN = timedelta(days=7)
 """Time in which repeating a restore continues it; later, the command means a new one."""
 
@@ -69,6 +72,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar errors: the message and hint for each app that the last backup didn't save.
     :ivar faults: the message and hint for each app that failed the last restore test.
     :ivar only_read: apps whose backup the last test had no room to restore.
+    :ivar costs: the observed cost of each app's backups.
     """
 
     since: datetime | None = None
@@ -91,10 +95,17 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     errors: Mapping[str, tuple[str, str]] = {}
     faults: Mapping[str, tuple[str, str]] = {}
     only_read: tuple[str, ...] = ()
+    costs: Mapping[str, BackupCost] = {}
+
+    def unused_time(self, now: datetime) -> datetime:
+        """Return the time for a new backup, which gives it a name of its own."""
+        now = now.replace(microsecond=0)
+        used = filter(None, (self.tried, *(self.saved or {}).values()))
+        return max((time + SECOND for time in used if now <= time < now + 60 * SECOND), default=now)
 
     def changes_for_rename(self, rename: Rename) -> dict[str, object]:
         """Return the new values of the attributes that name apps."""
-        tables = {key: getattr(self, key) for key in ("saved", "gaps", "errors", "faults")}
+        tables = {key: getattr(self, key) for key in ("saved", "gaps", "errors", "faults", "costs")}
         return {
             key: table and {rename.apply_to_backup(name): value for name, value in table.items()}
             for key, table in tables.items()

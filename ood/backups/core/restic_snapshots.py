@@ -8,12 +8,16 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from typing import Any, NamedTuple
 
-from ood.backups.core.periods import backup_name
+from ood.backups.core.periods import EARLIEST, backup_name
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import BackedUpApp, BackupSet
 
 TAG = "ood"
 """Tag of ood's snapshots of apps and settings."""
+EXTRA_TAG = "ood-extra"
+"""Replaces :data:`TAG` in an extra backup, which an earlier ood would take for a full one."""
+SUCCESSOR_TAG = "successor"
+"""Tag of an extra backup of an app whose namesake was deleted since the last full backup."""
 PIECE_TAG = "ood-piece"
 """Tag of a piece. It lacks :data:`TAG`, so retention rules don't apply to it."""
 LAST_TAG = "last"
@@ -83,6 +87,8 @@ class ResticSnapshot(NamedTuple):
     :ivar is_last: whether retention rules must keep the snapshot, because the app was later deleted
         or lost its directory.
     :ivar is_partial: whether the snapshot lacks the app's own directory.
+    :ivar is_extra: whether it is from an extra backup, which has only what was due and changed.
+    :ivar is_successor: see :data:`SUCCESSOR_TAG`.
     :ivar member: the machine's name in its cluster, not always its host name; else empty.
     :ivar needs: the names of the auxiliary snapshots that hold the app's files and dumps.
     :ivar pieces: the auxiliary snapshots in ``needs`` that the repository still has.
@@ -106,6 +112,8 @@ class ResticSnapshot(NamedTuple):
     digest: str = ""
     renames: tuple[Rename, ...] = ()
     later_renames: tuple[Rename, ...] = ()
+    is_extra: bool = False
+    is_successor: bool = False
 
     @property
     def has_all_pieces(self) -> bool:
@@ -233,7 +241,7 @@ def _parse_piece(plain: Mapping[str, Any]) -> BackupPiece | None:
 def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
     """Parse an entry of ``restic snapshots --json``; None unless it is an app or the settings."""
     tags, named = _tags(plain)
-    if TAG not in tags or not named.keys() & {"site", "sites"}:
+    if {TAG, EXTRA_TAG}.isdisjoint(tags) or not named.keys() & {"site", "sites"}:
         return None
     return ResticSnapshot(
         id=plain["id"],
@@ -245,6 +253,8 @@ def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
         part_of=named.get("partOf", ""),
         is_last=LAST_TAG in tags,
         is_partial=PARTIAL_TAG in tags,
+        is_extra=EXTRA_TAG in tags,
+        is_successor=SUCCESSOR_TAG in tags,
         member=named.get("member", ""),
         needs=tuple(filter(None, named.get("needs", "").split("/"))),
         digest=named.get("digest", ""),
@@ -268,6 +278,12 @@ class MachineBackups:
     @property
     def has_apps(self) -> bool:
         return any(snapshot.app for snapshot in self.snapshots)
+
+    def as_of(self, time: datetime) -> list[ResticSnapshot]:
+        """Return the last full backup up to ``time``, and the extra ones since; newest first."""
+        earlier = [found for found in self.snapshots if found.time <= time]
+        full = next((found.time for found in earlier if not found.is_extra), EARLIEST)
+        return [found for found in earlier if found.time >= full]
 
 
 def group_by_machine(snapshots: Iterable[ResticSnapshot]) -> list[MachineBackups]:
@@ -323,7 +339,9 @@ def newest_of_deleted_apps(own: Sequence[ResticSnapshot], deleted: Container[str
 
     :param own: this machine's snapshots.
     """
-    oldest_first = sorted(own, key=lambda snapshot: snapshot.time)
+    oldest_first = sorted(
+        (found for found in own if not found.is_successor), key=lambda found: found.time
+    )
     return list({found.app: found.id for found in oldest_first if found.app in deleted}.values())
 
 
@@ -349,7 +367,7 @@ def irreplaceable_backups(
 def expired_backups(
     own: Sequence[ResticSnapshot], apps: Container[str], now: datetime
 ) -> list[str]:
-    """Return the IDs of year-old snapshots to remove, which restic's retention rules would keep.
+    """Return the IDs of year-old snapshots to remove, which the retention rules would keep.
 
     These belong to deleted apps, or were tagged as an app's last and are no longer needed.
 

@@ -52,7 +52,8 @@ def select_snapshots(
 ) -> RestoreSelection:
     """Select the newest snapshot of each app that ``order`` requests.
 
-    The default is the apps listed in the newest settings, which excludes deleted ones.
+    The default is the apps listed in the newest settings, which excludes deleted ones, and those
+    saved since.
 
     :param here: this machine, whose own backups are preferred.
     :param now: in this machine's time zone.
@@ -68,14 +69,18 @@ def select_snapshots(
         ]
     machine = _machine(group_by_machine(snapshots), order, period, here, now)
     newest: dict[str, ResticSnapshot] = {}
-    for snapshot in machine.snapshots:
-        if snapshot.time in period:
-            newest.setdefault(snapshot.app, snapshot)
-    if not newest:
+    within = [snapshot for snapshot in machine.snapshots if snapshot.time in period]
+    if not within:
         raise _not_found(machine, next(iter(order.sites), ""), order, period)
+    # An extra backup builds on all earlier ones, even if the last full one has missed an app.
+    last = within[0]
+    for snapshot in machine.snapshots if last.is_extra else within:
+        if snapshot.time <= last.time:
+            newest.setdefault(snapshot.app, snapshot)
     settings = newest.pop("", None)
     if not order.sites:
-        wanted = settings.apps if settings else tuple(sorted(newest))
+        later = sorted(app for app in newest if not settings or newest[app].time > settings.time)
+        wanted = dict.fromkeys((*(settings.apps if settings else ()), *later))
         apps = tuple(newest[app] for app in wanted if app in newest)
         missing = tuple(app for app in wanted if app not in newest)
         return RestoreSelection(
@@ -124,9 +129,8 @@ def _newer(
 
 def _belonged(machine: MachineBackups, component: ResticSnapshot, time: datetime) -> bool:
     """Whether a component still existed at the time of its app's backup."""
-    return component.time >= time or any(
-        snapshot.time == time and component.app in snapshot.apps for snapshot in machine.snapshots
-    )
+    settings = next((found for found in machine.as_of(time) if not found.app), None)
+    return component.time >= time or (settings is not None and component.app in settings.apps)
 
 
 def _not_found(
@@ -187,7 +191,7 @@ def _machine(
 def _has_replaced(new: MachineBackups, old: MachineBackups) -> bool:
     """Whether a machine began after another's last backup, and has all the apps of that backup."""
     last = max(snapshot.time for snapshot in old.snapshots)
-    apps = {snapshot.app for snapshot in old.snapshots if snapshot.time == last}
+    apps = {snapshot.app for snapshot in old.as_of(last)}
     own = [snapshot for snapshot in new.snapshots if snapshot.origin.id == new.origin.id]
     is_later = all(snapshot.time > last for snapshot in own)
     return is_later and apps <= {snapshot.app for snapshot in own}
@@ -208,6 +212,6 @@ def _called(machines: Sequence[MachineBackups], name: str) -> list[MachineBackup
 
 def _described(machine: MachineBackups, now: datetime) -> str:
     last = machine.snapshots[0].time
-    apps = sorted(snapshot.app for snapshot in machine.snapshots if snapshot.time == last)
+    apps = sorted({snapshot.app for snapshot in machine.as_of(last)})
     names = ", ".join(filter(None, apps)) or "no apps"
     return f"until {last.astimezone(now.tzinfo):%Y-%m-%d %H:%M}: {names}"

@@ -317,6 +317,7 @@ if TYPE_CHECKING:
         rehearse: NotRequired[str]
         backups: NotRequired[bool]
         backupExclude: NotRequired[list[str]]
+        backupInterval: NotRequired[int | None]
         releaseWatch: NotRequired[int]
         autoRollback: NotRequired[bool]
         maintenance: AppMaintenance | None
@@ -737,6 +738,10 @@ if TYPE_CHECKING:
         good: str | None
         error: str
         hint: str
+        offSite: NotRequired[str | None]
+        intervalMs: NotRequired[int]
+        intervalReason: NotRequired[str]
+        durationMs: NotRequired[int]
 
     class BuildList(TypedDict):
         builds: list[Build]
@@ -1120,6 +1125,7 @@ if TYPE_CHECKING:
         gaps: NotRequired[list[Gap]]
         apps: NotRequired[dict[str, AppBackup]]
         onlyRead: NotRequired[list[str]]
+        excluded: NotRequired[list[str]]
 
     class Restored(TypedDict):
         time: str

@@ -28,6 +28,7 @@ from ood.cli.status.describe import (
 )
 from ood.cli.status.local_backups import restore_advice
 from ood.cli.status.problems import any_unsilenced, ask_problems, problems_of_apps, show_problems
+from ood.cli.status.server_loss import loss_lines
 from ood.cli.status.storage import ask_storage, storage_details
 from ood.cli.status.tables import (
     COLUMNS,
@@ -229,6 +230,9 @@ def _show_backups(
     """Show the backups' state; programs that parse the table only get it if they were set up."""
     if (output.terminal or backups["wanted"]) and not has_backup_problem(problems):
         output.sentence(backup_sentence(backups, wall_time()))
+    if output.terminal or backups["wanted"]:
+        for line in loss_lines(backups, wall_time()):
+            output.sentence(line)
     if backups["running"] and (output.terminal or backups["wanted"]):
         output.sentence(f"Backup task in progress: {backups['running']}")
     for line in gap_lines(backups.get("gaps", ())):

@@ -9,6 +9,7 @@ from datetime import datetime
 from ood.cli.connection import responses, routes
 from ood.cli.console.text import decimal_size, format_age, format_time, local_time
 from ood.cli.session import CommandContext
+from ood.cli.status.server_loss import loss_with_interval
 from ood.errors import OodError
 
 ANSWER_SECONDS = 2.0
@@ -40,6 +41,8 @@ def storage_details(storage: responses.AppStorage, now: datetime) -> Iterator[tu
             else "none yet"
         )
         yield "backup", text + BACKUP_NOTES.get(backup["state"], "")
+        if loss := loss_with_interval(backup, now):
+            yield "at risk", f"losing its server would cost {loss}"
     yield "disk", "; ".join(filter(None, (_total(storage, now), storage["error"])))
     for use in storage["uses"]:
         largest = ", ".join(f"{name} {decimal_size(size)}" for name, size in use["largest"].items())

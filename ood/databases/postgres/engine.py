@@ -55,6 +55,7 @@ from ood.errors import OodError
 from ood.interfaces.data import (
     ICountingEngine,
     IDescribingEngine,
+    IFingerprintingEngine,
     ILimitingEngine,
     IMeasuringEngine,
     IPasswordRotationEngine,
@@ -88,6 +89,7 @@ DIFFERENCES_MAX = 5
     IDescribingEngine,
     IEmptyingEngine,
     IDumpCommandEngine,
+    IFingerprintingEngine,
     ILimitingEngine,
     IPasswordRotationEngine,
     IRetainingEngine,
@@ -227,7 +229,12 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             await self.check(login)
             client = _as_app(login, self._pg_dump(login), *options)
             return replace(client, env={**client.env, "PGTZ": "UTC"}), None
-        superuser = await self._prepare(login)
+        if (login.port, login.user) in self._prepared:  # a write would change all fingerprints
+            superuser = await self._superuser(login.port)
+            (version,) = await superuser.run(sql.VERSION)
+            self._versions[login.host, login.port] = int(version)
+        else:
+            superuser = await self._prepare(login)
         return superuser.client(self._pg_dump(login), login.database, *options), superuser
 
     async def dump(self, login: Login, directory: Path) -> Sequence[str]:
@@ -312,6 +319,11 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     async def server(self, login: Login) -> str:
         return " ".join(await self._query(self._for_ood(login), sql.IDENTITY))
+
+    async def fingerprint(self, login: Login) -> str:
+        if login.external:  # it may only speak PostgreSQL's protocol
+            return ""
+        return "\n".join(await self._query(self._for_ood(login), sql.FINGERPRINT))
 
     async def size(self, login: Login) -> int:
         (size,) = await self._query(self._for_ood(login), sql.SIZE)

@@ -50,12 +50,22 @@ class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar good: start of the last backup that saved the app, RFC 3339 in UTC.
     :ivar error: why the last backup didn't save it, or why its test failed.
     :ivar hint: what to do about that; may be empty.
+    :ivar off_site: the time up to which its data is in an off-site backup. Losing this server costs
+        all later changes or, if this is absent, all of its data here.
+    :ivar interval_ms: time between its backups; a day if they are only nightly.
+    :ivar interval_reason: ``setting``, ``default`` (hourly), or why the default is nightly:
+        ``slow``, ``delays`` (of requests) or ``unmeasured``.
+    :ivar duration_ms: duration of its last backup; 0 until the second one.
     """
 
     state: str
     good: str | None = None
     error: str = ""
     hint: str = ""
+    off_site: str | None = None
+    interval_ms: int = 0
+    interval_reason: str = ""
+    duration_ms: int = 0
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -74,6 +84,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar gaps: what the newest backups don't contain, although it is needed.
     :ivar apps: the apps that this machine saves, by name.
     :ivar only_read: apps whose backup the last test had no room to restore, and has only read.
+    :ivar excluded: this machine's apps that have ``backups`` turned off, except clones.
     """
 
     state: str
@@ -90,6 +101,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     gaps: tuple[DataGap, ...] = ()
     apps: dict[str, AppBackup] = {}
     only_read: tuple[str, ...] = ()
+    excluded: tuple[str, ...] = ()
 
 
 class BackedUpApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

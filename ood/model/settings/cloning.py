@@ -22,7 +22,7 @@ COPIED = frozenset(
 DROPPED = frozenset(
     {
         *("domains", "default", "openPorts", "hsts", "upstreams", "basicAuthPaths"),
-        *("cwd", "user", "group", "machines", "instances", "spare"),
+        *("cwd", "user", "group", "machines", "instances", "spare", "backupInterval"),
         *("previewBranches", "previewFrom", "previewData", "previewSecrets", "previewUnisolated"),
         *("previewDomain", "previewPassword", "previewsMax", "previewDays", "previewSize"),
         *("previewOf", "previewBranch", "previewPushed", "forgeToken", "forgeUrl"),

@@ -18,6 +18,15 @@ OFF, ON, UNISOLATED = "off", "on", "unisolated"
 """Values of the setting ``rehearse``."""
 SNAPSHOTS_KEPT_MAX = 100
 """Each update reads the records of all snapshots; a longer history belongs in backups."""
+INTERVAL_MS_MIN, INTERVAL_MS_MAX = 300_000, 86_400_000
+"""Range of ``backupInterval``: each backup dumps whole databases, and one runs every night."""
+
+
+def _backup_interval(value: Any) -> int:
+    milliseconds: int = kinds.DURATION.parse(value)
+    if not INTERVAL_MS_MIN <= milliseconds <= INTERVAL_MS_MAX:
+        raise ValueError(f"{show_value(value)} is out of range")
+    return milliseconds
 
 
 def _excluded_path(value: Any) -> str:
@@ -122,3 +131,18 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
             group=Group.SNAPSHOTS,
         ),
     ] = ()
+    backup_interval: Annotated[
+        int | None,
+        Key(
+            kinds.ValueType(
+                _backup_interval,
+                "a duration from 5m to 1d, such as 15m",
+                {"type": "integer", "minimum": INTERVAL_MS_MIN, "maximum": INTERVAL_MS_MAX},
+                unit="ms",
+            ),
+            "Time between the app's backups. With 1d, it is only backed up at night.",
+            default_doc="`1h` if a backup delays no requests and takes under 72 s, otherwise `1d`",
+            needs=Needs.NOTHING,
+            group=Group.SNAPSHOTS,
+        ),
+    ] = None

@@ -72,6 +72,7 @@ class TreeSummary(msgspec.Struct):
     :ivar has_programs: whether the tree has native binaries, which work only on this platform.
     :ivar users: ids of all owners; ``groups`` are those of their groups.
     :ivar outside: targets of links that lead out of the copied directories.
+    :ivar has_paused: whether the app was paused for the copy.
     """
 
     files: int = 0
@@ -82,6 +83,7 @@ class TreeSummary(msgspec.Struct):
     users: set[int] = set()
     groups: set[int] = set()
     outside: set[str] = set()
+    has_paused: bool = False
 
 
 def same_owner(uid: int, gid: int) -> Owner:
@@ -337,6 +339,7 @@ class RegularFileCopier:
         if self._reader is None or self._is_paused:
             yield
             return
+        self.summary.has_paused |= bool(self._reader.workers)
         retries, self._files.retries, self._is_paused = self._files.retries, 0, True
         try:
             with suspend_processes(self._reader.workers):

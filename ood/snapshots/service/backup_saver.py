@@ -16,24 +16,29 @@ from pathlib import Path
 from shlex import quote
 from typing import TypeVar
 
+import msgspec
 from msgspec.structs import replace
 
 from ood.common import userfiles
 from ood.common.background import wait_shielded
+from ood.common.checksums import directory_checksum
 from ood.common.progress import track_progress
 from ood.deploy.releases.tarball import platform
 from ood.errors import ConflictError, OodError, PartlySavedError
 from ood.interfaces.backups import IPieceUploader
+from ood.interfaces.data import IFingerprintingEngine
 from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.dumps import DumpOptions
 from ood.model.data.snapshots import DataGap
-from ood.model.document import App
+from ood.model.document import App, to_plain
+from ood.model.logins import Login
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.interruption import Interruption
 from ood.snapshots.inventory import CWD, Inventory
 from ood.snapshots.replaceable_directory import open_app_directory
 from ood.snapshots.saved_app import FORMAT, SavedAppDirectory, SavedAppInfo
 from ood.snapshots.saving import in_place
+from ood.snapshots.saving.fingerprint import fingerprint_trees
 from ood.snapshots.saving.in_place import InPlaceFiles, SourceTree
 from ood.snapshots.service.app_snapshots import AppSnapshots
 from ood.snapshots.service.base import shielded
@@ -43,6 +48,10 @@ from ood.system.programs.child import Work, run_in_child
 
 COPIED_FILES_MAX, COPIED_BYTES_MAX = 1000, 16 << 20
 """Up to this size, copying an app takes less time than another start of restic."""
+SETTLED_SECONDS = 120.0
+"""Age from which a file's ctime is reliable. Writes through a memory map don't update it again
+until the kernel has flushed the page, which takes about 35 s.
+"""
 
 T = TypeVar("T")
 
@@ -57,6 +66,39 @@ class BackupSaver(AppSnapshots):
         if pieces is not None:
             listing = await self._snapshots.with_room(partial(self._store_files, name, pieces))
         return await self._save(name, SavedAppDirectory(directory), version, pieces, listing)
+
+    def interrupt_save(self, name: str) -> None:
+        self._interrupt_backup(name)
+
+    async def fingerprint(self, name: str, scratch: Path) -> str:
+        app = self._store.document.app(name)
+        inventory = await self._saver.inventory(name, app, excluding=app.backup_exclude)
+        parts = [await self._database_fingerprint(login) for login in inventory.databases]
+        if not all(parts) or not (files := await self._files_fingerprint(app, inventory)):
+            return ""
+        await self._saver.write_extras(name, app, inventory, SavedAppDirectory(scratch))
+        rest = (to_plain(app), inventory.databases, parts, files)
+        (scratch / "fingerprints").write_bytes(msgspec.json.encode(rest))
+        checksum: str = await self._in_thread(directory_checksum, scratch)
+        return checksum
+
+    async def _database_fingerprint(self, login: Login) -> str:
+        engine = self._databases.engine_of(login)
+        if IFingerprintingEngine.providedBy(engine):
+            with suppress(OodError):  # the dump may still work
+                return await IFingerprintingEngine(engine).fingerprint(login)
+        return ""
+
+    async def _files_fingerprint(self, app: App, inventory: Inventory) -> str:
+        with ExitStack() as stack:
+            sources = await self._in_thread(_open_trees, stack, app, inventory)
+            if any(
+                os.path.lexists(inventory.trees[tree]) for tree in {*inventory.trees} - {*sources}
+            ):
+                return ""
+            work = partial(fingerprint_trees, sources, SETTLED_SECONDS)
+            fds = [source.directory for source in sources.values()]
+            return await self._in_child("looking for changes", work, fds)
 
     def _version(self, name: str) -> object:
         """Return a value that changes when a command moves or replaces an app's files."""
@@ -124,6 +166,9 @@ class BackupSaver(AppSnapshots):
                 del self._saving[name]
             if self._store.document.app(name).release != app.release:
                 raise BackupInterruptedError
+            if pieces is not None:
+                copied = (tree for tree in inventory.trees if target.tree(tree).is_dir())
+                pieces.has_paused = any(target.tree_summary(tree).has_paused for tree in copied)
             if listing is not None:
                 saved_app = _with_stored(saved_app, listing)
             target.write(

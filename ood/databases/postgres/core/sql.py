@@ -142,6 +142,14 @@ WHERE rolname = {role} AND rolconnlimit = -1 \\gexec
 """
 """Sets a limit unless there is one; an app that uses more at the moment keeps these if it can."""
 
+FINGERPRINT = """\
+SELECT pg_catalog.pg_postmaster_start_time(), pg_catalog.txid_current_snapshot(),
+    pg_catalog.md5(pg_catalog.array_agg(last_value ORDER BY schemaname, sequencename)::text)
+FROM pg_catalog.pg_sequences;
+"""
+"""The snapshot changes with each commit of a write in the whole server, even to an unlogged table.
+Only sequences change outside transactions. Statistics wouldn't do: they lag, and can be lost.
+"""
 SIZE = "SELECT pg_catalog.pg_database_size(pg_catalog.current_database());\n"
 IDENTITY = "SELECT system_identifier FROM pg_catalog.pg_control_system();\n"
 CONNECTIONS = """\

@@ -1,0 +1,47 @@
+"""Describes the data that apps would lose with their server."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime
+
+from ood.cli.connection import responses
+from ood.cli.console.text import format_age
+from ood.model.values.units import format_duration_ms
+
+NIGHTLY_REASONS = {
+    "slow": ", because a backup takes too long to run hourly",
+    "delays": ", because a backup has delayed requests",
+    "unmeasured": ", until a backup has been timed",
+}
+NAMED_INTERVALS = {"1h": "hourly", "1d": "nightly"}
+
+
+def describe_loss(off_site: str | None, now: datetime) -> str:
+    """Describe what an app would lose, given the time up to which its data is saved off-site."""
+    return f"the last {format_age(off_site, now)} of changes" if off_site else "all data"
+
+
+def loss_with_interval(backup: responses.AppBackup, now: datetime) -> str:
+    """Describe what an app would lose, and why; empty if the service is too old to tell."""
+    if not (milliseconds := backup.get("intervalMs")):
+        return ""
+    loss = describe_loss(backup.get("offSite"), now)
+    if not backup.get("offSite"):
+        return f"{loss} (no off-site backup)"
+    length = format_duration_ms(milliseconds)
+    reason = NIGHTLY_REASONS.get(backup.get("intervalReason", ""), "")
+    return f"{loss} (backed up {NAMED_INTERVALS.get(length, f'every {length}')}{reason})"
+
+
+def loss_lines(status: responses.BackupStatus, now: datetime) -> Iterator[str]:
+    """Yield what losing the server would cost; apps with the same loss share a line."""
+    apps: dict[str, list[str]] = {}
+    for name, backup in sorted(status.get("apps", {}).items()):
+        if loss := loss_with_interval(backup, now):
+            apps.setdefault(loss, []).append(name)
+    if excluded := status.get("excluded"):
+        apps["all data (backups is false)"] = sorted(excluded)
+    if apps:
+        yield "Losing this server now would cost:"
+        yield from (f"  {', '.join(names)}: {loss}" for loss, names in apps.items())
