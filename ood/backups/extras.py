@@ -89,7 +89,7 @@ class ExtraBackups:
         self._saved_settings: object = None
         self._timer: IDelayedCall | None = None
         self._timer_due = 0.0
-        self._is_running = False
+        self._is_running = self.is_saving = False
         self._background = Background()
 
     @property
@@ -179,6 +179,7 @@ class ExtraBackups:
         context, waits = self._context, self._waits()
         due = sorted((name for name in waits if waits[name] < PAUSE), key=waits.__getitem__)
         backup, failures, has_saved = _LazyBackup(context), FailureCollector(), False
+        self.is_saving = True
         try:
             for name in due:
                 if backup.repository != context.repository:
@@ -195,6 +196,8 @@ class ExtraBackups:
             failures.errors |= {
                 name: timeout for name in due if self.saved_until(name) != backup.time
             }
+        finally:
+            self.is_saving = False
         for name, error in failures.errors.items():
             self._note_failure(name, error, backup.time)
 

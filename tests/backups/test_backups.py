@@ -328,7 +328,7 @@ class BackupTests(BackupCase):
         subprocess.run(["mount", "--bind", nobody_reads, directory / "orders"], check=True)
         self.addCleanup(subprocess.run, ["umount", directory / "orders"], check=True)
         restic = await here.repositories.open(str(here.home / "backups" / "repository"))
-        saving = restic.save(directory, here.now, ("site=shop",), lambda _: None)
+        saving = restic.save(directory, here.now, ("ood", "site=shop"), lambda _: None)
         with self.assertRaises(BackupError) as caught:
             await saving
         self.assertIn("orders", caught.exception.message)
@@ -402,16 +402,16 @@ class BackupTests(BackupCase):
         self.assertEqual(here.backups.status().state, GOOD)
 
     async def test_vanished_snapshot_is_not_reported_as_saved(self) -> None:
-        here, retain = self.machine(), Restic.retain
+        here, save = self.machine(), Restic.save
         await here.sites.add("shop", SHOP)
 
-        async def lose_snapshots(restic: Restic, *policy: str) -> None:
-            await retain(restic, *policy)
+        async def lose_snapshots(*arguments: object) -> None:
+            await save(*arguments)
             for path in (here.home / "backups/repository/snapshots").iterdir():
                 path.unlink()
 
         await here.make()
-        self.patch(Restic, "retain", lose_snapshots)
+        self.patch(Restic, "save", lose_snapshots)
         with self.assertRaises(BackupError) as caught:
             await here.make(days=1)
         self.assertIsNone(here.backups.status().apps["shop"].good)

@@ -96,7 +96,7 @@ LISTS = {
 
 QUICK = "quick"
 NOT_QUICK = """
-    backups.test_inplace backups.test_path
+    backups.test_extras backups.test_inplace backups.test_path
     backups.test_backups backups.test_restore cli.test_remote
     cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_replicated
     store.test_cluster databases.test_service databases.test_redis sandbox deploy.test_mirrors

@@ -10,6 +10,16 @@ import { grid } from "./ui.js";
 const RELOAD_MS = 5000;
 const KINDS = { data: "Data", directory: "App directory", databases: "Databases", releases: "Releases", snapshots: "Snapshots", caches: "Build caches", logs: "Logs" };
 const BACKUP_NOTES = { failed: "; the last attempt failed", late: "; the next one is overdue", off: "; backups are off" };
+const NIGHTLY_REASONS = { slow: ", because a backup takes too long to run hourly", delays: ", because a backup has delayed requests", unmeasured: ", until a backup has been timed" };
+const NAMED_INTERVALS = { 3600000: "hourly", 86400000: "nightly" };
+
+/** What an app would lose with its server; empty if that server's ood is too old to tell. */
+export function serverLoss({ offSite, intervalMs, intervalReason }) {
+  if (!intervalMs) return "";
+  if (!offSite) return "all data (no off-site backup)";
+  const interval = NAMED_INTERVALS[intervalMs] ?? `every ${Math.round(intervalMs / 60000)} min`;
+  return `changes since ${dateTime(offSite)} (backed up ${interval}${NIGHTLY_REASONS[intervalReason] ?? ""})`;
+}
 
 function largest(use) {
   const list = Object.entries(use.largest).map(([name, size]) => `${name} ${bytes(size)}`).join(", ");
@@ -34,6 +44,7 @@ export function storageView(name) {
       const backup = source?.get()?.backup;
       return backup && (backup.good ? `${dateTime(backup.good)}, ${ago(backup.good)}` : "none yet") + (BACKUP_NOTES[backup.state] ?? "");
     },
+    serverLoss: () => serverLoss(source?.get()?.backup ?? {}),
     draw() {
       const storage = source?.get();
       show(node, storage);

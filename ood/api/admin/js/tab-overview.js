@@ -119,7 +119,7 @@ export async function overviewTab(root, name) {
   const builds = polled(() => appPath(name, "builds"), RELOAD_MS);
   const urls = h("dd.urls");
   let known = "";
-  const values = Object.fromEntries(["Repository", "Source", "Commit", "Node.js", "Servers", "Directory", "Port", "User", "Schedule", "Next run", "Last run", "Databases", "Last good backup", "HTTPS", "Requests pass through ood"].map((label) => [label, h("dd")]));
+  const values = Object.fromEntries(["Repository", "Source", "Commit", "Node.js", "Servers", "Directory", "Port", "User", "Schedule", "Next run", "Last run", "Databases", "Last good backup", "Losing its server costs", "HTTPS", "Requests pass through ood"].map((label) => [label, h("dd")]));
   const pairs = Object.entries(values).map(([label, node]) => h("div", h("dt", label), node));
   let databases = "";
   if (!rights.isLimited) request("GET", "/databases").then((known) => {
@@ -163,6 +163,7 @@ export async function overviewTab(root, name) {
         Schedule: app.job?.schedule, "Next run": app.job?.nextRun && dateTime(app.job.nextRun), "Last run": lastRun(app.job?.lastRun), Databases: databases,
         ...codeFacts(app, releases.get(app.release)?.releases.find(({ current }) => current)),
         "Last good backup": storage.lastBackup(),
+        "Losing its server costs": storage.serverLoss(),
         "Requests pass through ood": app.proxiedBecause.length ? `to apply these settings: ${app.proxiedBecause.join(", ")}` : "" };
       for (const [label, node] of Object.entries(values)) {
         text(node, facts[label]);
