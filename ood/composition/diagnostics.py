@@ -13,6 +13,7 @@ from ood.composition.slowness import make_slowness_monitor
 from ood.diagnostics.errors.capture import ErrorCapturer
 from ood.diagnostics.errors.monitor import ErrorMonitor
 from ood.diagnostics.errors.recorder import ErrorRecorder
+from ood.diagnostics.floods import FloodMonitor
 from ood.diagnostics.leaks.monitor import LeakMonitor
 from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.releases.traffic import ReleaseTraffic
@@ -25,7 +26,7 @@ from ood.system import machine
 
 
 class DiagnosticsSubsystem:
-    """The monitors of errors, slowness, leaks and new releases.
+    """The monitors of errors, floods, slowness, leaks and new releases.
 
     :ivar sources: of problems, by name. Problem IDs are derived from these names, so they must not
         change.
@@ -41,17 +42,26 @@ class DiagnosticsSubsystem:
         self.errors = self.service.add(_error_monitor(subsystems, self.locations))
         self.service.error_groups = self.errors.groups
         self.sources["the apps' routes"] = self.errors.troubles
-        leaks = self.service.add(_leak_monitor(subsystems, self.locations))
+        self._traffic, routes = subsystems.records.traffic, subsystems.records.routes
+        floods = self.service.add(FloodMonitor(subsystems.store, self._traffic, routes.route_of))
+        self.sources["floods"] = floods.troubles
+        leaks = self.service.add(_leak_monitor(subsystems, self.locations, floods))
         self.sources["memory leaks"] = leaks.troubles
         self.profiles = Profiles(
             subsystems.store, subsystems.runtime.monitor, self.locations, deferToThread
         )
         self.slowness = self.service.add(make_slowness_monitor(subsystems, self.profiles))
-        self.release_traffic = ReleaseTraffic(subsystems.records.routes, self.errors.groups)
+        self.release_traffic = ReleaseTraffic(
+            routes, self.errors.groups, self._traffic.queue_report
+        )
         releases = self.service.add(
             make_release_monitor(subsystems, self.release_traffic, self.slowness)
         )
         self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
+
+    def is_busy_with_requests(self, app: str) -> bool:
+        """Whether an app's CPU time goes into requests, however few it answers."""
+        return self._traffic.queue_report(app).flood is not None or self.slowness.is_computing(app)
 
 
 def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> ErrorMonitor:
@@ -64,7 +74,9 @@ def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> Error
     return ErrorMonitor(subsystems.clock, store, capturer, runtime.releases, records.problems)
 
 
-def _leak_monitor(subsystems: Subsystems, locations: LocationResolver) -> LeakMonitor:
+def _leak_monitor(
+    subsystems: Subsystems, locations: LocationResolver, floods: FloodMonitor
+) -> LeakMonitor:
     runtime, problems = subsystems.runtime, subsystems.records.problems
     return LeakMonitor(
         subsystems.clock,
@@ -72,8 +84,11 @@ def _leak_monitor(subsystems: Subsystems, locations: LocationResolver) -> LeakMo
         runtime.monitor,
         locations,
         free_bytes=lambda: machine.free_bytes_with_swap() - runtime.memory.reserve_bytes,
-        is_reported=lambda app: any(
-            (problem.kind, problem.subject) == (OUT_OF_MEMORY, app)
-            for problem in problems.unresolved()
+        is_reported=lambda app: (
+            floods.is_flooded(app)
+            or any(
+                (problem.kind, problem.subject) == (OUT_OF_MEMORY, app)
+                for problem in problems.unresolved()
+            )
         ),
     )

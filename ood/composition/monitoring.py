@@ -95,7 +95,7 @@ class MonitoringSubsystem:
             ),
             "the sites' health": HealthPathProbe(clock, store, asker, problems),
             "the workers' event loops": partial(
-                stuck_worker_troubles, programs, diagnostics.slowness.is_computing
+                stuck_worker_troubles, programs, diagnostics.is_busy_with_requests
             ),
             "redirects": subsystems.network.loops,
             "deployments": subsystems.control.interruptions,

@@ -14,6 +14,7 @@ from ood.model.security.findings import FINDING_KINDS
 from ood.model.status import AppStatus, CacheStatus, JobStatus, UpstreamStatus, WorkerStatus
 from ood.proxy.ipc.messages import ProxyTotals
 from ood.traffic.histogram import BOUNDS_MS
+from ood.traffic.queues import QueueReport
 from ood.traffic.traffic import HANDOFF, RequestCounts, Traffic
 
 
@@ -231,6 +232,7 @@ def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
     for entry in traffic.all_apps():
         proxied = {"app": entry.app, "via": "proxied"}
         metrics.append(Metric(IN_FLIGHT, IN_FLIGHT_DOC, entry.in_flight, proxied))
+        metrics += _queue_metrics(traffic.queue_report(entry.app), {"app": entry.app})
         for via, tally in sorted(entry.tallies.items()):
             labels = {"app": entry.app, "via": via}
             if via == HANDOFF:
@@ -248,6 +250,28 @@ def traffic_metrics(traffic: Traffic) -> list[Metric | Histogram]:
         if one.log is not None and one.log.lost
     ]
     return metrics
+
+
+def _queue_metrics(queue: QueueReport, labels: Mapping[str, str]) -> list[Metric]:
+    """Return the metrics of an app's queue; none until it has been needed."""
+    if queue == QueueReport():
+        return []
+    people = queue.flood.people_affected if queue.flood else 0
+    results = {
+        "forwarded": queue.delayed_total,
+        "refused": queue.refused_total,
+        "abandoned": queue.abandoned_total,
+    }
+    doc = "Requests that have left the queue."
+    return [
+        Metric("ood_queue_limit", "Concurrency limit; 0 without one.", queue.limit or 0, labels),
+        Metric("ood_queue_length", "Requests that are waiting.", queue.queued, labels),
+        Metric("ood_queue_people_affected", "People affected by this flood.", people, labels),
+        *(
+            Metric("ood_queue_requests", doc, count, {**labels, "result": result}, total=True)
+            for result, count in results.items()
+        ),
+    ]
 
 
 IN_FLIGHT = "ood_http_requests_in_flight"

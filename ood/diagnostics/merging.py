@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from ood.model.monitoring.diagnostics import AppDiagnostics, CodeLocation, Diagnosis, ErrorGroup
 
-KINDS_BY_URGENCY = ("regression", "failing", "slow", "leak")
+KINDS_BY_URGENCY = ("regression", "failing", "flood", "slow", "leak")
 
 
 def merge_diagnoses(diagnoses: Sequence[Diagnosis]) -> tuple[Diagnosis, ...]:

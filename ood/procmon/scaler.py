@@ -69,6 +69,7 @@ def _load(app: NodeApp) -> AppLoad:
     joined = [endpoint for endpoint in app.pool.sockets if isinstance(endpoint, JoinedEndpoint)]
     if not joined or not app.is_online or app.restarting:
         least = most = workers
+    queued = app.context.traffic.queue_report(app.name).queued
     return AppLoad(
         app.name,
         workers,
@@ -76,6 +77,6 @@ def _load(app: NodeApp) -> AppLoad:
         most,
         loops=len(joined),
         busy=sum(endpoint.utilization for endpoint in joined),
-        waiting=sum(endpoint.backend.waiting for endpoint in joined),
+        waiting=queued + sum(endpoint.backend.waiting for endpoint in joined),
         worker_bytes=max([WORKER_BYTES_MIN, *(int(endpoint.stats.rss) for endpoint in joined)]),
     )

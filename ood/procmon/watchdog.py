@@ -26,8 +26,10 @@ def _hangs(worker: Worker, seconds: float) -> bool:
 
     A single request may legitimately keep it busy, and so may a debugger.
     """
+    queued = worker.app.context.traffic.queue_report(worker.app.name).queued
     return not worker.settings.inspectors and any(
-        endpoint.silent_seconds() > seconds and endpoint.backend.busy + endpoint.backend.waiting > 1
+        endpoint.silent_seconds() > seconds
+        and endpoint.backend.busy + endpoint.backend.waiting + queued > 1
         for endpoint in worker.joined()
     )
 

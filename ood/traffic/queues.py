@@ -50,6 +50,7 @@ class Flood(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar since: its start, on the monotonic clock.
     :ivar until: the last time that a request had to wait.
+    :ivar harmed_at: the last time that one was refused or abandoned, or a person was affected.
     :ivar requests: all that were subject to the limit.
     :ivar people_affected: addresses, not of crawlers, that were refused or waited for a second.
     :ivar crawlers: the busiest ones with their requests, busiest first; likewise the next two.
@@ -57,6 +58,7 @@ class Flood(msgspec.Struct, frozen=True, kw_only=True):
 
     since: float
     until: float
+    harmed_at: float
     requests: int = 0
     refused: int = 0
     abandoned: int = 0
@@ -87,7 +89,7 @@ class QueueReport(msgspec.Struct, frozen=True, kw_only=True):
 
 class _FloodCounts:
     def __init__(self, now: float) -> None:
-        self._since = self.until = now
+        self._since = self.until = self.harmed_at = now
         self._requests = self._refused = self._abandoned = 0
         self._waits = [0] * histogram.BUCKETS
         self._affected: set[str] = set()
@@ -110,6 +112,7 @@ class _FloodCounts:
         return Flood(
             since=self._since,
             until=self.until,
+            harmed_at=self.harmed_at,
             requests=self._requests,
             refused=self._refused,
             abandoned=self._abandoned,
@@ -148,6 +151,8 @@ class QueueStats:
             self._flood.until = now
         if self._flood is not None:
             self._flood.add(counts)
+            if counts.refused or counts.abandoned or counts.affected:
+                self._flood.harmed_at = now
 
     def gone(self, proxy_number: int) -> None:
         """Forget the queue of a proxy process that has exited."""

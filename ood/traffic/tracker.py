@@ -10,7 +10,7 @@ from ood.net.stream import FilePart
 from ood.traffic.records import CLIENT_LEFT, OFF, RequestRecord
 from ood.traffic.routes.sampler import SLOW_SAMPLE_SECONDS
 from ood.traffic.routes.samples import LOCAL_REPLY, STORED
-from ood.traffic.traffic import MACHINE, PAGE, SLOW_SECONDS, TCP, RequestHead, Traffic
+from ood.traffic.traffic import MACHINE, PAGE, QUEUE, SLOW_SECONDS, TCP, RequestHead, Traffic
 
 _LOGGED_FIELDS = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
 _EVENT_STREAM = re.compile(rb"(?im)^content-type:[ \t]*text/event-stream")
@@ -26,6 +26,7 @@ class RequestTracker:
     :ivar fields: the fields sent to the app, including any ``X-Request-Id`` added here.
     :ivar user: name given for the app's password.
     :ivar via: the value of ``via``; empty until it is known.
+    :ivar queued: it is waiting for its turn, so a failure now isn't the app's.
     :ivar worker: the number of the worker that got the request.
     :ivar status: the response's status; 0 until it is known.
     :ivar size: bytes of the response's body.
@@ -47,6 +48,7 @@ class RequestTracker:
         "_waiting_since",
         "fields",
         "part",
+        "queued",
         "size",
         "status",
         "user",
@@ -80,6 +82,7 @@ class RequestTracker:
         self.fields = head.fields
         self.user = ""
         self.via = ""
+        self.queued = False
         self.worker: int | None = None
         self.status = 0
         self.size = 0
@@ -121,12 +124,13 @@ class RequestTracker:
         seconds = now - self._began
         if self.part is not None:
             self.size -= self.part.left
-        via, status = self.via or PAGE, self.status or CLIENT_LEFT
+        via = QUEUE if self.queued else self.via or PAGE
+        status = self.status or CLIENT_LEFT
         if status != 101:
             entry.in_flight -= 1
             if via != MACHINE:
                 entry.tally(via).count(now, status, seconds, self.size)
-                if status >= 500 or seconds >= SLOW_SECONDS:
+                if (status >= 500 or seconds >= SLOW_SECONDS) and not self.queued:
                     entry.notable.count(self._head.target, status)
                 self._sample(now, via, status)
             if via == TCP and self.worker is not None:
@@ -137,7 +141,7 @@ class RequestTracker:
     def _sample(self, now: float, via: str, status: int) -> None:
         entry, backend = self._entry, self._backend
         if backend is None or backend.elsewhere:
-            number = LOCAL_REPLY if via == PAGE else STORED
+            number = LOCAL_REPLY if via in (PAGE, QUEUE) else STORED
         else:
             number = backend.number
             if backend.app != entry.app:

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.model.document import Document
 from ood.traffic import histogram
 from ood.traffic.failures import FailingPaths
-from ood.traffic.queues import QueueStats
+from ood.traffic.queues import QueueReport, QueueStats
 from ood.traffic.records import OFF, RequestRecord
 from ood.traffic.routes.sampler import Sampler
 from ood.traffic.routes.samples import TEXT_LENGTH_MAX, RequestSample
@@ -28,6 +28,8 @@ MACHINE = "machine"
 """Value of ``via`` for requests that another machine of the cluster answers and counts."""
 PAGE = "page"
 """Value of ``via`` for ood's own responses."""
+QUEUE = "queue"
+"""Value of ``via`` for requests that were refused or abandoned while the app was overloaded."""
 CACHE = "cache"
 """Value of ``via`` for responses from the cache."""
 SLOW_SECONDS: Final = 2.0
@@ -241,9 +243,8 @@ class AppRequestStats:
         weight = 0 if self.sampler is None else self.sampler.weight(now, status, seconds)
         if not weight:
             return
-        match = _AGENT.search(b"\n" + head.fields)
-        texts = (head.method, head.target.partition(b"?")[0], match[1] if match else b"")
-        method, target, agent = map(_sample_text, texts)
+        method, target = map(_sample_text, (head.method, head.target.partition(b"?")[0]))
+        agent = user_agent(head.fields)
         ms, client = seconds * 1000, client[:TEXT_LENGTH_MAX]
         self.samples.append(
             RequestSample(method, target, status, ms, client, agent, weight, backend)
@@ -280,6 +281,12 @@ class AppRequestStats:
     def recent_stats(self, now: float) -> RecentStats:
         """Return its recent statistics, over all values of ``via``."""
         return recent_stats(self.tallies.values(), now)
+
+
+def user_agent(fields: bytes) -> str:
+    """Return the beginning of a request's User-Agent; empty without one."""
+    match = _AGENT.search(b"\n" + fields)
+    return _sample_text(match[1]) if match else ""
 
 
 def _sample_text(text: bytes) -> str:
@@ -321,6 +328,10 @@ class Traffic:
         self._access = access
         self._apps: dict[str, AppRequestStats] = {}
         self.now = clock.seconds
+
+    def queue_report(self, app: str) -> QueueReport:
+        entry = self._apps.get(app)
+        return QueueReport() if entry is None else entry.queue.report(self.now())
 
     def of(self, app: str) -> AppRequestStats:
         """Return the statistics of ``app``, creating them if necessary."""

@@ -291,6 +291,7 @@ if TYPE_CHECKING:
         maintenanceAllow: list[str]
         requestId: bool
         concurrency: NotRequired[int | str]
+        blockCrawlers: NotRequired[list[str]]
         cronJobs: NotRequired[dict[str, AppCronJob]]
         backgroundWorkers: NotRequired[dict[str, str]]
         runTasks: NotRequired[bool]

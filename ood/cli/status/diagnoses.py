@@ -17,7 +17,12 @@ ERRORS_SHOWN = 5
 """Error groups to show; --json and the report have them all."""
 RECENT = timedelta(days=1)
 """Older errors don't explain what is wrong now."""
-_REPEATS = {"route": {"failing", "regression"}, "regression": {"regression"}, "leak": {"leak"}}
+_REPEATS = {
+    "route": {"failing", "regression"},
+    "regression": {"regression"},
+    "leak": {"leak"},
+    "flood": {"flood"},
+}
 """The kinds of diagnoses that each kind of problem repeats."""
 
 
@@ -39,19 +44,25 @@ def show_diagnoses(
     :param implied: the app whose name is left out.
     """
     for app, diagnostics in found.items():
-        commands = {""}
+        commands: set[str] = set()
         for diagnosis in diagnostics["diagnoses"]:
-            subject = "" if app == implied else f"{app}: "
-            where = f" (on {diagnosis['machine']})" if diagnosis["machine"] else ""
-            output.say_coloured(subject + diagnosis["summary"] + where, "red")
-            for evidence in diagnosis["evidence"]:
-                output.say(f"  {_located(evidence['text'], evidence['location'])}")
-            if diagnosis["command"] not in commands:
-                commands.add(diagnosis["command"])
-                output.advise(f"  {diagnosis['advice']}: {diagnosis['command']}")
+            prefix = "" if app == implied else f"{app}: "
+            show_diagnosis(output, diagnosis, prefix, advise=diagnosis["command"] not in commands)
+            commands.add(diagnosis["command"])
         if diagnostics["diagnoses"]:
             output.advise(f"For the developer: ood report {quote(app)}")
             output.say()
+
+
+def show_diagnosis(
+    output: Output, diagnosis: responses.Diagnosis, prefix: str = "", *, advise: bool = True
+) -> None:
+    where = f" (on {diagnosis['machine']})" if diagnosis["machine"] else ""
+    output.say_coloured(prefix + diagnosis["summary"] + where, "red")
+    for evidence in diagnosis["evidence"]:
+        output.say(f"  {_located(evidence['text'], evidence['location'])}")
+    if advise and diagnosis["command"]:
+        output.advise(f"  {diagnosis['advice']}: {diagnosis['command']}")
 
 
 def is_diagnosed(problem: responses.Problem, found: Mapping[str, responses.AppDiagnostics]) -> bool:

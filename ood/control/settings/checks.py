@@ -7,7 +7,7 @@ import json
 import os
 import pwd
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from shlex import quote
 from typing import Any
 
@@ -19,9 +19,10 @@ from ood.detect.runtime.scaling import nextjs_fault, scaling_limits
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
 from ood.model.apps.types import JOB, PROXY, STATIC
 from ood.model.document import App, Document
-from ood.model.http.rules import index_names
+from ood.model.http.rules import AI_CRAWLERS, index_names
 from ood.model.schema import APP_KEYS, changed_app
 from ood.model.status import Advice
+from ood.traffic.routes.clients import unknown_crawlers
 
 FILES_NAMED_MAX = 5
 """Maximum number of files to name in an error, which is enough to recognize a wrong deployment."""
@@ -88,6 +89,19 @@ def check_has_files(name: str, app: App) -> None:
     if app.type == PROXY:
         reason = f"{name} is of type {app.type}: ood doesn't run its upstream servers"
         raise ConflictError(reason, "deploy it on those servers")
+
+
+def check_crawler_names(names: Iterable[str]) -> None:
+    """Check new entries of ``blockCrawlers``, since a mistyped one would block nothing.
+
+    :raises InvalidError: one isn't in the list of crawlers.
+    """
+    crawlers = [name for name in names if name.lower() != AI_CRAWLERS]
+    if crawlers and (unknown := unknown_crawlers(crawlers)):
+        allowed = f"{AI_CRAWLERS}, or names from the table of crawlers in: ood traffic APP"
+        raise InvalidError(
+            [Fault("blockCrawlers", f"{name} is not a known crawler", allowed) for name in unknown]
+        )
 
 
 def check_user(app: App) -> None:

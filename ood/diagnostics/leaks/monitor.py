@@ -49,7 +49,7 @@ class LeakMonitor(BackgroundService):
 
     :param clock: the real clock.
     :param free_bytes: returns the memory that workers can take before one is killed.
-    :param is_reported: whether another problem says that an app has run out of memory.
+    :param is_reported: whether another problem covers an app's growth: a flood, or lack of memory.
     """
 
     def __init__(

@@ -10,6 +10,7 @@ import msgspec
 
 from ood.diagnostics.releases.core.comparison import Routes, merge_routes
 from ood.model.monitoring.diagnostics import ErrorGroup, RouteStats
+from ood.traffic.queues import QueueReport
 from ood.traffic.routes.statistics import RouteStatistics
 
 
@@ -28,6 +29,7 @@ class TrafficReply(msgspec.Struct, frozen=True):
     before: Sequence[RouteStats]
     after: Sequence[RouteStats]
     errors: Sequence[ErrorGroup]
+    flood_limit: int = 0
 
 
 @dataclass(frozen=True)
@@ -36,12 +38,14 @@ class Measurement:
 
     :ivar errors: each route's most telling error.
     :ivar missing: the machines that run the app, and haven't replied.
+    :ivar flood_limit: the highest concurrency limit where the app is overloaded; else 0.
     """
 
     before: Routes
     after: Routes
     errors: Mapping[str, ErrorGroup]
     missing: Sequence[str]
+    flood_limit: int
 
 
 AskPeers = Callable[[TrafficQuery], Awaitable[Mapping[str, TrafficReply | None]]]
@@ -56,15 +60,20 @@ class ReleaseTraffic:
     ask_peers: AskPeers | None = None
 
     def __init__(
-        self, routes: RouteStatistics, errors: Callable[[str], Sequence[ErrorGroup]]
+        self,
+        routes: RouteStatistics,
+        errors: Callable[[str], Sequence[ErrorGroup]],
+        queue: Callable[[str], QueueReport],
     ) -> None:
-        self._routes, self._errors = routes, errors
+        self._routes, self._errors, self._queue = routes, errors, queue
 
     def here(self, query: TrafficQuery) -> TrafficReply:
+        queue = self._queue(query.app)
         return TrafficReply(
             self._routes.of_release(query.app, query.previous),
             self._routes.recent(query.app, query.seconds, query.release),
             self._errors(query.app),
+            (queue.limit or 1) if queue.flood else 0,
         )
 
     def local_name(self, app: str, route: str) -> str:
@@ -96,4 +105,5 @@ class ReleaseTraffic:
             merged(stats for reply in replies for stats in reply.after),
             {local_name(route): error for error in errors for route in error.routes},
             [machine for machine, reply in peers.items() if reply is None],
+            max(reply.flood_limit for reply in replies),
         )

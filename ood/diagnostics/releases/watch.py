@@ -136,6 +136,7 @@ class ReleaseWatch:
                 measured.before,
                 measured.after,
                 is_server_busy=deps.deployments.busy,
+                flood_limit=measured.flood_limit,
             )
             if is_last and self._finding is None:
                 regressions += comparison.unconfirmed()

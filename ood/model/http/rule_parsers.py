@@ -349,6 +349,9 @@ USERS = object_of(
 )
 USER_NAMES = kinds.list_of(kinds.TEXT.parse, "user names")
 PATHS = kinds.list_of(lambda value: parse_prefix(kinds.TEXT.parse(value)), "paths such as /admin")
+CRAWLERS = kinds.list_of(
+    kinds.TEXT.parse, "crawlers' names such as GPTBot, or ai", separator=r"\s*,\s*"
+)
 NETWORKS = ValueType(
     _networks,
     "addresses, networks and ranges such as 192.0.2.1, 10.0.0.0/8 or 10.0.0.5-10.0.0.20",

@@ -16,6 +16,8 @@ REDIRECTS_FILE_BYTES_MAX = 8 << 20
 """Maximum size of a file of redirects."""
 REDIRECT_STATUS_DEFAULT = 302
 """Temporary by default, so that browsers don't cache mistakes."""
+AI_CRAWLERS = "ai"
+"""In ``blockCrawlers``, stands for all crawlers that collect or fetch pages for AI."""
 RATE_MAX = 1_000_000
 """Highest rate limit; anything higher is effectively unlimited."""
 RATE_SECONDS: Mapping[str, int] = {"s": 1, "m": 60, "h": 3600}

@@ -6,7 +6,7 @@ from typing import Literal
 
 import msgspec
 
-DiagnosisKind = Literal["failing", "regression", "slow", "leak"]
+DiagnosisKind = Literal["failing", "regression", "flood", "slow", "leak"]
 EvidenceKind = Literal["error", "cpu", "http", "query", "lock", "server", "allocation", "note"]
 
 
@@ -86,7 +86,7 @@ class DiagnosisEvidence(msgspec.Struct, frozen=True, kw_only=True, rename="camel
 
 
 class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """One way in which an app is failing, slow or leaking.
+    """One way in which an app is failing, flooded, slow or leaking.
 
     :ivar route: empty if it concerns the whole app.
     :ivar summary: one sentence for people.

@@ -13,6 +13,8 @@ BEGAN, LASTS, ENDED = "began", "lasts", "ended"
 SILENCE_SECONDS_MAX = 30 * 86_400
 """Longest silence, 30 days, so that no problem is forgotten."""
 
+FLOOD = "flood"
+"""Kind of the problem that an app gets more requests than it can handle."""
 HOME_PAGE_DOWN = "home_page_down"
 """Code of an app's errors that include its home page."""
 NO_UPSTREAM_LEFT = "no_upstream_left"

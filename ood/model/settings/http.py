@@ -646,3 +646,17 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             group=Group.REQUESTS,
         ),
     ] = "auto"
+    block_crawlers: Annotated[
+        tuple[str, ...],
+        Key(
+            rule_parsers.CRAWLERS,
+            "Crawlers that get status 403, except for /robots.txt: names as in ood traffic, or ai "
+            "for all AI crawlers. All requests are then proxied.",
+            types=HTTP_TYPES,
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            proxied=True,
+            restricts_visitors=True,
+            group=Group.ACCESS,
+        ),
+    ] = ()

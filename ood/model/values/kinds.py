@@ -232,7 +232,13 @@ def as_list(value: Any, split: Callable[[str], list[str]]) -> list[Any]:
     return list(value)
 
 
-def list_of(item: Callable[[Any], Any], allowed: str, *, shell_words: bool = False) -> ValueType:
+def list_of(
+    item: Callable[[Any], Any],
+    allowed: str,
+    *,
+    shell_words: bool = False,
+    separator: str = r"[,\s]+",
+) -> ValueType:
     """Return the type of lists of ``item``.
 
     On a command line, a list is written as JSON, with commas, or (``shell_words``) as shell words.
@@ -241,7 +247,7 @@ def list_of(item: Callable[[Any], Any], allowed: str, *, shell_words: bool = Fal
     def split(text: str) -> list[str]:
         if shell_words:
             return shlex.split(text)
-        return [part for part in re.split(r"[,\s]+", text) if part]
+        return [part for part in re.split(separator, text) if part]
 
     def parse(value: Any) -> tuple[Any, ...]:
         items = as_list(value, split)

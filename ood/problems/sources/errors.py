@@ -33,7 +33,7 @@ from ood.procmon.core.crashreport import mask_path
 from ood.procmon.verification.visitor import LIMITED
 from ood.traffic.failures import is_auto_requested, is_scanner_path
 from ood.traffic.records import CLIENT_LEFT
-from ood.traffic.traffic import HANDOFF, PAGE, PIPE, TCP, AppRequestStats, Traffic
+from ood.traffic.traffic import HANDOFF, PAGE, PIPE, QUEUE, TCP, AppRequestStats, Traffic
 
 KIND = "errors"
 LOOK_SECONDS = 10.0
@@ -57,10 +57,12 @@ OF_WORKERS = (HANDOFF, PIPE, TCP)
 def count_responses(traffic: AppRequestStats, app: App) -> ResponseCounts:
     """Count an app's HTTP responses since ood's start, by outcome.
 
-    Errors include ood's own error pages.
+    Errors include ood's own error pages, except for the queue's refusals.
     """
     served = refused = failed = 0
     for via, tally in traffic.tallies.items():
+        if via == QUEUE:
+            continue
         if via in OF_WORKERS or (app.type == STATIC and via != PAGE):
             served += sum(tally.classes[1:4])
         refused += tally.classes[4]

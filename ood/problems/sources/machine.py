@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import to_rfc3339, wall_time
 from ood.model.death import OOM_KILL
-from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.monitoring.problems import FLOOD, Trouble, TroubleRelation
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
 from ood.problems.sources import stuck_workers
@@ -139,7 +139,7 @@ class CpuProbe(PeriodicProbe):
         if share * (os.cpu_count() or 1) < least * cores:
             return []
         used = {name: usage.cpu_percent / 100 for name, usage in _usage(self._apps())}
-        if not lasts and _lasts(self._problems, stuck_workers.KIND):
+        if not lasts and any(_lasts(self._problems, kind) for kind in (stuck_workers.KIND, FLOOD)):
             return []  # it is the cause
         if sum(used.values()) >= least * cores and (
             lasts or not stuck_workers.stuck_worker_troubles(self._apps)

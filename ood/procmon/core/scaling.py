@@ -16,7 +16,7 @@ SAMPLE_SECONDS = 1.0
 FULL = 0.8
 """Utilization at which requests start to queue noticeably."""
 HALF = 0.5
-"""Utilization that justifies scaling up if connections are waiting, and that the remaining workers
+"""Utilization that justifies scaling up if requests are waiting, and that the remaining workers
 may reach after scaling down. Between this and :data:`FULL` the number is stable.
 """
 FULL_SAMPLES = 2
@@ -37,7 +37,7 @@ class AppLoad(NamedTuple):
     :ivar workers: the desired number of workers, all of them running.
     :ivar loops: event loops: more than workers if the app has a cluster of its own.
     :ivar busy: sum of their utilizations.
-    :ivar waiting: connections that no worker has taken yet.
+    :ivar waiting: queued requests, and connections that no worker has taken yet.
     :ivar worker_bytes: memory of the largest worker.
     """
 
@@ -133,4 +133,4 @@ class ScalingPolicy:
 
 def _reason(load: AppLoad) -> str:
     text = f"the workers were busy {load.utilization:.0%} of the time"
-    return f"{text}, and {load.waiting} connections waited" if load.waiting else text
+    return f"{text}, and {load.waiting} requests waited" if load.waiting else text

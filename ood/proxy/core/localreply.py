@@ -146,6 +146,11 @@ def forbidden() -> LocalReply:
     return LocalReply(403, "Access from your address is not allowed.")
 
 
+def crawler_blocked() -> LocalReply:
+    """Return the 403 response for a crawler in ``blockCrawlers``."""
+    return LocalReply(403, "This crawler is not allowed here.")
+
+
 def not_from_trusted_proxy() -> LocalReply:
     """Return the 403 response for a client that bypasses the required trusted proxies."""
     return LocalReply(

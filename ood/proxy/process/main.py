@@ -17,6 +17,7 @@ from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.process.privileges import drop_privileges, proxy_user
 from ood.proxy.process.runtime import ProxyRuntime
+from ood.traffic.routes.clients import open_crawler_list
 
 
 def run_proxy_process(
@@ -28,6 +29,7 @@ def run_proxy_process(
     :param opener_sock: connects to the opener of files and sockets; None if the proxy process has
         the service's permissions.
     """
+    open_crawler_list()
     drop_privileges(proxy_user())
     sys.modules.pop("twisted.internet.reactor", None)  # exists if another program embeds ood
     reactor: Any = epollreactor.EPollReactor()  # type: ignore[no-untyped-call]

@@ -42,6 +42,7 @@ from ood.proxy.core.rules.preflight import (
     grants_preflights,
     is_preflight,
 )
+from ood.proxy.rules.crawlers import BlockedCrawlers
 
 RETRY_SECONDS = 120
 """Retry-After during maintenance, whose duration is unknown."""
@@ -101,7 +102,7 @@ class AppRules:
     :ivar by_address: access depends on the client's address.
     :ivar every_request: some rule must see every request of the app.
     :ivar redirected_hosts: the host names whose requests ood answers itself.
-    :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
+    :ivar uniform: no rule depends on the address, the path or the time, nor changes requests.
     :ivar response_seconds: timeout for the beginning of the app's response.
     :ivar rate: counts requests; shared with the paths that inherit the limit.
     :ivar listed: redirects read from a file.
@@ -121,6 +122,7 @@ class AppRules:
         self.error_pages: Mapping[str, bytes] = {} if before is None else before.error_pages
         self.listed: FileRedirects | None = None if before is None else before.listed
         self._access = AddressRules(app.allow, app.deny) if app.allow or app.deny else None
+        self._crawlers = BlockedCrawlers(app.block_crawlers)
         self.rate = _rate(app, before)
         self.by_address = bool(
             app.allow or app.deny or app.rate_limit or (app.maintenance and app.maintenance_allow)
@@ -250,6 +252,10 @@ class AppRules:
             return MaintenanceHold(self.name, maintenance.hold / 1000, page)
         return page
 
+    def refuse_crawler(self, request: Request) -> LocalReply | None:
+        is_blocked = self._crawlers.blocks(request)
+        return self.customize_page(localreply.crawler_blocked()) if is_blocked else None
+
     def needs_password(self, paths: Sequence[UrlPath]) -> bool:
         return self._basic_auth is not None and self._basic_auth.protects(paths)
 
@@ -350,7 +356,8 @@ class AppRules:
             return RoutedRequest(self.name, request, peer)
         if not self.uniform or is_preflight(request):
             return None
-        return self.body_limit(request) or RoutedRequest(
+        refusal = self.refuse_crawler(request) or self.body_limit(request)
+        return refusal or RoutedRequest(
             self.name,
             request,
             peer,
@@ -389,7 +396,7 @@ def apply_rules(
     This is the full evaluation, for when :meth:`AppRules.decide_uniform` has no verdict.
     """
     app_rules = by_app[name]
-    path = app_rules.path(request)
+    path = app_rules.refuse_crawler(request) or app_rules.path(request)
     if isinstance(path, LocalReply):
         return path
     rewritten = app_rules.rewrite(path)
@@ -493,7 +500,7 @@ def _check_routed(
     Return its rules for the path, and the result of :func:`_authenticate`.
     """
     moved = request.changed(target=target)
-    path = app_rules.path(moved)
+    path = app_rules.refuse_crawler(request) or app_rules.path(moved)
     if isinstance(path, LocalReply):
         return [app_rules], "", path
     scopes = app_rules.rules_at(path)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from functools import cache, lru_cache
 from importlib.util import find_spec
 from ipaddress import IPv4Address, IPv6Network, ip_address
 from pathlib import Path
+from typing import BinaryIO, NamedTuple
 
 import msgspec
 
@@ -16,8 +18,10 @@ PREFIX_LENGTH = 3
 """Characters by which crawlers are indexed. Trying 1,500 patterns would take milliseconds."""
 CLIENT_TAGS = frozenset(("http-library", "browser-automation"))
 """The list includes curl, okhttp and the like, which are the ordinary clients of an API."""
+AI_TAG = "ai-crawler"
 
 _LITERAL = re.compile(r"(?:[^\\\[(|^$*+?{]|\\\W)+")
+_EITHER_CASE = re.compile(r"\[(\w)\|?\1\]")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.!-]{0,39}")
 
 
@@ -33,18 +37,38 @@ def client_name(address: str) -> str:
     return str(parsed.ipv4_mapped or IPv6Network((int(parsed), 64), strict=False))
 
 
-@lru_cache(NAMES_CACHED)
 def crawler_name(agent: str) -> str:
     """Return the crawler that a User-Agent claims to be; empty for other clients."""
-    literals, patterns = _crawlers()
+    return identify_crawler(agent)[0]
+
+
+@lru_cache(NAMES_CACHED)
+def identify_crawler(agent: str) -> tuple[str, bool]:
+    """Return :func:`crawler_name`, and whether that crawler works for an AI."""
+    literals, patterns, ai = _crawlers()
     for start in range(len(agent)):
         for literal in literals.get(agent[start : start + PREFIX_LENGTH], ()):
             if agent.startswith(literal, start):
-                return literal.partition(" (")[0].strip(" /;-")
+                return _name_of(literal), literal in ai
     for pattern in patterns:
         if (match := pattern.search(agent)) and (name := _NAME.search(match[0])):
-            return name[0]
-    return ""
+            return name[0], pattern.pattern in ai
+    return "", False
+
+
+def unknown_crawlers(names: Iterable[str]) -> list[str]:
+    """Return the names that aren't in the list of crawlers, ignoring case."""
+    literals, patterns, _ = _crawlers()
+    known = {_name_of(literal).lower() for group in literals.values() for literal in group}
+    for pattern in patterns:
+        text = _EITHER_CASE.sub(r"\1", pattern.pattern.lower()).replace("\\", "")
+        known.update(_NAME.findall(text))
+    anything = re.compile("|".join(pattern.pattern for pattern in patterns), re.IGNORECASE)
+    return [name for name in names if not (name.lower() in known or anything.fullmatch(name))]
+
+
+def _name_of(literal: str) -> str:
+    return literal.partition(" (")[0].strip(" /;-")
 
 
 class _Crawler(msgspec.Struct):
@@ -52,18 +76,36 @@ class _Crawler(msgspec.Struct):
     tags: frozenset[str] = frozenset()
 
 
+class _CrawlerIndex(NamedTuple):
+    """The list of crawlers, prepared for searching.
+
+    :ivar literals: the plain names by prefix, longest first.
+    :ivar patterns: the few real patterns.
+    :ivar ai: the literals and patterns of AI crawlers.
+    """
+
+    literals: dict[str, tuple[str, ...]]
+    patterns: list[re.Pattern[str]]
+    ai: set[str]
+
+
 @cache
-def _crawlers() -> tuple[dict[str, tuple[str, ...]], list[re.Pattern[str]]]:
-    """Return the plain names by prefix, longest first, and the few real patterns.
+def open_crawler_list() -> BinaryIO:
+    """Open the list for its first use, by when the process may have dropped its privileges.
 
     Importing the package would keep megabytes of examples and descriptions in memory.
     """
     package = find_spec("crawleruseragents")
     assert package is not None and package.origin is not None
-    data = Path(package.origin).with_name("crawler-user-agents.json").read_bytes()
+    return Path(package.origin).with_name("crawler-user-agents.json").open("rb")
+
+
+@cache
+def _crawlers() -> _CrawlerIndex:
+    with open_crawler_list() as file:
+        data = file.read()
     crawlers = msgspec.json.decode(data, type=list[_Crawler])  # noqa: TID251 - a dependency's file
-    literals: dict[str, tuple[str, ...]] = {}
-    patterns = []
+    literals, patterns, ai = index = _CrawlerIndex({}, [], set())
     for crawler in sorted(crawlers, key=lambda crawler: -len(crawler.pattern)):
         if crawler.tags & CLIENT_TAGS:
             continue
@@ -73,4 +115,6 @@ def _crawlers() -> tuple[dict[str, tuple[str, ...]], list[re.Pattern[str]]]:
             literals[prefix] = (*literals.get(prefix, ()), text)
         else:
             patterns.append(re.compile(crawler.pattern))
-    return literals, patterns
+        if AI_TAG in crawler.tags:
+            ai.update((text, crawler.pattern))
+    return index

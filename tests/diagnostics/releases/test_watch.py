@@ -19,6 +19,7 @@ from ood.model.deployment.release import DeployOrder
 from ood.model.monitoring.problems import TroubleRelation
 from ood.snapshots.core.losses import TableStats
 from ood.snapshots.loss_detection.detector import LossWatch
+from ood.traffic.queues import Flood, QueueReport
 from ood.traffic.routes.samples import RequestSample
 from ood.traffic.routes.statistics import RouteStatistics
 from tests.control.test_controller import ControllerCase
@@ -33,7 +34,8 @@ class WatchTests(ControllerCase):
         self.tables = TableStats({"orders": 5, "migrations": 1}, {("orders", "id"): "int"})
         self.databases = Databases(self.directory / "databases.json", self.directory, dict)
         self.routes = self.make_statistics()
-        self.traffic = ReleaseTraffic(self.routes, lambda _: ())
+        self.queue = QueueReport()
+        self.traffic = ReleaseTraffic(self.routes, lambda _: (), lambda _: self.queue)
         self.start_service()
         self.successResultOf(self.init(autoRollback=True))
         self.good = self.successResultOf(self.deploy()).release
@@ -79,11 +81,11 @@ class WatchTests(ControllerCase):
     def configure(self, **values):
         self.successResultOf(self.controller.configure(APP, values))
 
-    def visit(self, status, seconds=60, *, clients=5, routes=None):
+    def visit(self, status, seconds=60, *, clients=5, routes=None, ms=5.0):
         """Send a request a second; only new releases answer with ``status``."""
         for _ in range(seconds // 5):
             answer = 200 if self.app().release == self.good else status
-            sample = partial(RequestSample, "POST", "/checkout", answer, 5.0, backend=1)
+            sample = partial(RequestSample, "POST", "/checkout", answer, ms, backend=1)
             samples = [sample(f"192.0.2.{n % clients}", "Mozilla/5.0") for n in range(5)]
             (routes or self.routes).count(APP, samples, {})
             self.clock.advance(5)
@@ -112,6 +114,35 @@ class WatchTests(ControllerCase):
         self.visit(200, 305)
         self.failureResultOf(waiting, RegressionError)
         self.assertEqual(self.verdict().state, "failing")
+
+    def deploy_in_flood(self):
+        self.visit(200, ms=100)
+        self.queue = QueueReport(limit=5, flood=Flood(since=0, until=0, harmed_at=0))
+        self.deploy()
+
+    def test_slowness_that_a_flood_explains_is_no_regression(self):
+        self.deploy_in_flood()
+        self.visit(200, 305, ms=500)
+        self.assertEqual(self.verdict().state, "inconclusive")
+        self.assertIn("flood", self.verdict().summary)
+
+    def test_slow_release_is_caught_in_a_flood(self):
+        self.deploy_in_flood()
+        self.visit(200, 150, ms=2000)
+        self.assertEqual(self.verdict().state, "regressed")
+
+    def test_broken_release_is_rolled_back_in_a_flood(self):
+        self.deploy_in_flood()
+        self.visit(500)
+        self.assertEqual(self.app().release, self.good)
+
+    def test_partial_failure_is_rolled_back_only_if_it_outlasts_the_flood(self):
+        self.deploy_in_flood()
+        self.visit(200, 30)
+        self.assert_withheld("overloaded")
+        self.queue = QueueReport()
+        self.visit(500, 15)
+        self.assertEqual(self.app().release, self.good)
 
     def test_release_without_traffic_is_inconclusive(self):
         self.deploy()
@@ -244,7 +275,7 @@ class WatchTests(ControllerCase):
 
     def test_rollback_uses_and_needs_the_statistics_of_all_members(self):
         routes, away = self.make_statistics(), {"three": None}
-        peer = ReleaseTraffic(routes, lambda _: ())
+        peer = ReleaseTraffic(routes, lambda _: (), lambda _: QueueReport())
         self.traffic.ask_peers = lambda query: succeed({"two": peer.here(query), **away})
         self.deploy()
         self.assert_withheld("statistics of three", routes=routes)

@@ -11,6 +11,7 @@ const SILENCES = [[3600, "1 hour"], [4 * 3600, "4 hours"], [86400, "1 day"], [7 
 /** Where to look by kind of problem: a view, or a tab of the app. */
 const PLACES = {
   crash: ["See why", "deaths"], upstream: ["See its servers", "workers"], hole: ["See vulnerabilities", "releases"],
+  flood: ["See its traffic", "deaths"],
   route: ["See why", "deaths"], leak: ["See why", "deaths"], regression: ["See its deployments", "releases"],
   task: ["See its jobs", "jobs"], backup: ["See backups", "#/backups"], certificate: ["See certificates", "#/certificates"],
   balancer: ["See the load balancer", "#/services"], cluster: ["See the cluster", "#/machines"], machine: ["See the cluster", "#/machines"],

@@ -47,6 +47,7 @@ class Regression(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar clients: how many clients got errors that the route's usual ones don't explain.
     :ivar is_confirmed: false if there were too few requests for a second sample.
+    :ivar is_flooded: whether the app was overloaded.
     """
 
     symptom: Symptom
@@ -54,6 +55,7 @@ class Regression(msgspec.Struct, frozen=True, kw_only=True):
     after: RouteStats
     clients: int = 0
     is_confirmed: bool = True
+    is_flooded: bool = False
 
     def is_over(self, recent: RouteStats) -> bool:
         """Whether the route's recent requests show that it works again."""
@@ -85,14 +87,23 @@ class ReleaseComparison:
         self._trials: dict[tuple[str, Symptom], _Trial] = {}
         self._before: Routes = {}
         self._after: Routes = {}
+        self._is_flooded = False
+        self._excused: set[str] = set()
 
     def update(
-        self, now: float, before: Routes, after: Routes, *, is_server_busy: bool = False
+        self,
+        now: float,
+        before: Routes,
+        after: Routes,
+        *,
+        is_server_busy: bool = False,
+        flood_limit: int = 0,
     ) -> list[Regression]:
         """Return the regressions that the latest requests confirm, or confirm again.
 
         :param after: all of the new release's requests so far.
         :param is_server_busy: whether other work, such as a build, slows the app down.
+        :param flood_limit: the concurrency limit while the app is overloaded; else 0.
         """
         self._before, self._after = before, after
         self._trials = {
@@ -102,8 +113,28 @@ class ReleaseComparison:
         }
         if is_server_busy:
             self._trials |= {(route, "slow"): _Trial(after[route]) for route, _ in self._trials}
+        self._is_flooded = flood_limit > 0
+        for route in self._delayed_by_others(flood_limit):
+            self._trials[route, "slow"] = _Trial(after[route])
+            self._excused.add(route)
         confirmed = [key for key in self._trials if self._advance(now, *key)]
         return self._regressions(confirmed, is_confirmed=True)
+
+    def _delayed_by_others(self, limit: int) -> list[str]:
+        """Return the routes that are no slower than ``limit`` concurrent requests explain.
+
+        Those take as long as the busiest route used to. A slow release overloads its app, too, but
+        gets no excuse from that.
+        """
+        if not (limit and self._after):
+            return []
+        busiest = max(self._after.values(), key=lambda stats: stats.seconds)
+        delay_ms = limit * (self._before.get(busiest.route, busiest).p95_ms or 0)
+        return [
+            route
+            for route in self._before.keys() & self._after.keys()
+            if (self._after[route].p50_ms or 0) < _slow_ms(self._before[route]) + delay_ms
+        ]
 
     def _advance(self, now: float, route: str, symptom: Symptom) -> bool:
         trial, before, total = self._trials[route, symptom], self._before[route], self._after[route]
@@ -138,6 +169,7 @@ class ReleaseComparison:
                         after=after,
                         clients=clients,
                         is_confirmed=is_confirmed,
+                        is_flooded=self._is_flooded,
                     )
                 )
         return found
@@ -170,6 +202,13 @@ class ReleaseComparison:
             if _served_share(stats) <= 1 - BROKEN_SHARE and _served_share(self._before[route]) > 0.5
         }
         return [self._after[route] for route in sorted(suspects | lost | (unserved - known))]
+
+    def slowed_by_flood(self) -> list[RouteStats]:
+        """Return the routes that would count as slow if the app hadn't been overloaded."""
+        routes = sorted(self._excused & self._before.keys() & self._after.keys())
+        return [
+            self._after[name] for name in routes if _is_slow(self._before[name], self._after[name])
+        ]
 
     def waiting(self) -> list[RouteStats]:
         """Return the routes that have become as slow as long polls, which they may be."""

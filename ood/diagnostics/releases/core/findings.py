@@ -9,6 +9,7 @@ from shlex import join
 import msgspec
 
 from ood.diagnostics.releases.core.comparison import (
+    BROKEN_SHARE,
     CLIENTS_MIN,
     REQUESTS_MIN,
     Regression,
@@ -104,6 +105,8 @@ def evidence_objection(regression: Regression) -> str:
         return "the route had errors in the previous release, too"
     if regression.clients < CLIENTS_MIN:
         return f"fewer than {CLIENTS_MIN} clients are known to be affected"
+    if regression.is_flooded and error_share(regression.after) < BROKEN_SHARE:
+        return "the app is overloaded, which may explain the errors"
     if not regression.is_confirmed:
         return "too few later requests came to confirm the errors"
     return ""
@@ -123,6 +126,11 @@ def closing_verdict(comparisons: Collection[ReleaseComparison]) -> ReleaseVerdic
         summary = (
             f"{worst.route} didn't serve {unserved_requests(worst)} of "
             f"{worst.requests} requests, but ood can't tell whether the release is the cause."
+        )
+    elif slowed := [stats for comparison in comparisons for stats in comparison.slowed_by_flood()]:
+        summary = (
+            f"{slowed[0].route} took {slowed[0].p50_ms or 0:,.0f} ms, but a flood of requests may "
+            "explain that."
         )
     elif waiting := [stats for comparison in comparisons for stats in comparison.waiting()]:
         summary = (
