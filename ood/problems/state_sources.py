@@ -13,7 +13,7 @@ from ood.interfaces import IStore
 from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
-from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, with_full_stop
+from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, group_by_topic, with_full_stop
 from ood.model.status import CertificateStatus
 from ood.model.timezones import unknown_zones
 
@@ -44,9 +44,10 @@ def unsaved_config_troubles(store: IStore, lasting: Iterable[Problem]) -> Iterat
 def data_troubles(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterator[Trouble]:
     """Report apps whose data is half replaced, even stopped ones."""
     for name in apps:
-        for fault in faults(name):
+        for topic, fault in group_by_topic(faults(name)).items():
             yield Trouble(
                 kind="data",
+                topic=topic,
                 subject=name,
                 apps=(name,),
                 cause=with_full_stop(f"{name}: {fault}"),
@@ -93,9 +94,9 @@ def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
 
     :param texts: what every app's status repeats, such as proxy processes that keep exiting.
     """
-    if texts:
-        cause = with_full_stop(f"All apps: {'; '.join(texts)}")
-        yield Trouble(kind="service", subject="ood", cause=cause, command="ood doctor")
+    for topic, text in group_by_topic(texts).items():
+        cause = with_full_stop(f"All apps: {text}")
+        yield Trouble(kind="service", subject="ood", topic=topic, cause=cause, command="ood doctor")
 
 
 def backup_troubles(
