@@ -14,7 +14,7 @@ COPIED = frozenset(
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),
         *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
-        *("releaseWatch", "autoRollback", "concurrency"),
+        *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )
