@@ -34,6 +34,7 @@ nav:
       - Data:
           - guides/databases.md
           - guides/backups.md
+          - guides/append-only-backups.md
           - guides/restoring.md
           - guides/moving-apps.md
       - Operating:

@@ -103,14 +103,18 @@ class _Backup:
             progress(f"saving {name}, {number} of {len(names)}")
             with self._failures.catch(name):
                 await self._save_undisturbed(name, earlier)
-        progress("removing old backups")
-        present = None
-        with self._cleaning():
-            present = await self._expire(earlier.snapshots)
+        present, may_delete = None, await context.may_delete()
+        if may_delete:
+            progress("removing old backups")
+            with self._cleaning():
+                present = await self._expire(earlier.snapshots)
+        elif context.record.record.append_only:  # their last backups can't be tagged
+            context.record.change(deleted=context.record.record.deleted - self._deleted)
         present = present or await self._own_contents()
         error = self._confirm([name for name in names if name in context.apps], present.snapshots)
-        with self._cleaning():
-            await self._prune(earlier, present)
+        if may_delete:
+            with self._cleaning():
+                await self._prune(earlier, present)
         if error is not None:
             raise error
 

@@ -23,6 +23,7 @@ from ood.backups.repositories import Repositories
 from ood.common.background import InThread, run_shielded
 from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
+from ood.common.reporting import log_on_error
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppArchives
@@ -168,7 +169,7 @@ class BackupContext:
             if self.record.record.good:  # that one is at the previous repository
                 self.record.change(good=None, since=self.wall())
             self.record.change(place=repository, checked=None, fault="", fault_hint="")
-            self.record.change(saved={}, faults={}, only_read=())
+            self.record.change(saved={}, faults={}, only_read=(), append_only=False)
 
     def note_saved(self, snapshots: Sequence[ResticSnapshot], apps: Iterable[str]) -> None:
         """Record the last good backups of some apps, as the repository has them."""
@@ -182,6 +183,15 @@ class BackupContext:
         """Record each app's last good backup, if an earlier version of ood has made them."""
         if self.record.record.saved is None:
             self.note_saved(snapshots, {*self.local_apps} - self.record.record.deleted)
+
+    async def may_delete(self) -> bool:
+        """Whether this machine's repository allows deletions; if in doubt, old backups stay."""
+        with log_on_error("can't tell whether the backup repository is append-only"):
+            append_only = await self.repositories.is_append_only(self.repository)
+            if append_only != self.record.record.append_only:
+                self.record.change(append_only=append_only)
+            return not append_only
+        return False
 
     def select(self, snapshots: Sequence[ResticSnapshot], order: RestoreOrder) -> RestoreSelection:
         now = self.wall().astimezone(find_time_zone(None))

@@ -213,6 +213,10 @@ class Restic:
         """Exempt snapshots from retention; this changes their IDs."""
         await self._run_locked(["tag", f"--add={LAST_TAG}", *snapshots])
 
+    async def verify(self) -> None:
+        """Read all data, and verify its checksums. Takes no lock, so that backups continue."""
+        await self._run(["check", "--no-lock", "--read-data"], READ, seconds=WORK_SECONDS)
+
     async def prune(self) -> None:
         """Remove the data that no snapshot needs."""
         await self._run_locked(["prune"])

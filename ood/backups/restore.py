@@ -18,6 +18,7 @@ from ood.backups.errors import BackupError, RepositoryTimeoutError
 from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
 from ood.backups.fetcher import BackupFetcher
 from ood.backups.restic import Restic
+from ood.backups.selective_restore import check_selection, restore_selection
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
@@ -42,16 +43,16 @@ async def restore(
 ) -> RestoreResult:
     """Restore the requested apps and settings, and wait until the apps answer.
 
-    ``order`` may instead ask for a single path, or for extraction into a directory. If several apps
-    are requested, their failures are listed in the result, and a retry skips the restored ones.
+    ``order`` may instead ask for part of an app, or for extraction into a directory. If several
+    apps are requested, their failures are listed in the result, and a retry skips the others.
 
     :raises OodError: there is no such backup, or the only requested app failed.
     """
     progress("reading the backups")
     with translate_disk_errors():
         work = await _prepare(order, context)
-        if order.path:
-            return await work.put_path(progress)
+        if order.path or order.only:
+            return await work.put_selection(progress)
         return await (work.unpack(progress) if order.directory else work.run(progress))
 
 
@@ -60,17 +61,12 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
         raise InvalidError(
             [Fault("sites", "must name exactly one app", "one app, if directory is set")]
         )
-    if order.path and (order.directory or len(order.sites) != 1 or "\0" in order.path):
-        raise InvalidError(
-            [Fault("path", "can't be restored", "one app's path, without directory")]
-        )
     for app in () if order.directory else order.sites:
         context.check_here(app)
-    if order.path:  # before anybody is asked to confirm it
-        await context.data.saved_paths(order.sites[0], order.path)
+    await check_selection(order, context)
     repository = order.place or context.repository
     restic = await context.repositories.open(repository, order.key)
-    earlier = None if order.path else context.record.record.restore
+    earlier = None if order.path or order.only else context.record.record.restore
     if earlier is None or not earlier.is_continued_by(repository, order.sites, context.wall()):
         earlier = None
     elif order.place and not order.machine and not order.at:
@@ -170,29 +166,22 @@ class _Restore:
         gaps += self._context.missing_databases(saved.app, directory)
         return RestoreResult(time=time, sites=(saved.app,), times={saved.app: time}, gaps=gaps)
 
-    async def put_path(self, progress: StepReporter) -> RestoreResult:
-        """Restore one file or directory of an app."""
-        context, (saved,), path = self._context, self._found.apps, self._order.path
+    async def put_selection(self, progress: StepReporter) -> RestoreResult:
+        """Restore only an app's databases, its files, or one path."""
+        context, (saved,) = self._context, self._found.apps
         name, time = saved.app, to_rfc3339(saved.time)
-
-        async def attempt() -> ReplacementResult:
-            async with context.temporary_directory("restore") as directory:
-                paths = await context.data.saved_paths(name, path)
-                await BackupFetcher(context, self._restic, saved, directory).fetch_paths(paths)
-                return await context.data.load_path(name, path, directory)
-
-        progress(f"restoring files of {name}")
+        progress(f"restoring the {self._order.only or 'files'} of {name}")
         async with context.locked(name):
-            gaps = tuple(await context.files_elsewhere(name))
-            result = await context.with_room(attempt)
+            result = await restore_selection(self._order, context, self._restic, saved)
         progress("waiting for the app to respond")
         return RestoreResult(
             time=time,
             sites=(name,),
+            replaced=(name,) if result.copy else (),
             times={name: time},
-            results={name: result},
+            results={name: msgspec.structs.replace(result, gaps=())},
             notes=tuple(self._notes),
-            unrestored=gaps,
+            unrestored=result.gaps,
             down=dict(await context.find_unresponsive([name])),
         )
 

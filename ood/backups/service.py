@@ -234,6 +234,7 @@ class Backups(TaskService):
             state=plan.backup_state(record, repository, self._context.wall(), installed=installed),
             place=repository,
             same_machine=repository != OFF and not is_remote_repository(repository),
+            append_only=record.append_only and repository == record.place,
             wanted=record.wanted,
             running=self._progress.step if self._progress else "",
             good=_stamp(record.good),

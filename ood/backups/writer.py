@@ -77,7 +77,8 @@ class BackupWriter:
 
     async def tidy(self) -> None:
         with log_on_error("can't remove the remains of an interrupted backup"):
-            await self._restic.tidy()
+            if await self._context.may_delete():
+                await self._restic.tidy()
 
     @asynccontextmanager
     async def _tidying(self) -> AsyncIterator[None]:

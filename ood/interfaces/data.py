@@ -453,6 +453,17 @@ class IAppArchives(ISnapshotBase):
             and ``overwrite`` is false.
         """
 
+    def load_databases(
+        app: str, directory: Path, *, overwrite: bool
+    ) -> Awaitable[ReplacementResult | str]:
+        """Like :meth:`load`, but only the dumps; ``directory`` must have no trees, and is spent.
+
+        :return: the path for :meth:`load_path` instead, if the only database is an SQLite file.
+        """
+
+    def load_files(app: str, directory: Path, *, overwrite: bool) -> Awaitable[ReplacementResult]:
+        """Like :meth:`load`, but keep the live databases, also SQLite's; ``directory`` is spent."""
+
     def unload(app: str, occasion: str) -> Awaitable[None]:
         """Undo the load made on the named occasion, if any, without taking a snapshot."""
 

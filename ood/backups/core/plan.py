@@ -58,6 +58,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar since: when backups were enabled.
     :ivar wanted: whether a user has enabled backups explicitly.
     :ivar place: the initialized backup repository.
+    :ivar append_only: whether that repository has refused deletions when last asked.
     :ivar tried: when the last backup started.
     :ivar good: when the last successful backup started.
     :ivar checked: when a restore test last succeeded.
@@ -78,6 +79,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     since: datetime | None = None
     wanted: bool = False
     place: str = ""
+    append_only: bool = False
     tried: datetime | None = None
     good: datetime | None = None
     checked: datetime | None = None

@@ -222,6 +222,13 @@ def _time(plain: Mapping[str, Any]) -> datetime:
     return datetime.fromisoformat(plain["time"][:19]).replace(tzinfo=timezone.utc)
 
 
+def _size(named: Mapping[str, str]) -> int:
+    try:
+        return int(named.get("bytes", 0))
+    except ValueError:  # a forged snapshot must not make the others unreadable
+        return 0
+
+
 def _renames(named: Mapping[str, str]) -> tuple[Rename, ...]:
     pairs = (pair.partition(":") for pair in named.get("renames", "").split("/"))
     return tuple(Rename(old, new) for old, _, new in pairs if old and new)
@@ -232,7 +239,7 @@ def _parse_piece(plain: Mapping[str, Any]) -> BackupPiece | None:
     if PIECE_TAG not in tags or "piece" not in named:
         return None
     machine, app, path = (named.get(key, "") for key in ("machine", "of", "path"))
-    size = int(named.get("bytes", 0))
+    size = _size(named)
     return BackupPiece(
         named["piece"], _time(plain), machine, app, path, size, plain["id"], _renames(named)
     )
@@ -246,9 +253,9 @@ def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
     return ResticSnapshot(
         id=plain["id"],
         time=_time(plain),
-        origin=BackupOrigin(plain["hostname"].partition("/")[0], named.get("machine", "")),
+        origin=BackupOrigin(plain.get("hostname", "").partition("/")[0], named.get("machine", "")),
         app=named.get("site", ""),
-        bytes=int(named.get("bytes", 0)),
+        bytes=_size(named),
         apps=tuple(filter(None, named.get("sites", "").split("/"))),
         part_of=named.get("partOf", ""),
         is_last=LAST_TAG in tags,

@@ -94,7 +94,7 @@ def select_snapshots(
         for component in newest.values()
         if component.part_of in order.sites
         and component.app not in present
-        and not (order.directory or order.path)
+        and not (order.directory or order.path or order.only)
         and _belonged(machine, component, newest[component.part_of].time)
     ]
     names = dict.fromkeys((*lost_components, *order.sites))

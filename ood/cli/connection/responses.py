@@ -1115,6 +1115,7 @@ if TYPE_CHECKING:
         state: str
         place: str
         sameMachine: bool
+        appendOnly: NotRequired[bool]
         wanted: bool
         running: str
         good: str | None

@@ -32,6 +32,8 @@ PROGRAMS = {
     "rclone:": ("rclone", "rclone"),
 }
 """Package and program that a backup repository requires, by the prefix of its address."""
+GRACE_DAYS, GRACE_DAYS_MAX = 14, 3650
+"""Default time in which to notice an intrusion, long enough for a holiday, and its limit."""
 
 KEY_FILE = click.option(
     "--key-file",
@@ -42,7 +44,8 @@ KEY_FILE = click.option(
 TO = click.option(
     "--to",
     metavar="REPOSITORY",
-    help="Store backups here from now on: a directory, sftp://USER@HOST/PATH, s3:… or rclone:…",
+    help="Store backups here from now on: a directory, sftp://USER@HOST/PATH, s3:…, rest:… or "
+    "rclone:…",
 )
 FROM = click.option(
     "--from", "repository", metavar="REPOSITORY", help="Backup repository to read from."
@@ -102,6 +105,15 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     else:
         session.output.sentence(
             f"Everything is saved in {repository}. Backups will run every night."
+        )
+    if status.get("appendOnly"):
+        session.output.advise(
+            "The repository is append-only. To remove old backups, run this on the backup server: "
+            "sudo ood backup prune DIRECTORY --key-file FILE"
+        )
+    elif repository.startswith("rest:"):
+        session.output.advise(
+            "This server may be able to erase its backups. Run the REST server with --append-only."
         )
     if status["sameMachine"]:
         session.output.advise(
@@ -173,6 +185,57 @@ async def check(session: CommandContext) -> None:
         session.output.sentence(line)
 
 
+@subcommand("prune", "sudo ood backup prune /srv/restic/web1 --key-file /root/web1.key")
+@click.argument("directory", type=click.Path(readable=False))
+@KEY_FILE
+@click.option("--daily", type=click.IntRange(1), metavar="N", help="Like backupDaily.")
+@click.option("--weekly", type=click.IntRange(0), metavar="N", help="Like backupWeekly.")
+@click.option("--monthly", type=click.IntRange(0), metavar="N", help="Like backupMonthly.")
+@click.option(
+    "--grace",
+    type=click.IntRange(1, GRACE_DAYS_MAX),
+    default=GRACE_DAYS,
+    metavar="DAYS",
+    help=f"Neither remove nor count backups newer than this  [default: {GRACE_DAYS}]",
+)
+@click.option("--dry-run", is_flag=True, help="Only report what would be removed.")
+def prune(
+    invocation: Invocation,
+    *,
+    directory: str,
+    key_file: str | None,
+    daily: int | None,
+    weekly: int | None,
+    monthly: int | None,
+    grace: int,
+    dry_run: bool,
+) -> None:
+    """Remove old backups from an append-only repository.
+
+    Run this on the backup server; ood's service needn't run there. It ignores the settings in the
+    backups, which an intruder could have changed.
+    """
+    from ood.cli.data.prune import prune_repository
+    from ood.model.data.pruning import PruneOrder
+    from ood.model.document import Settings
+
+    invocation.require_local("backup prune")
+    if key_file is None:
+        raise click.UsageError("pass the recovery key with --key-file FILE, or - to type it")
+    defaults = Settings()
+    order = PruneOrder(
+        directory=absolute_source(directory) or "",
+        key=read_key_file(key_file),
+        daily=daily or defaults.backup_daily,
+        weekly=defaults.backup_weekly if weekly is None else weekly,
+        monthly=defaults.backup_monthly if monthly is None else monthly,
+        grace_days=grace,
+        dry_run=dry_run,
+        search_path=os.environ.get("PATH", os.defpath),
+    )
+    prune_repository(invocation, order)
+
+
 @subcommand("key", "sudo ood backup key")
 def key(invocation: Invocation) -> None:
     """Show the recovery key, which is needed to read the backups."""
@@ -185,6 +248,7 @@ def key(invocation: Invocation) -> None:
     "restore",
     "sudo ood restore shop.example",
     "sudo ood restore shop.example --at 2026-12-24",
+    "sudo ood restore shop.example --only database",
     "sudo ood restore shop.example --path uploads/logo.png",
     "sudo ood restore shop.example --files /root/shop",
     "sudo ood restore --from sftp://backup@nas/ood",
@@ -200,6 +264,11 @@ def key(invocation: Invocation) -> None:
 @click.option(
     "--path", metavar="PATH", multiple=True, help="Only restore this file or directory of an app."
 )
+@click.option(
+    "--only",
+    type=click.Choice(["database", "files"]),
+    help="Only restore an app's databases, or only its code and files.",
+)
 @click.option("-y", "--yes", is_flag=True, help="Don't ask for confirmation.")
 @OVERWRITE
 async def restore(
@@ -212,6 +281,7 @@ async def restore(
     machine: str | None,
     files: str | None,
     path: Sequence[str],
+    only: str | None,
     yes: bool,
     overwrite: bool,
 ) -> None:
@@ -225,6 +295,8 @@ async def restore(
         raise click.UsageError("--files takes one APP")
     if path and (files or len(sites) != 1 or len(path) != 1 or not path[0]):
         raise click.UsageError("--path takes one APP and one PATH, without --files")
+    if only and (files or path or len(sites) != 1):
+        raise click.UsageError("--only takes one APP, without --files or --path")
     order = {
         "place": absolute_source(repository) or "",
         "key": read_key_file(key_file),
@@ -237,6 +309,8 @@ async def restore(
     restoration = RestoreRunner(session, order)
     if path:
         await restoration.restore_path(path[0], yes=yes)
+    elif only:
+        await restoration.restore_only(only, yes=yes, overwrite=overwrite)
     elif files:
         await restoration.extract_files()
     else:

@@ -48,15 +48,31 @@ class RestoreRunner:
         self._order["path"] = path
         (app,) = (await self._plan())["sites"]
         what = f"{path} of {app['name']} {_as_of(app['time'])}"
+        self._confirm_part(
+            what, "If it still exists, ood moves it aside and restarts the app.", yes=yes
+        )
+        result = await run_with_progress(self._session, routes.restore_backup(), self._order)
+        self._show_part(what, result)
+
+    async def restore_only(self, part: str, *, yes: bool, overwrite: bool) -> None:
+        """Restore either the database or the files of an app."""
+        self._order["only"] = part
+        (app,) = (await self._plan())["sites"]
+        what = f"the {part} of {app['name']} {_as_of(app['time'])}"
+        self._confirm_part(what, "The app restarts, and ood keeps the replaced data.", yes=yes)
+        self._order["overwrite"] = [app["name"]] if overwrite else []
+        self._show_part(what, await self._attempt())
+
+    def _confirm_part(self, what: str, effect: str, *, yes: bool) -> None:
         if not yes and not is_interactive(self._output):
             raise UnconfirmedError(f"this restores {what}", "confirm it with --yes")
-        question = f"Restore {what}? If it still exists, ood moves it aside and restarts the app."
-        if not yes and not confirm(question, default=True):
+        if not yes and not confirm(f"Restore {what}? {effect}", default=True):
             raise click.Abort
-        result = await run_with_progress(self._session, routes.restore_backup(), self._order)
+
+    def _show_part(self, what: str, result: responses.Restored) -> None:
         self._output.result(result, f"Restored {what}.")
         self._report_gaps(result)
-        replaced = result["results"][app["name"]]
+        (replaced,) = result["results"].values()
         show_replacement_notes(
             self._session, {**replaced, "notes": result["notes"] + replaced["notes"]}
         )

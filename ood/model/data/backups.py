@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, Literal
 
 import msgspec
 
@@ -14,15 +14,17 @@ from ood.model.values.kinds import STRING, ValueType, as_text, show_value
 OFF = "off"
 """Repository value that disables backups."""
 REPOSITORY_ALLOWED = (
-    "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; off disables "
-    "backups"
+    "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET, rest:https://HOST/PATH (with "
+    "credentials in ~/.netrc) or rclone:REMOTE:PATH; off disables backups"
 )
 COUNT_MAX = 1000
 """Maximum number of backups to keep of one kind: almost three years of daily ones."""
 
-_HOST = r"(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
+_NAME = r"(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
+_HOST = rf"(?:\w[\w.-]*@)?{_NAME}"
 _REPOSITORY = re.compile(
     rf"/.+|sftp://{_HOST}(?::[0-9]+)?/\S+|sftp:{_HOST}:\S+|s3:[^\s@]+|rclone:\w[\w .-]*:\S*"
+    rf"|(?a:rest:https?://{_NAME}(?::[0-9]+)?(?:/[\w./~+-]*)?)"
 )
 """Passwords aren't allowed, because read-only users can see the repository."""
 
@@ -73,6 +75,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar place: the backup repository.
     :ivar same_machine: whether the repository is on a local disk.
+    :ivar append_only: whether the repository refused deletions at the last backup.
     :ivar wanted: whether a user has enabled backups; otherwise ood creates them by default.
     :ivar running: the current operation; empty if there is none.
     :ivar good: start of the last backup that saved all apps.
@@ -90,6 +93,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     state: str
     place: str
     same_machine: bool = False
+    append_only: bool = False
     wanted: bool = False
     running: str = ""
     good: str | None = None
@@ -154,6 +158,7 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar directory: directory for one app's files and dumps; the app itself isn't changed.
     :ivar overwrite: apps that may replace files that aren't theirs, or data without a snapshot.
     :ivar path: the only file or directory of one app to restore, as the app sees it.
+    :ivar only: the part of one existing app to restore; empty for all of it.
     """
 
     place: str = ""
@@ -165,6 +170,7 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     directory: str = ""
     overwrite: tuple[str, ...] = ()
     path: str = ""
+    only: Literal["", "database", "files"] = ""
 
     def __repr__(self) -> str:
         return f"<restore {self.sites or 'everything'} from {self.place or 'here'}>"
@@ -254,10 +260,9 @@ def is_remote_repository(repository: str) -> bool:
 def _parse_repository(value: Any) -> str:
     text = as_text(value)
     if text != OFF and not _REPOSITORY.fullmatch(text):
-        raise ValueError(
-            f"{show_value(mask_credentials(text))} isn't a valid backup repository, "
-            "or contains a password"
-        )
+        # A password with a slash or a space can't be told from the rest of an address.
+        shown = "the address" if "@" in text else show_value(mask_credentials(text))
+        raise ValueError(f"{shown} isn't a valid backup repository, or contains credentials")
     return text
 
 

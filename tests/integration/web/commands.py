@@ -120,6 +120,7 @@ ELSEWHERE = {
     "web": "opens the page",
     "install": "makes the service that has the page",
     "nginx": "is part of the installation, which takes a terminal",
+    "backup prune": "runs on the backup server",
     "backup key": "for nobody but root",
     "move": "needs a key to the other machine, which only its user has",
     "cluster create": "begins the service anew, as the next ones do",
@@ -195,7 +196,8 @@ def _answer(value: Any) -> Callable[[Route], None]:
 class Commands(WebPageCase):
     def test_restore_that_may_lose_data_asks_instead_of_naming_an_option(self) -> None:
         def restore(route: Route) -> None:
-            if (route.request.post_data_json or {}).get("overwrite") == ["shop"]:
+            order = route.request.post_data_json or {}
+            if (order.get("overwrite"), order.get("only")) == (["shop"], "database"):
                 result = RestoreResult(time="", sites=("shop",))
             else:
                 error = DataLossRiskError("no copy can be kept")
@@ -214,6 +216,7 @@ class Commands(WebPageCase):
         page.get_by_role("link", name="shop", exact=True).first.wait_for()
         self.show(BACKUPS, page)
         page.get_by_label("Restore from 20260102-030405").click()
+        page.get_by_role("dialog").get_by_label("Data").select_option(label="Only the database")
         page.get_by_role("dialog").get_by_role("button", name="Restore", exact=True).click()
         page.get_by_text("no copy can be kept", exact=True).wait_for()
         page.get_by_role("button", name="Restore anyway").click()

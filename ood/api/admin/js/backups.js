@@ -19,19 +19,22 @@ const DESCRIPTIONS = {
 /** Badge labels that differ from the state's name. */
 const BADGES = { waiting: "scheduled", none: "missing" };
 
+/** What a restore can cover, by the value of `only`. */
+const SCOPES = { "": "Everything", database: "Only the database", files: "Only the code and files" };
+
 const facts = (status) => [
   ["Last success", status.good && dateTime(status.good)],
   ["Last attempt", status.tried && status.tried !== status.good && dateTime(status.tried)],
   ["Last restore test", status.checked && dateTime(status.checked)],
   ["Next", status.next && dateTime(status.next)],
-  ["Repository", `${status.place}${status.sameMachine ? " (lost if this server fails)" : ""}`],
+  ["Repository", `${status.place}${status.sameMachine ? " (lost if this server fails)" : ""}${status.appendOnly ? " (append-only)" : ""}`],
 ].filter(([, value]) => value);
 
 const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${what}${hint ? ` (${hint})` : ""}`;
 const gapText = (gap) => `Not in the backup: ${described(gap)}`;
 
-const restoredLines = ({ times, otherParts, gaps, unrestored, results }) => [
-  ...Object.entries(times).map(([name, time]) => `${name} is restored as of ${dateTime(time)}.`),
+const restoredLines = ({ times, otherParts, gaps, unrestored, results }, only) => [
+  ...Object.entries(times).map(([name, time]) => `${only ? `Restored the ${only} of ${name}` : `${name} is restored`} as of ${dateTime(time)}.`),
   ...Object.entries(otherParts).map(([name, parts]) => `The components of ${name} keep their current data: ${parts.join(", ")}.`),
   ...gaps.map(gapText),
   ...unrestored.map((gap) => `Not restored: ${described(gap)}`),
@@ -75,12 +78,12 @@ export async function backupsView(root) {
   const test = button("Test latest backup", () => run("/backups/check", undefined, () => toast("The latest backup can be restored")));
 
   /** The result stays on the page, because it may contain things to do. */
-  function showRestored(result) {
+  function showRestored(result, only) {
     const problems = [
       ...Object.entries(result.failed).map(([name, why]) => `${name} could not be restored: ${why}`),
       ...Object.entries(result.down).map(([name, why]) => `${name} is restored, but ${why}`),
     ];
-    outcome.replaceChildren(...problems.map((line) => h("p.error", line)), ...restoredLines(result).map((line) => h("p", line)));
+    outcome.replaceChildren(...problems.map((line) => h("p.error", line)), ...restoredLines(result, only).map((line) => h("p", line)));
     show(outcome, true);
     if (problems.length) showError(new Error(problems[0]));
     else if (result.gaps.length || result.unrestored.length) toast(`${result.sites.join(", ")} restored, but not completely`, "bad");
@@ -96,17 +99,19 @@ export async function backupsView(root) {
 
   function restore({ name, time, machine, sites }) {
     const site = field("site", "App", h("select", sites.map((item) => h("option", item.name))), `ood takes a snapshot, then restores the app as of ${dateTime(time)}. Its components are not restored.`);
+    const scope = field("only", "Data", h("select", Object.entries(SCOPES).map(([value, label]) => h("option", { value }, label))));
     dialog({
-      title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site],
+      title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site, scope],
       submit: async () => {
-        const body = { sites: [site.control.value], at: name, machine };
-        run("/backups/restore", body, showRestored, restoreUnlessUnsafe);
+        const only = scope.control.value || undefined;
+        const body = { sites: [site.control.value], at: name, machine, only };
+        run("/backups/restore", body, (result) => showRestored(result, only), restoreUnlessUnsafe);
       },
     });
   }
 
   function changeLocation() {
-    const place = field("place", "Repository", textInput("sftp://backup@nas/ood"), "A directory, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH.");
+    const place = field("place", "Repository", textInput("sftp://backup@nas/ood"), "A directory, sftp://USER@HOST/PATH, s3:HOST/BUCKET, rest:https://HOST/PATH or rclone:REMOTE:PATH.");
     const key = field("key", "Recovery key", h("input", { type: "password", autocomplete: "off" }), "Only needed if the repository already contains backups.");
     dialog({
       title: "Change the backup repository", ok: "Change", fields: [place, key],
