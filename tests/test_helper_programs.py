@@ -31,6 +31,7 @@ from ood.databases.postgres.dump_program import DumpJob as PostgresJob
 from ood.deploy.archives.entry import UnpackRequest
 from ood.deploy.nodes.remote_request import NodeRequest
 from ood.detect.request import SOURCES, AnalysisRequest
+from ood.model.data.pruning import PruneOrder
 from ood.model.logins import Login
 from ood.snapshots.copying.sqlite_program import SqliteRequest
 from ood.snapshots.loss_detection.sqlite_stats_program import TablesRequest
@@ -209,7 +210,12 @@ class OtherUserTests(PrivatePythonCase):
             options="timeoutMS=300",
         )
         mongodb = MongodbJob(login=login)
+        counts = dict.fromkeys(("daily", "weekly", "monthly", "grace_days"), 1)
+        prune = PruneOrder(
+            directory=str(app), key="a", dry_run=True, search_path=os.defpath, **counts
+        )
         return {
+            PruneOrder: (prune, b"", "no backups|need restic"),
             AnalysisRequest: (
                 AnalysisRequest(stage=SOURCES, root=str(app), app="shop"),
                 b"",
