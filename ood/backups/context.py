@@ -112,6 +112,7 @@ class BackupContext:
     :ivar is_locked: returns whether an app is being deployed, restored or moved.
     :ivar find_unresponsive: waits for apps to answer; returns a reason for each one that doesn't.
     :ivar latencies: returns the histogram of all of an app's response times so far.
+    :ivar is_interchangeable: see :class:`~ood.backups.peers.BackupPeers`.
     :ivar member: this machine's name in its cluster; empty if it is standalone.
     """
 
@@ -136,6 +137,7 @@ class BackupContext:
     is_locked: Callable[[str], bool]
     find_unresponsive: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
     latencies: Callable[[str], Sequence[int]]
+    is_interchangeable: Callable[[ResticSnapshot], bool]
     member: str = ""
 
     @property
@@ -195,7 +197,14 @@ class BackupContext:
 
     def select(self, snapshots: Sequence[ResticSnapshot], order: RestoreOrder) -> RestoreSelection:
         now = self.wall().astimezone(find_time_zone(None))
-        return select_snapshots(snapshots, order, self.origin, now, self.apps)
+        return select_snapshots(
+            snapshots,
+            order,
+            self.origin,
+            now,
+            self.apps,
+            is_interchangeable=self.is_interchangeable,
+        )
 
     async def gaps_in(self, snapshot: ResticSnapshot, directory: Path) -> tuple[DataGap, ...]:
         """Return the data that a fetched snapshot lacks, as recorded or else as inferred now."""

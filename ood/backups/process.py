@@ -40,6 +40,8 @@ READ, WRITE, CHOWN = "dac_read_search", "dac_override", "chown,+dac_override,+fo
 """Capabilities of root that restic keeps: reading all files, writing to others' directories, and
 restoring files with their owners.
 """
+SSH_CONFIG, SSH_HOSTS, SSH_KEY = "ssh_config", "ssh_hosts", "ssh_key"
+"""The files of an SFTP login that was copied from another member."""
 _CAP_SETPCAP = 8
 _SFTP = re.compile(r"sftp:(?://)?(?:([^@/]+)@)?(\[[^]]+\]|[^:/]+)(?::([0-9]+)(?=/))?.*")
 _FILE_ERROR = '"message_type":"error"'
@@ -52,9 +54,18 @@ class ResticRunner:
 
     :param key: the file with the recovery key of ``repository``.
     :param cache: directory for restic's cache of remote repositories.
+    :param credentials: a directory with credentials to use instead of those of ood's user.
     """
 
-    def __init__(self, runner: Runner, repository: str, key: Path, cache: Path) -> None:
+    def __init__(
+        self,
+        runner: Runner,
+        repository: str,
+        key: Path,
+        cache: Path,
+        credentials: Path | None = None,
+    ) -> None:
+        self._credentials = credentials
         self._runner, self._clock = runner, runner.clock
         self._repository, self._key, self._cache = repository, key, cache
 
@@ -86,13 +97,14 @@ class ResticRunner:
             *arguments,
         )
         if self._repository.startswith("sftp:"):
-            argv += ("-o", f"sftp.command={_ssh(self._repository)}")
+            ssh = ssh_command(self._repository, "-o", "LogLevel=ERROR", *self._ssh_login())
+            argv += ("-o", f"sftp.command={shlex.join(ssh)}")
+        home = self._credentials or Path(account.home)
         environment = {
-            **{name: value for name, value in os.environ.items() if INHERITED.fullmatch(name)},
-            "HOME": account.home,
-            "USER": account.name,
+            **base_environment(),
+            "HOME": str(home),
             "TZ": "UTC",
-            "RESTIC_REPOSITORY": with_credentials(self._repository, Path(account.home)),
+            "RESTIC_REPOSITORY": with_credentials(self._repository, home),
             "RESTIC_PASSWORD_FILE": str(self._key),
             "RESTIC_CACHE_DIR": str(self._cache),
             "RESTIC_PROGRESS_FPS": "1",
@@ -133,8 +145,21 @@ class ResticRunner:
         if result.fault and not (may_skip and result.status == _SOME_UNREADABLE):
             raise diagnose_restic_failure(replace(result, lines=tuple(said)), self._repository)
 
+    def _ssh_login(self) -> tuple[str, ...]:
+        if (copy := self._credentials) is None:
+            return ()
+        hosts = f'UserKnownHostsFile="{copy / SSH_HOSTS}"'
+        return ("-F", str(copy / SSH_CONFIG), "-i", str(copy / SSH_KEY), "-o", hosts)
 
-def _ssh(repository: str) -> str:
+
+def base_environment() -> dict[str, str]:
+    """Return the environment of programs that reach a repository as ood's user."""
+    account = accounts.find_account(None, None)
+    inherited = {name: value for name, value in os.environ.items() if INHERITED.fullmatch(name)}
+    return {**inherited, "HOME": account.home, "USER": account.name}
+
+
+def ssh_command(repository: str, *options: str) -> tuple[str, ...]:
     """Return the command for SFTP, which exits when the server no longer responds."""
     found = _SFTP.fullmatch(repository)
     assert found is not None, "checked by REPOSITORY"
@@ -142,8 +167,8 @@ def _ssh(repository: str) -> str:
     login = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
     alive = f"ServerAliveInterval={ALIVE_SECONDS}"
     connect = f"ConnectTimeout={CONNECT_SECONDS}"
-    options = ("-o", "BatchMode=yes", "-o", "LogLevel=ERROR", "-o", alive, "-o", connect)
-    return shlex.join(("ssh", *options, *login, host.strip("[]"), "-s", "sftp"))
+    options += ("-o", "BatchMode=yes", "-o", alive, "-o", connect)
+    return ("ssh", *options, *login, host.strip("[]"), "-s", "sftp")
 
 
 def _capability_prefix(capabilities: str) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import secrets
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -57,6 +58,34 @@ class Repositories:
             return recovery_key_path(self._home, repository).read_text(encoding="utf-8").strip()
         return ""
 
+    def remember_key(self, repository: str, key: str) -> None:
+        """Store another member's key for a repository, unless one is known."""
+        if not self.key(repository):
+            _write(recovery_key_path(self._home, repository), key)
+
+    def _keep_former_key(self, repository: str, new: str) -> None:
+        """Set aside a key before it is replaced: its repository may only have moved."""
+        if (key := self.key(repository)) not in {"", new}:
+            file, digest = recovery_key_path(self._home, repository), hashlib.sha256(key.encode())
+            _write(file.with_name(f"{file.name}.former-{digest.hexdigest()[:8]}"), key)
+
+    @property
+    def user_home(self) -> Path:
+        """The home of ood's user, with this server's own credentials."""
+        return Path(find_account(None, None).home)
+
+    def credentials_copy(self, repository: str) -> Path:
+        """Return the directory for another member's credentials, which are used if it exists."""
+        return self.directory / "credentials" / recovery_key_path(self._home, repository).name
+
+    def _copy_in_use(self, repository: str) -> Path | None:
+        return copy if (copy := self.credentials_copy(repository)).exists() else None
+
+    async def test_own_credentials(self, repository: str) -> None:
+        """Open a repository without another member's credentials, or raise the reason."""
+        key = recovery_key_path(self._home, repository)
+        await self._restic(repository, key, own=True).query("cat", "config")
+
     async def open(self, repository: str, key: str = "") -> Restic:
         """Open a backup repository.
 
@@ -77,6 +106,7 @@ class Repositories:
             _write(tried, parse_recovery_key(key))
             try:
                 await self._restic(repository, tried).query("cat", "config")
+                self._keep_former_key(repository, parse_recovery_key(key))
                 tried.replace(file)
             finally:
                 tried.unlink(missing_ok=True)
@@ -109,6 +139,7 @@ class Repositories:
             ) from error
         except NoRepositoryError:
             file = recovery_key_path(self._home, repository)
+            self._keep_former_key(repository, parse_recovery_key(wanted))
             _write(file, parse_recovery_key(wanted))
             restic = self._restic(repository, file)
             await restic.create()
@@ -121,10 +152,10 @@ class Repositories:
         """
         if not repository.startswith(REST):
             return False
-        home = Path(find_account(None, None).home)
+        home = self._copy_in_use(repository) or self.user_home
         return bool(await self._in_thread(refuses_deletions, repository, home))
 
-    def _restic(self, repository: str, key: Path) -> Restic:
+    def _restic(self, repository: str, key: Path, *, own: bool = False) -> Restic:
         cache = self.directory / "cache"
         return Restic(
             self._reactor,
@@ -132,6 +163,7 @@ class Repositories:
             repository,
             key=key,
             cache=cache,
+            credentials=None if own else self._copy_in_use(repository),
             machine=self.machine,
             renames=self.renames(),
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import netrc
+import re
 from http import HTTPStatus
 from pathlib import Path
 from urllib.parse import quote, urlsplit
@@ -25,6 +26,15 @@ def with_credentials(repository: str, home: Path) -> str:
         return repository
     login = ":".join(quote(part, safe="") for part in credentials)
     return repository.replace("://", f"://{login}@", 1)
+
+
+def netrc_entry(repository: str, home: Path) -> str:
+    """Return a ``.netrc`` with only this server's login; empty if there is none."""
+    if not (credentials := _credentials(repository, home)):
+        return ""
+    user, password = (re.sub(r'([\s"\\])', r"\\\1", part) for part in credentials)
+    host = urlsplit(repository.removeprefix(REST)).hostname
+    return f"machine {host} login {user} password {password}\n"
 
 
 def refuses_deletions(repository: str, home: Path) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import re
 import shutil
 from collections.abc import Callable, Sequence
@@ -41,8 +42,8 @@ QUERY_SECONDS = 300.0
 WORK_SECONDS = 12 * 3600.0
 """Timeout for transfers: the next nightly backup is due soon after."""
 LOCKED_SECONDS = 60.0
-"""Pause before a command on a locked repository is retried."""
-LOCKED_ATTEMPTS = 15
+"""Longest pause before a command on a locked repository is retried; the first ones are shorter."""
+LOCKED_ATTEMPTS = 25
 """Maximum number of such retries: removing old data takes minutes."""
 FORGOTTEN_MAX = 1500
 """Snapshot IDs in one command line, which Linux may limit to 128 KiB."""
@@ -83,6 +84,7 @@ class Restic:
         *,
         key: Path,
         cache: Path,
+        credentials: Path | None = None,
         machine: MachineIdentity,
         renames: Sequence[Rename] = (),
     ) -> None:
@@ -90,7 +92,7 @@ class Restic:
         self._runner = Runner(reactor, clock)
         self._clock = clock
         self._repository = repository
-        self._run = ResticRunner(self._runner, repository, key, cache).run
+        self._run = ResticRunner(self._runner, repository, key, cache, credentials).run
         self._machine = machine
 
     async def create(self) -> None:
@@ -229,13 +231,14 @@ class Restic:
 
     async def _run_locked(self, arguments: Sequence[str], **options: Any) -> None:
         """Run a command that needs a lock; wait while others hold it, and remove stale ones."""
-        for _ in range(LOCKED_ATTEMPTS):
+        for attempt in range(LOCKED_ATTEMPTS):
             try:
                 started = self._machine.note_process
                 await self._run(arguments, READ, seconds=WORK_SECONDS, on_start=started, **options)
             except RepositoryLockedError:
                 if not await self._remove_stale_locks():
-                    await deferLater(self._clock, LOCKED_SECONDS)
+                    jitter = random.uniform(0.5, 1)  # noqa: S311 - or two servers keep colliding
+                    await deferLater(self._clock, min(2**attempt, LOCKED_SECONDS) * jitter)
             else:
                 return
         raise UnavailableError(
@@ -248,21 +251,21 @@ class Restic:
 
         Restic's own check would signal whichever process has reused the dead one's PID.
         """
-        lines: list[str] = []
-        await self._run(
-            ["list", "locks", "--no-lock", "--quiet"],
-            READ,
-            seconds=QUERY_SECONDS,
-            on_line=lines.append,
-        )
-        names = [line for line in lines if re.fullmatch(r"[0-9a-f]{64}", line)]
-        locks = [
-            msgspec.convert(await self.query("cat", "lock", name), ResticLock) for name in names
-        ]
+        names = await self._lock_names()
+        try:
+            locks = [
+                msgspec.convert(await self.query("cat", "lock", name), ResticLock) for name in names
+            ]
+        except BackupError:
+            if names == await self._lock_names():
+                raise
+            return False  # one was released or renewed meanwhile
         for lock in locks:
             runs = _is_restic(lock.pid) if await self._is_local(lock) else None
             if not is_stale_lock(lock, wall_time(), runs=runs):
                 return False
+        if not names or names != await self._lock_names():  # another server's new lock must stay
+            return False
         await self._run(["unlock", "--remove-all"], READ, seconds=QUERY_SECONDS)
         if not is_remote_repository(self._repository):
             find = ("find", self._repository, "-type", "f", "-name", UNFINISHED, "-delete")
@@ -270,6 +273,12 @@ class Restic:
             environment = {"PATH": SYSTEM_PATH}
             await self._runner.run(command, environment, seconds=QUERY_SECONDS)
         return True
+
+    async def _lock_names(self) -> set[str]:
+        lines: list[str] = []
+        command = ["list", "locks", "--no-lock", "--quiet"]
+        await self._run(command, READ, seconds=QUERY_SECONDS, on_line=lines.append)
+        return {line for line in lines if re.fullmatch(r"[0-9a-f]{64}", line)}
 
     async def _is_local(self, lock: ResticLock) -> bool:
         """Whether a lock is from this machine, rather than from another one with its host name."""

@@ -21,9 +21,11 @@ from ood.backups.core import plan
 from ood.backups.core.restic_snapshots import group_into_backups
 from ood.backups.diagnosis import INSTALL
 from ood.backups.extras import ExtraBackups
+from ood.backups.peers import BackupPeers
 from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
 from ood.backups.schedule import BackupSchedule
+from ood.backups.sharing import RepositorySharing
 from ood.common.background import Background, InThread, TaskService, deferred
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
@@ -49,6 +51,7 @@ from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import OnStep
 from ood.model.document import App, Document
 from ood.model.status import AppStatus
+from ood.system.runner import Runner
 
 T = TypeVar("T")
 
@@ -109,6 +112,7 @@ class Backups(TaskService):
         renames: Callable[[], Sequence[Rename]],
     ) -> None:
         super().__init__()
+        self.peers: BackupPeers | None = None
         repositories = Repositories(reactor, clock, home, in_thread, renames)
         self._context = BackupContext(
             home=home,
@@ -129,6 +133,9 @@ class Backups(TaskService):
             hosted=hosted,
             is_out=is_out,
             member=member,
+            is_interchangeable=lambda saved: bool(
+                self.peers and self.peers.is_interchangeable(saved)
+            ),
             wall=wall,
             clock=clock,
             locked=locked,
@@ -155,6 +162,7 @@ class Backups(TaskService):
             wall=wall,
         )
         self.lock = DeferredLock()
+        self.sharing = RepositorySharing(self._context, Runner(reactor, clock), self.lock)
         self._ready = ready
         self._extras = ExtraBackups(self._context, self.save_due, lambda: bool(self.lock.waiting))
         self._background = Background()
@@ -311,6 +319,7 @@ class Backups(TaskService):
 
     async def _use(self, repository: str, key: str) -> BackupStatus:
         if repository != OFF:
+            await self.sharing.prefer_own_credentials(repository)
             await self._context.repositories.open_or_create(
                 repository, key, before=self._context.repository
             )
@@ -320,7 +329,8 @@ class Backups(TaskService):
         self._context.record.change(wanted=repository != OFF, since=self._context.wall())
         if repository == OFF:  # otherwise a failure lasts until a backup succeeds
             self._context.record.change(error="", hint="", errors={})
-        return self.status()
+        missed = await self.peers.share(repository) if self.peers else {}
+        return replace(self.status(), not_shared=dict(missed))
 
     def make(self, report: OnStep) -> Deferred[BackupStatus]:
         async def work(context: BackupContext, progress: StepReporter) -> None:

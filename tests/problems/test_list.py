@@ -84,6 +84,38 @@ class ListCase(SynchronousTestCase):
         return [problem.kind for problem in self.problems.refresh().problems]
 
 
+class TopicTests(ListCase):
+    def faults(self, *texts: str) -> None:
+        self.have(2 * MINUTE, *state_sources.service_troubles(texts))
+
+    def test_new_fault_is_announced_while_the_end_of_another_is_withheld(self) -> None:
+        for _ in range(2):
+            self.faults("shop can't reach its database: timeout")
+            self.faults()
+        self.faults("backups don't include blog")
+        self.assertIn("backups don't include blog", self.events[-1].text)
+        self.assertEqual(self.told()[2:], ["service began", "service began"])
+
+    def test_names_distinguish_faults_but_reasons_and_counts_do_not(self) -> None:
+        self.faults("shop-1 lost 2 workers in 1.5s: timeout")
+        self.faults("shop-1 lost 13 workers in 20s: refused")
+        self.assertEqual(self.told(), ["service began"])
+        self.faults("shop-1 lost 2 workers in 3s", "shop-2 lost 2 workers in 3s")
+        self.assertEqual(self.told(), ["service began"] * 2)
+
+    def test_problem_of_an_earlier_version_continues(self) -> None:
+        [trouble] = state_sources.service_troubles(["port 80 is taken"])
+        self.have(MINUTE, replace(trouble, topic=""))
+        self.restart()
+        self.faults("a proxy process keeps exiting", "port 80 is taken")
+        self.assertEqual(self.told(), ["service began"] * 2)
+        self.assertIn("proxy process", self.events[-1].text)
+
+    def test_cause_that_another_member_reports_hides_its_symptoms_here(self) -> None:
+        self.have(5 * MINUTE, replace(DATABASE, is_reported_elsewhere=True), symptom("errors"))
+        self.assertEqual((self.told(), self.listed()), ([], []))
+
+
 class AnnouncementTests(ListCase):
     def test_crash_is_not_over_while_workers_die_again_after_a_restart(self) -> None:
         crash = symptom("crash", after_seconds=20)

@@ -49,6 +49,8 @@ def select_snapshots(
     here: BackupOrigin,
     now: datetime,
     present: Container[str] = (),
+    *,
+    is_interchangeable: Callable[[ResticSnapshot], bool] = lambda _: False,
 ) -> RestoreSelection:
     """Select the newest snapshot of each app that ``order`` requests.
 
@@ -58,6 +60,7 @@ def select_snapshots(
     :param here: this machine, whose own backups are preferred.
     :param now: in this machine's time zone.
     :param present: the apps that exist here; an app's missing components are restored with it.
+    :param is_interchangeable: whether a snapshot is of this cluster, and counts as this machine's.
     :raises NotFoundError: there is no such backup.
     :raises QuestionError: it isn't clear which machine's backups are meant.
     """
@@ -67,7 +70,10 @@ def select_snapshots(
         snapshots = [
             snapshot for snapshot in snapshots if backup_name(snapshot.time) <= order.until
         ]
-    machine = _machine(group_by_machine(snapshots), order, period, here, now)
+    machines = group_by_machine(snapshots)
+    machine = _newest_in_cluster(machines, order, period, is_interchangeable) or _machine(
+        machines, order, period, here, now
+    )
     newest: dict[str, ResticSnapshot] = {}
     within = [snapshot for snapshot in machine.snapshots if snapshot.time in period]
     if not within:
@@ -149,6 +155,34 @@ def _not_found(
         return NotFoundError(text, LIST_HINT)
     others = sorted({snapshot.app for snapshot in machine.snapshots if snapshot.app})
     return NotFoundError(text, f"apps with backups: {', '.join(others) or 'none'}")
+
+
+def _newest_in_cluster(
+    machines: Sequence[MachineBackups],
+    order: RestoreOrder,
+    period: BackupPeriod,
+    is_interchangeable: Callable[[ResticSnapshot], bool],
+) -> MachineBackups | None:
+    """Return the member with the named apps' newest backups; several as one nameless machine."""
+    newest: dict[str, tuple[datetime, MachineBackups]] = {}
+    for machine in () if order.machine else machines:
+        for saved in machine.snapshots:
+            counts = saved.app in order.sites and saved.time in period and is_interchangeable(saved)
+            if counts and (saved.app not in newest or saved.time > newest[saved.app][0]):
+                newest[saved.app] = saved.time, machine
+    if not newest or newest.keys() != set(order.sites):
+        return None
+    members = {machine.label: machine for _, machine in newest.values()}
+    if len(members) == 1:
+        return members.popitem()[1]
+    pooled = [
+        saved
+        for app, (_, machine) in newest.items()
+        for saved in machine.snapshots
+        if app in {saved.app, saved.part_of}
+    ]
+    pooled.sort(key=lambda saved: saved.time, reverse=True)
+    return MachineBackups(BackupOrigin(""), " and ".join(sorted(members)), tuple(pooled))
 
 
 def _machine(

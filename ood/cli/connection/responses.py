@@ -1128,6 +1128,7 @@ if TYPE_CHECKING:
         apps: NotRequired[dict[str, AppBackup]]
         onlyRead: NotRequired[list[str]]
         excluded: NotRequired[list[str]]
+        notShared: NotRequired[dict[str, str]]
 
     class Restored(TypedDict):
         time: str

@@ -85,7 +85,8 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     if repository != OFF and (to or key_file or not before["wanted"]):
         body = {"place": repository, "key": read_key_file(key_file)}
         with session.waiting(f"preparing {repository}"):
-            await session.client.ask(routes.set_backup_place(), body)
+            changed = await session.client.ask(routes.set_backup_place(), body)
+        await _report_sharing(session, changed)
         if not session.output.json:
             _show_new_key(session, repository)
     status = await _follow_with_gaps(session, routes.make_backup())
@@ -120,6 +121,22 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
             "The backup is on this server. For off-site backups: sudo ood backup --to "
             "sftp://USER@HOST/PATH"
         )
+
+
+async def _report_sharing(session: CommandContext, status: responses.BackupStatus) -> None:
+    """Say which other members use a new off-site repository."""
+    missed = status.get("notShared")
+    if missed is None or status["sameMachine"]:
+        return
+    sharing = [name for name in await _other_servers(session) if name not in missed]
+    if sharing and not session.output.json:
+        session.output.sentence(
+            f"The repository, its key and its credentials are shared with {', '.join(sharing)}."
+        )
+    for name, reason in missed.items():
+        session.invocation.is_incomplete = True
+        if not session.output.json:
+            session.output.remark(f"{name} doesn't back up there yet: {reason}")
 
 
 async def _other_servers(session: CommandContext) -> list[str]:

@@ -87,6 +87,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar gaps: what the newest backups don't contain, although it is needed.
     :ivar apps: the apps that this machine saves, by name.
     :ivar only_read: apps whose backup the last test had no room to restore, and has only read.
+    :ivar not_shared: after a change of the repository, why members don't use it, by name.
     :ivar excluded: this machine's apps that have ``backups`` turned off, except clones.
     """
 
@@ -106,6 +107,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     apps: dict[str, AppBackup] = {}
     only_read: tuple[str, ...] = ()
     excluded: tuple[str, ...] = ()
+    not_shared: dict[str, str] = {}
 
 
 class BackedUpApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

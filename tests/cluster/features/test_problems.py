@@ -7,7 +7,7 @@ from typing import cast
 
 from twisted.internet.defer import CancelledError, fail
 
-from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.dependencies import ClusterContext, Consequence, FeatureDependencies
 from ood.cluster.features.view import problems
 from ood.model.cluster.members import ClusterStatus, MachineStatus
 from tests.support.seen import SeenCase
@@ -18,7 +18,7 @@ TEXT = "this machine can't take a floating address: keepalived ends"
 class ProblemTests(SeenCase):
     def setUp(self) -> None:
         super().setUp()
-        self.found: list[str] = []
+        self.found: list[str | Consequence] = []
         two = self.two
         parts = SimpleNamespace(
             clock=two.clock, events=two.events, service=two.service, problems=two.problems
@@ -60,6 +60,15 @@ class ProblemTests(SeenCase):
             [(one.answering, one.troubles) for one in self.successResultOf(asked).machines],
             [(True, ()), (True, (TEXT,)), (False, ())],
         )
+
+    def test_each_fault_is_a_problem_unless_it_follows_from_a_lost_member(self) -> None:
+        self.two.problems.startService()
+        self.found += [TEXT, "etcd is full", Consequence("shop can't reach server3", ("shop",))]
+        self.told()
+        self.assertEqual(len(self.told()), 3)
+        causes = {problem.cause for problem in self.two.problems.refresh().problems}
+        self.assertEqual(causes, {f"server2: {TEXT}.", "server2: etcd is full."})
+        self.assertNotIn("server3", str([event.text for event in self.two.events.after(0)]))
 
     def test_shutdown_cancels_a_request(self) -> None:
         """A request interrupted by shutdown raises CancelledError, which the API ignores."""
