@@ -78,6 +78,7 @@ STARTERS: Mapping[str, str] = {
     "ood/databases/*program.py": "programs that ood has started without privileges",
     "ood/cli/server/install.py": "systemd's programs, for who types the command",
     "ood/cli/move/transfer.py": "tar and ssh, for who types the command",
+    "ood/cluster/features/moves/transfer.py": "tar, in directories that only root may enter",
     "ood/cli/connection/ssh.py": "ssh, for who types the command",
     "ood/cli/accounts/web.py": "a browser, for who types the command",
     "ood/common/bootstrap.py": "ood itself",

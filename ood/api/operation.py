@@ -62,6 +62,8 @@ class RunsOn(Enum):
     """A machine that runs the app, and has its components and databases, if there is one."""
     DATA_OR_ANY = auto()
     """Like :attr:`DATA` while that responds, otherwise the receiving machine."""
+    DESTINATION = auto()
+    """The machine that the body names as ``machine``."""
     DATABASE = auto()
     """The machine with the app's database in the path's ``{engine}``."""
 

@@ -174,6 +174,7 @@ class Api:
         self.address_handlers = FloatingIpHandlers()
         self.cluster_handlers = ClusterHandlers(cluster)
         self.diagnostics_handlers = DiagnosticsHandlers(controller, diagnostics)
+        self.move_handlers = MoveHandlers(moves)
         self._groups = (
             MonitoringHandlers(
                 controller,
@@ -204,7 +205,7 @@ class Api:
             self.cluster_handlers,
             self.address_handlers,
             BackupHandlers(backups),
-            MoveHandlers(moves),
+            self.move_handlers,
         )
         public = frozenset(one.path for one in OPERATIONS if one.role == Role.ANYBODY)
         mounts = {

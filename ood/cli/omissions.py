@@ -8,6 +8,7 @@ from ood.cli.connection import responses
 from ood.cli.session import Invocation
 
 NOT_SAVED = "Not in the backup"
+NOT_MOVED = "Not moved"
 NOT_RESTORED = "Not restored"
 
 

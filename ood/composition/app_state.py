@@ -30,7 +30,7 @@ from ood.interfaces import IStore
 from ood.intrusions.service import IntrusionMonitor
 from ood.model.apps.types import PROGRAMS, PROXY, STATIC
 from ood.proxysupervisor.apps import StaticApps
-from ood.snapshots.service.app_archives import AppArchives
+from ood.snapshots.service.app_transfers import AppTransfers
 from ood.traffic.history import TrafficHistory
 
 
@@ -73,7 +73,7 @@ class AppStateSubsystem:
             workers=self._pids,
             remark=records.logs.notice,
         )
-        self.archives = AppArchives(
+        self.archives = AppTransfers(
             home / SNAPSHOTS_DIRECTORY,
             base.home.apps,
             store,

@@ -340,6 +340,7 @@ def _connect(
         previews=subsystems.cloning.previews,
         preview_queue=subsystems.cloning.preview_queue,
         secrets=subsystems.network.secrets,
+        archives=subsystems.state.archives,
         backups=subsystems.backups,
     )
     cluster.connect(deps)

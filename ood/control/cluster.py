@@ -64,6 +64,21 @@ class RelocationChecks(Protocol):
     async def files_elsewhere(self, name: str, app: App) -> Mapping[str, Sequence[str]]:
         """Return some of the files that an app has of its own on other machines, by machine."""
 
+    def machines_of(self, app: App) -> list[str]:
+        """Return the machines that are to run an app, even if they have left the cluster."""
+
+    async def written_on(self, machine: str, name: str, app: App) -> tuple[list[str] | None, bool]:
+        """Return some of an app's files on a machine, None if unknown; and if that is current."""
+
+    async def own_files(self, name: str, app: App) -> list[str]:
+        """Return some of the files that an app has written to its directories on this machine."""
+
+    async def check_restore(self, name: str, app: App, origin: str) -> None:
+        """Check that a backup made on ``origin`` has the files that it would replace here.
+
+        :raises DataLossRiskError: this machine has files of its own.
+        """
+
     def is_orphan(self, app: App) -> bool:
         """Whether all machines of an app have left the cluster."""
 

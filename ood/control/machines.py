@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, nullcontext, suppress
-from shlex import quote
 from signal import Signals
 from typing import Any, TypeVar
 
@@ -14,6 +13,7 @@ from ood.common.locks import check_locks_held, hold_lock
 from ood.control.cluster import ClusterOperations, RemoteRequest
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.errors import OodError
+from ood.model.cluster.advice import move_command
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
@@ -327,6 +327,12 @@ class Machines:
         if self.cluster is not None and self._is_orphan(name):
             await self.cluster.take_over(name, self._store.document.app(name))
 
+    async def check_restored_files(self, name: str, origin: str) -> None:
+        """Check that another member's backup wouldn't replace files that only this one has."""
+        app = self._store.document.apps.get(name)
+        if self.cluster is not None and app is not None:
+            await self.cluster.relocation.check_restore(name, app, origin)
+
     def _is_orphan(self, name: str) -> bool:
         app = self._store.document.apps.get(name)
         return bool(self.cluster and app and self.cluster.relocation.is_orphan(app))
@@ -349,7 +355,7 @@ class Machines:
             DataGap(
                 app=name,
                 text=f"its files on {machine} ({', '.join(paths)}), which stay as they are",
-                hint=f"to run it on one server: ood config -a {quote(name)} -s machines NAME",
+                hint=f"to run it on one server: {move_command(name, machine)}",
             )
             for machine, paths in found.items()
         ]

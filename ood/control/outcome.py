@@ -10,6 +10,7 @@ from typing import NamedTuple
 from ood.control.dependencies import Dependencies
 from ood.control.verification.background_workers import background_worker_warnings
 from ood.control.verification.first_start import error_grace_seconds
+from ood.errors import ConflictError
 from ood.model.deployment.verification import Verification
 from ood.model.remarks import HOME_PAGE_FAILS
 from ood.model.status import Remark
@@ -58,6 +59,19 @@ async def required_verification(deps: Dependencies, name: str) -> Verification:
     else:
         works = await serves_home_page(checks.visitor(name, app, running.connect))
     return Verification.REQUIRE if works else Verification.COMPARE
+
+
+async def require_home_page(deps: Dependencies, name: str) -> None:
+    """Check that an online app serves its home page, after some time to warm up."""
+    app, running = deps.store.document.app(name), deps.apps.find(name)
+    if running.status().state != "online":
+        return
+    visitor = deps.first_start.visitor(name, app, running.connect)
+    visit = await check_home_page(visitor, lambda visit: warm_up_seconds(app, visit.status))
+    if not visit.works:
+        reason = f"the home page of {name} fails: {visit.describe()}"
+        raise ConflictError(reason, f"see its log: ood log {quote(name)}")
+    deps.first_start.record_visit(name, visit)
 
 
 async def home_page_fails(deps: Dependencies, name: str) -> bool:

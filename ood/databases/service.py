@@ -351,9 +351,27 @@ class Databases(Service):
         return any(self._engines.is_replicated(login.instance) for login in self.stored(app))
 
     def keep_copy(self, app: str, login: Login) -> None:
-        """Record a standby's copy of a database, which the app uses once it is announced."""
+        """Record a copy of another member's database, which the app uses once it is announced."""
         if login.stored() not in self.stored(app):
             self._finish(login.stored(), app)
+
+    async def incoming(self, app: str, engine: str, saved_name: str) -> Login:
+        """Create a database for one that moves here; it is temporary until :meth:`keep_copy`."""
+        async with self._lock:
+            if engine in self._known.apps.get(app, {}):
+                self.set_aside(app, engine)
+            login = await self._new_login(engine, app, self._apps()[app].clone_of)
+            login = with_saved_name(login, saved_name)
+            await self._create(login, temporary=True)
+            return login
+
+    async def drop_replaced(self, app: str, login: Login) -> None:
+        """Drop a database if the app uses another member's instead, even if it was set aside."""
+        if all(remote.login.engine != login.engine for remote in self.remote(app)):
+            return
+        for name in self.names():
+            if (name == app or name not in self._apps()) and login in self.stored(name):
+                await self.remove(name, login.engine)
 
     def ports(self, app: str) -> set[int]:
         """Return the local ports of the databases that ood runs for an app."""

@@ -18,6 +18,8 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
+from ood.model.data.moves import MemberMoveOrder, MemberMoveResult
+from ood.model.deployment.release import OnStep
 
 
 class Lease(Protocol):
@@ -144,6 +146,13 @@ class IFloatingAddresses(Interface):
 
     def remove_address(address: str) -> Deferred[None]:
         """Remove a floating IP; fires when no machine has it."""
+
+
+class IMemberMoves(Interface):
+    """Moves apps with their data from other members to this one."""
+
+    def move(app: str, order: MemberMoveOrder, report: OnStep) -> Deferred[MemberMoveResult]:
+        """Fire when the app runs here; after a failure, it runs where it did."""
 
 
 class IClusterFounder(Interface):

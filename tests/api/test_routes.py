@@ -99,6 +99,7 @@ class AppTests(ApiCase):
                 "init_app_from",
                 "plan_new_app",
                 "move_app",
+                "move_to_member",
                 "continue_move",
             }
             if "{app}" not in operation.path or new_here:

@@ -18,7 +18,6 @@ from zope.interface.verify import verifyObject
 from ood.backups.moves.arrival import SILENT_SECONDS
 from ood.backups.moves.service import Moves
 from ood.backups.moves.side import MoveContext
-from ood.cli.move import transfer
 from ood.errors import ConflictError, InvalidError, OodError
 from ood.interfaces.backups import IMoves
 from ood.model.data import moves
@@ -60,8 +59,8 @@ class Mover(Machine):
 
 
 def send(what: tuple[str, ...], directory: str) -> None:
-    with subprocess.Popen([*transfer.CREATE, *what], stdout=subprocess.PIPE) as source:
-        command = [*transfer.EXTRACT, f"--directory={directory}"]
+    with subprocess.Popen([*moves.CREATE, *what], stdout=subprocess.PIPE) as source:
+        command = [*moves.EXTRACT, f"--directory={directory}"]
         subprocess.run(command, stdin=source.stdout, check=True)
 
 
@@ -86,7 +85,7 @@ async def move(
     async def first() -> None:
         await step(new, moves.RECEIVE)
         send(
-            transfer.full_copy_arguments(results[moves.COPY]),
+            moves.full_copy_arguments(results[moves.COPY]["directory"]),
             f"{results[moves.RECEIVE]['directory']}/first",
         )
         between()
@@ -94,7 +93,9 @@ async def move(
     async def rest() -> None:
         await step(old, moves.HOLD)
         send(
-            transfer.incremental_copy_arguments(results[moves.HOLD]),
+            moves.incremental_copy_arguments(
+                results[moves.HOLD]["directory"], results[moves.HOLD]["lists"]
+            ),
             f"{results[moves.RECEIVE]['directory']}/last",
         )
 

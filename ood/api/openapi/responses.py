@@ -75,6 +75,7 @@ def response_schemas() -> Schema:
         "PlanEvent": _steps("the plans or an error", result=object_of({"plans": _PLANS})),
         "CloneEvent": _steps("the clone or an error", result=reference("Cloned")),
         "RehearsalEvent": _steps("the findings or an error", result=reference("Rehearsal")),
+        "MemberMoveEvent": _steps("the result or an error", result=reference("MemberMoveResult")),
         "MoveEvent": _steps("the result or an error", result=reference("MoveState")),
         "BuildEvent": _any_of("Step", "Build"),
         "ChangedStatus": {"allOf": [reference("AppStatus"), object_of({"changed": CHANGED})]},

@@ -20,6 +20,7 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
+from ood.model.cluster.risks import LossRiskList
 from ood.model.data.backups import (
     BACKUP_STATES,
     BackupRepository,
@@ -29,7 +30,7 @@ from ood.model.data.backups import (
     RestorePlan,
     RestoreResult,
 )
-from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.data.moves import MemberMoveOrder, MemberMoveResult, MoveOrder, MoveState, MoveStep
 from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot
 from ood.model.data.storage import AppStorage
 from ood.model.death import DeathList
@@ -91,6 +92,9 @@ def struct_schemas() -> Schema:
             Snapshot,
             Invitation,
             LogLine,
+            LossRiskList,
+            MemberMoveOrder,
+            MemberMoveResult,
             MoveOrder,
             MoveState,
             MoveStep,

@@ -22,10 +22,11 @@ from ood.api.operation import (
 from ood.api.requests import json_body, parse_struct
 from ood.api.responses import WebRequest
 from ood.api.streams import ProgressStream
-from ood.errors import Fault, InvalidError
+from ood.errors import Fault, InvalidError, NotFoundError
 from ood.interfaces.backups import IBackups, IMoves
+from ood.interfaces.cluster import IMemberMoves
 from ood.model.data.backups import REPOSITORY, BackupRepository, RestoreOrder
-from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.data.moves import MemberMoveOrder, MemberMoveResult, MoveOrder, MoveState, MoveStep
 from ood.model.deployment.release import OnStep
 
 T = TypeVar("T")
@@ -197,6 +198,7 @@ class MoveHandlers(OperationGroup):
     def __init__(self, moves: IMoves | None) -> None:
         super().__init__()
         self._subsystem = moves
+        self.member_moves: IMemberMoves | None = None
 
     @property
     def _moves(self) -> IMoves:
@@ -219,6 +221,29 @@ class MoveHandlers(OperationGroup):
             lambda report: moves.begin(app, order, report).addErrback(explain_cancellation),
             lambda state: {"result": state},
         )
+        return b""
+
+    @operation(
+        "POST /apps/{app}/move/member",
+        "MemberMoveEvent",
+        body="MemberMoveOrder",
+        lines=True,
+        errors=(409, 502, 507),
+        place=RunsOn.DESTINATION,
+        action=ActionTemplate("Move {app} to another member"),
+    )
+    async def move_to_member(self, request: WebRequest, app: str) -> bytes:
+        """Move an app with its data inside the cluster; continues if the client disconnects."""
+        moves, order = self.member_moves, parse_struct(json_body(request), MemberMoveOrder)
+        if moves is None:
+            hint = "run it on that server: ood move APP USER@SERVER"
+            raise NotFoundError("this server is not in a cluster", hint)
+        stream: ProgressStream[MemberMoveResult] = ProgressStream(request, detached=True)
+        with self._open(stream.follower):
+            await stream.run(
+                lambda report: moves.move(app, order, report).addErrback(explain_cancellation),
+                lambda result: {"result": result},
+            )
         return b""
 
     @operation(

@@ -19,6 +19,7 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
+from ood.model.cluster.risks import LossRiskList
 
 FORCE_QUERY = (
     QueryParameter(
@@ -60,6 +61,7 @@ class ClusterHandlers(OperationGroup):
         super().__init__()
         self._access = access
         self.refreshed: Callable[[ClusterStatus], Awaitable[ClusterStatus]] = _as_known
+        self.risks: Callable[[], Awaitable[LossRiskList]] | None = None
         self._changing = False
 
     @property
@@ -86,6 +88,11 @@ class ClusterHandlers(OperationGroup):
     async def get_cluster(self, _request: WebRequest) -> object:
         """The members of this server's cluster."""
         return await self.refreshed(self._admin.status())
+
+    @operation("GET /cluster/risks", "LossRiskList", place=RunsOn.ALL)
+    async def list_loss_risks(self, _request: WebRequest) -> object:
+        """What the loss of each member would cost each app; empty outside a cluster."""
+        return LossRiskList() if self.risks is None else await self.risks()
 
     @operation(
         "POST /cluster",

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
 from shlex import quote
 
 from msgspec.structs import replace
@@ -95,13 +96,7 @@ class MoveDestination(MoveSide):
         return MoveState() if step.step == ALIVE else await super().take(step)
 
     async def _receive(self, step: MoveStep) -> MoveState:
-        free = unreserved_bytes(os.statvfs(self.directory))
-        if free < SPACE_FACTOR * step.size:
-            raise BackupSpaceError(
-                f"the destination server has too little disk space: {self.name} temporarily needs "
-                f"{SPACE_FACTOR * step.size >> 20} MB, and {int(free) >> 20} MB are free",
-                "free some space there",
-            )
+        check_space(self.name, step.size, self.directory)
         http, https = self.context.ports()
         return MoveState(directory=str(self.directory), http_port=http, https_port=https)
 
@@ -167,6 +162,17 @@ class MoveDestination(MoveSide):
     async def _end(self) -> None:
         self._watchdog.stop()
         await super()._end()
+
+
+def check_space(name: str, size: int, directory: Path) -> None:
+    """Check that there is room to receive and load a snapshot of ``size`` bytes."""
+    free = unreserved_bytes(os.statvfs(directory))
+    if free < SPACE_FACTOR * size:
+        raise BackupSpaceError(
+            f"the destination server has too little disk space: {name} temporarily needs "
+            f"{SPACE_FACTOR * size >> 20} MB, and {int(free) >> 20} MB are free",
+            "free some space there",
+        )
 
 
 def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:

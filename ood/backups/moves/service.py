@@ -65,9 +65,8 @@ class Moves(TaskService):
     async def _run(self, name: str, order: MoveOrder, report: OnStep) -> MoveState:
         if self._in_cluster():
             raise ConflictError(
-                "one of the servers is in a cluster, and ood move only works between standalone "
-                "servers",
-                f"to change where the app runs: ood config -a {quote(name)} -s machines SERVER",
+                "one of the servers is in a cluster, and apps can't be moved into or out of one",
+                f"inside a cluster, name a member: ood move {quote(name)} SERVER",
             )
         if name in self._moves or name in self._interrupted:
             raise ConflictError(f"{name} is already being moved")

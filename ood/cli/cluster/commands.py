@@ -69,15 +69,22 @@ APPS = click.option(
 
 @subcommand("status", "ood cluster", "ood cluster status --json")
 async def status(session: CommandContext) -> None:
-    """Show the cluster's servers and whether it has quorum."""
+    """Show the cluster's servers, its quorum, and what losing a server would cost."""
+    from ood.cli.cluster import risks
+    from ood.common.clock import wall_time
+
     output = session.output
     status = await session.client.ask(routes.get_cluster())
     machines = status["machines"]
+    costs = await risks.fetch_risks(session) if status["majority"] else []
     if output.json:
-        output.value(status)
+        output.value({**status, "risks": costs})
     else:
         output.table(COLUMNS, [_row(one, status) for one in machines])
         output.say()
+        if costs:
+            output.table(risks.COLUMNS, [risks.risk_row(risk, wall_time()) for risk in costs])
+            output.say()
         for line in _explain_status(status):
             output.sentence(line)
     if status["removed"] or not (status["majority"] and all(one["answering"] for one in machines)):
@@ -126,12 +133,12 @@ def _explain_status(status: responses.ClusterStatus) -> list[str]:
             f"{remove}"
         )
     if spare:
-        lines.append(f"{pluralize(spare, 'server')} can fail without affecting the others.")
+        lines.append(f"{pluralize(spare, 'server')} can fail without a loss of quorum.")
     elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
-        lines.append(f"To stay up when a server fails, add {missing}: ood cluster invite")
+        lines.append(f"To keep a quorum when a server fails, add {missing}: ood cluster invite")
     else:
-        lines.append("If another server fails, apps keep running, but nothing can be changed.")
+        lines.append("If another server fails, the others keep serving, but refuse changes.")
     versions = {one["version"] for one in machines if one["version"]}
     if len(versions) > 1:
         lines.append("The servers run different versions of ood; upgrade them to the same version.")
@@ -239,6 +246,7 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 async def remove(session: CommandContext, machine: str) -> None:
     """Remove a server that is gone for good."""
     from ood.cli.cluster.membership import database_machines
+    from ood.model.cluster.advice import restore_databases_command
 
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask(routes.list_apps()))["apps"]
@@ -260,7 +268,7 @@ async def remove(session: CommandContext, machine: str) -> None:
                 f"No server runs {', '.join(stranded)} now. To restore on this server: {restore}"
             )
         for app in (app for app in hosted if app not in stranded):
-            restore = shlex.join(("ood", "restore", app, "--machine", machine))
+            restore = restore_databases_command(app, machine)
             session.output.sentence(
                 f"The database of {app} was on that server. To restore it: {restore}"
             )

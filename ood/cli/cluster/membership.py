@@ -16,6 +16,7 @@ from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.addresses import FLOATING
+from ood.model.cluster.advice import restore_databases_command
 from ood.model.cluster.members import NO_ETCD
 
 READY_SECONDS_MAX = 60.0
@@ -135,7 +136,7 @@ async def leave_cluster(session: CommandContext, *, force: bool) -> None:
         for app, machine in (found for found in lacking.items() if found[0] in running):
             session.output.sentence(
                 f"{app} runs without its database, which is on {machine}. Form a cluster with "
-                f"that server again, or: ood restore {quote(app)} --machine {quote(machine)}"
+                f"that server again, or: {restore_databases_command(app, machine)}"
             )
         if stopped:
             session.output.sentence(

@@ -1087,6 +1087,19 @@ if TYPE_CHECKING:
     class MembershipChange(TypedDict):
         renewed: bool
 
+    class LossRiskList(TypedDict):
+        risks: list[LossRisk]
+
+    class LossRisk(TypedDict):
+        app: str
+        machine: str
+        outage: str
+        databases: list[str]
+        files: list[str]
+        offSite: str | None
+        known: bool
+        standby: str
+
     class Invitation(TypedDict):
         host: str
         token: str
@@ -1192,6 +1205,12 @@ if TYPE_CHECKING:
         notes: NotRequired[list[str]]
         httpPort: int
         httpsPort: int
+
+    class MemberMoveResult(TypedDict):
+        machine: str
+        sources: list[str]
+        notes: list[str]
+        gaps: list[Gap]
 
     class Effect(TypedDict):
         notInEffect: list[EffectNotInEffect]

@@ -395,6 +395,10 @@ def create_cluster() -> Request[responses.MembershipChange]:
     return Request("POST", "/cluster")
 
 
+def list_loss_risks() -> Request[responses.LossRiskList]:
+    return Request("GET", "/cluster/risks")
+
+
 def join_cluster() -> Request[responses.MembershipChange]:
     return Request("POST", "/cluster/join")
 
@@ -469,6 +473,10 @@ def restore_backup() -> ProgressRequest[responses.Restored]:
 
 def move_app(app: str) -> ProgressRequest[responses.MoveState]:
     return ProgressRequest("POST", app_path(app, "move"))
+
+
+def move_to_member(app: str) -> ProgressRequest[responses.MemberMoveResult]:
+    return ProgressRequest("POST", app_path(app, "move/member"))
 
 
 def continue_move(app: str) -> Request[responses.MoveState]:

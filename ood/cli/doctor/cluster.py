@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from shlex import quote
 
 from ood.cli.connection import responses
 from ood.cli.console.text import pluralize
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
+from ood.model.cluster.advice import merge_advice, move_command
+from ood.model.cluster.risks import DOWN
 
 CLOCK_SKEW_MS_MAX = 1000
 """Clock skew to report: it exceeds the response latency, and misorders merged logs."""
@@ -34,7 +35,7 @@ def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
         text = f"the cluster of {pluralize(total, 'server')} has no quorum: changes are refused"
         yield CheckResult(FAIL, "cluster", text, f"start servers until {needed} are reachable")
     elif answering > needed:
-        yield CheckResult(OK, "cluster", f"{summary}; the cluster can survive a failure")
+        yield CheckResult(OK, "cluster", f"{summary}; the quorum survives if one fails")
     else:
         text = f"{summary}: if one more fails, changes are refused"
         add = "add a server; a witness is enough: ood help cluster join"
@@ -43,14 +44,34 @@ def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
         )
 
 
+def check_single_points(facts: MachineFacts) -> Iterator[CheckResult]:
+    """Name the running apps that the loss of one member would stop."""
+    for machine in (member["name"] for member in facts.members if member["answers"]):
+        apps = [
+            risk["app"]
+            for risk in facts.risks
+            if risk["machine"] == machine and risk["outage"] == DOWN
+            if (app := facts.configured.get(risk["app"])) and app.running and not app.clone_of
+        ]
+        if apps:
+            text = f"losing {machine} would stop {', '.join(apps)}"
+            yield CheckResult(WARN, "cluster", text, "to see the data at risk: ood cluster")
+
+
 def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
     """Warn about apps that run on several servers with separate persistent files on each."""
     servers = [one["name"] for one in facts.members if not one["witness"]]
     for name, app in facts.configured.items():
-        if app.is_program and app.shared and len(app.machines or servers) > 1:
-            text = f"{name} has separate files on each server: {', '.join(app.shared)}"
-            fix = f"to run it on one: ood config -a {quote(name)} -s machines {quote(servers[0])}"
-            yield CheckResult(WARN, "data", text, fix)
+        machines = app.machines or servers
+        risks = [risk for risk in facts.risks if risk["app"] == name]
+        holders = [risk for risk in risks if risk["files"] and app.release]
+        paths = app.shared or sorted({path for risk in holders for path in risk["files"]})
+        if app.is_program and paths and len(machines) > 1:
+            ranked = sorted(holders or risks, key=lambda risk: not risk["databases"])
+            home = (ranked and ranked[0]["machine"]) or machines[0]
+            advice = merge_advice if len(holders) > 1 else move_command
+            text = f"{name} has separate files on each server: {', '.join(paths)}"
+            yield CheckResult(WARN, "data", text, f"to run it on one: {advice(name, home)}")
 
 
 def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:

@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import TypeVar
 
+from ood.cli.cluster.risks import fetch_risks
 from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request
@@ -26,6 +27,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
     service.check_unit,
     service.check_problems,
     cluster.check_quorum,
+    cluster.check_single_points,
     cluster.check_floating_ips,
     service.check_document,
     service.check_permissions,
@@ -114,6 +116,7 @@ def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | No
         if is_cluster:
             answers["cluster"] = await get(routes.list_machines())
             answers["addresses"] = (await get(routes.list_addresses()))["addresses"]
+            answers["risks"] = await fetch_risks(session)
 
     try:
         invocation.run(work)

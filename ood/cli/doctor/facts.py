@@ -124,6 +124,7 @@ class ServiceAnswers(TypedDict, total=False):
     connections: list[responses.Connections]
     confinement: responses.ConfinementStatus
     cluster: responses.MachineList
+    risks: list[responses.LossRisk]
     addresses: list[responses.AddressStatus]
 
 
@@ -144,6 +145,7 @@ class MachineFacts:
     :ivar statuses: the apps' states, from the service.
     :ivar problems: the unresolved problems, from the service.
     :ivar cluster: the cluster's members, from the service; None on a standalone server.
+    :ivar risks: what the loss of each member would cost, from the service.
     :ivar floating: the cluster's floating IPs, from the service.
     :ivar certificates: the certificates, from the service.
     :ivar backups: the state of the backups, from the service; may be empty.
@@ -187,6 +189,7 @@ class MachineFacts:
     statuses: tuple[responses.AppStatus, ...] = ()
     problems: tuple[responses.Problem, ...] = ()
     cluster: responses.MachineList | None = None
+    risks: tuple[responses.LossRisk, ...] = ()
     floating: tuple[responses.AddressStatus, ...] = ()
     certificates: tuple[responses.CertificateStatus, ...] = ()
     backups: responses.BackupStatus | None = None

@@ -107,6 +107,7 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         statuses=tuple(answers.get("apps", ())),
         problems=tuple(answers.get("problems", ())),
         cluster=answers.get("cluster"),
+        risks=tuple(answers.get("risks", ())),
         floating=tuple(answers.get("addresses", ())),
         certificates=tuple(answers.get("certificates", ())),
         backups=answers.get("backups"),

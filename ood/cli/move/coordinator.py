@@ -20,8 +20,8 @@ from ood.cli.connection.client import ApiClient, connect
 from ood.cli.connection.ssh import SshTunnel
 from ood.cli.console.progress import StepDisplay
 from ood.cli.console.text import decimal_size
-from ood.cli.move.transfer import full_copy_arguments, incremental_copy_arguments, send_files
-from ood.cli.omissions import gap_lines, report_gaps
+from ood.cli.move.transfer import send_files
+from ood.cli.omissions import NOT_MOVED, gap_lines, report_gaps
 from ood.cli.packages import install_over_ssh
 from ood.cli.session import CommandContext
 from ood.common.clock import PeriodicCall
@@ -40,6 +40,8 @@ from ood.model.data.moves import (
     LEAVE,
     LOAD,
     RECEIVE,
+    full_copy_arguments,
+    incremental_copy_arguments,
 )
 from ood.model.values.networks import is_in_networks
 
@@ -47,7 +49,6 @@ CONNECT_SECONDS = 10.0
 """Timeout for connecting to the other machine's public port."""
 
 
-NOT_MOVED = "Not moved"
 INTERNAL = "internal"
 """Code of an error that may occur after the cutover."""
 PASSTHROUGH = "passthrough"
@@ -270,10 +271,13 @@ class _MoveCoordinator:
             source = await deferToThread(check_reachable, self._peer.address, target)
             seen = await deferToThread(ssh.client_address)
         self._progress.set_text(f"sending {decimal_size(first['size'])} to {ssh.host}")
-        await send_files(ssh, full_copy_arguments(first), f"{target['directory']}/{FIRST}")
+        await send_files(
+            ssh, full_copy_arguments(first["directory"]), f"{target['directory']}/{FIRST}"
+        )
         await self._check()
         last = await here.step(HOLD)
-        await send_files(ssh, incremental_copy_arguments(last), f"{target['directory']}/{LAST}")
+        changes = incremental_copy_arguments(last["directory"], last["lists"])
+        await send_files(ssh, changes, f"{target['directory']}/{LAST}")
         loaded = await there.step(LOAD)
         name = PASSTHROUGH if config["tls"] == PASSTHROUGH else _name(status)
         upstream = await deferToThread(forwarding_upstream, self._peer.address, target, name)

@@ -11,25 +11,11 @@ from typing import Any, BinaryIO
 
 from twisted.internet.threads import deferToThread
 
-from ood.cli.connection import responses
 from ood.cli.connection.ssh import SshTunnel
 from ood.common import stall_detector
 from ood.errors import OodError
-from ood.model.data.moves import CHANGED, UNCHANGED
+from ood.model.data.moves import CREATE, EXTRACT, FILE_CHANGED
 
-CREATE = ("tar", "--create", "--file=-", "--format=posix", "--sparse", "--numeric-owner")
-EXTRACT = (
-    "tar",
-    "--extract",
-    "--file=-",
-    "--numeric-owner",
-    "--preserve-permissions",
-    "--delay-directory-restore",
-)
-FILE_CHANGED = 1
-"""tar's exit status if a file changed while being read. This is expected: copies hard-link the
-running app's packages, so each new copy changes their link count.
-"""
 ACTIVITY_SECONDS = 1.0
 """Interval between checks whether the transfer has stalled."""
 
@@ -38,21 +24,6 @@ class TransferError(OodError):
     """An app's files couldn't be transferred to the destination of a move."""
 
     code = "transfer"
-
-
-def full_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
-    """Return tar's arguments for sending the whole first snapshot of an app that is moving."""
-    return f"--directory={state['directory']}", "."
-
-
-def incremental_copy_arguments(state: responses.MoveState) -> tuple[str, ...]:
-    """Return tar's arguments for sending a moving app's changes since its first snapshot.
-
-    The list of unchanged files is sent too, so that the destination can link them.
-    """
-    lists = state["lists"]
-    names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")
-    return f"--directory={state['directory']}", *names, f"--directory={lists}", UNCHANGED
 
 
 async def send_files(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None:

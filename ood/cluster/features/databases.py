@@ -35,6 +35,7 @@ from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.databases.service import RemoteDatabase
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
+from ood.model.cluster.advice import move_command, restore_databases_command
 from ood.model.cluster.members import runs_on
 from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
@@ -44,6 +45,8 @@ from ood.net.socketowners import connected_user
 from ood.system.accounts import find_account
 
 KEYS = "databases/"
+MOVES = "moves/"
+"""Prefix of the records of moving apps, whose databases may still return to their machines."""
 TOPIC = "databases"
 FILE = "databases.json"
 PORTS = range(20200, 30000)
@@ -205,6 +208,7 @@ class SharedDatabases(BackgroundService):
             self._record = msgspec.json.decode(self._path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own
         self._known = {_key(name): one for name, one in self._record.databases.items()}
         self._complete = False
+        self._moving: set[str] = set()
         self._brought = self._stored()
         self._ports: dict[Key, DatabaseTunnelPort] = {}
         self._errors: dict[Key, str] = {}
@@ -216,6 +220,7 @@ class SharedDatabases(BackgroundService):
         super().startService()  # type: ignore[no-untyped-call]
         self._open_ports()
         self.on_stop(
+            self._shared.watch(MOVES, self._moves_changed),
             self._shared.watch(KEYS, self._shared_changed),
             self._shared.subscribe(self._share_soon),
             self._standing.subscribe(self._share_soon),
@@ -230,6 +235,10 @@ class SharedDatabases(BackgroundService):
         return DeferredList(ending).addCallback(lambda _: None)
 
     # -- the cluster's state
+
+    def _moves_changed(self, values: Mapping[str, bytes | None]) -> None:
+        for key, value in values.items():
+            (self._moving.discard if value is None else self._moving.add)(key.removeprefix(MOVES))
 
     def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
         before, is_first = self._known, not self._complete
@@ -297,7 +306,7 @@ class SharedDatabases(BackgroundService):
         This covers only databases from before this start: a newer one may be about to be announced.
         """
         for key, login in self._brought.items():
-            found = self._known.get(key)
+            found = None if key[0] in self._moving else self._known.get(key)
             if found and not self._is_mine(key, found) and self._stored().get(key) == login:
                 self.log.warn(
                     "the database of {app} is on {machine}; the local database is kept under the "
@@ -446,7 +455,7 @@ class SharedDatabases(BackgroundService):
         """Yield the apps' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
             app, machine = self._store.document.apps.get(key[0]), one.machine
-            if app is None:
+            if app is None or key[0] in self._moving:
                 continue
             title, here = (
                 self._databases.engine(key[1]).title,
@@ -454,15 +463,14 @@ class SharedDatabases(BackgroundService):
             )
             if machine == self._members.me:
                 if not here:
+                    home = min(app.machines, default=machine)
                     yield (
                         f"backups don't include the {title} database of {key[0]}, which doesn't "
-                        "run here"
+                        f"run here; to bring them together: {move_command(key[0], home)}"
                     )
             elif here and (why := self._error(key, machine)):
                 if machine not in self._members.machines:
-                    why += (
-                        f"; to restore it: ood restore {quote(key[0])} --machine {quote(machine)}"
-                    )
+                    why += f"; to restore it: {restore_databases_command(key[0], machine)}"
                 text = f"{key[0]} can't reach its {title} database on {machine}: {why}"
                 yield text if self._alerts_here(app, machine) else Consequence(text, (key[0],))
 

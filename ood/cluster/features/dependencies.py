@@ -33,6 +33,7 @@ from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
 from ood.proxysupervisor.supervisor import ProxySupervisor
 from ood.snapshots.app_secrets import AppSecrets
+from ood.snapshots.service.app_transfers import AppTransfers
 
 
 @dataclass(frozen=True)
@@ -79,6 +80,7 @@ class FeatureDependencies:
     previews: PreviewLifecycle
     preview_queue: PreviewQueue
     secrets: AppSecrets
+    archives: AppTransfers
     backups: Backups
     release_traffic: ReleaseTraffic
 
@@ -109,6 +111,7 @@ class ClusterContext:
     :ivar problem_sources: functions that describe this machine's problems; features add theirs.
     :ivar catch_up: returns when this machine has applied the cluster's present document.
     :ivar standing: whether this machine may act as a member.
+    :ivar app_guards: raise an error if commands must leave an app alone; features add theirs.
     :ivar syncs: like ``catch_up``, for shared state outside the document; features add theirs.
     """
 
@@ -118,4 +121,5 @@ class ClusterContext:
     problem_sources: list[Callable[[], Iterable[str | Consequence]]] = field(default_factory=list)
     catch_up: Callable[[], Awaitable[None]] = _up_to_date
     standing: MemberStanding = field(default_factory=MemberStanding)
+    app_guards: list[Callable[[str], None]] = field(default_factory=list)
     syncs: list[Callable[[], Awaitable[None]]] = field(default_factory=list)

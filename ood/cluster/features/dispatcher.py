@@ -53,6 +53,8 @@ class ClusterDispatcher(TaskService):
         parameters: Mapping[str, str],
         here: Callable[[], Awaitable[object]],
     ) -> object:
+        if operation.method != "GET" and "app" in parameters:
+            self._placement.check_changeable(parameters["app"])
         if operation.place in {RunsOn.THIS, RunsOn.ANY, RunsOn.ALL}:
             return await here()
         await self._catch_up(operation)
@@ -93,6 +95,8 @@ class ClusterDispatcher(TaskService):
         if place is RunsOn.DATABASE:
             return placement.of_database(app, parameters["engine"])
         body = peek_body(request)
+        if place is RunsOn.DESTINATION:
+            return placement.of_destination(app, str(body.get("machine")))
         if place is RunsOn.NEW_APP:
             name, settings = (app, body.get("config")) if app else (body.get("name"), body)
             if app and not _machines_in(settings):  # only an app with a source inherits data

@@ -147,12 +147,12 @@ class LocalApps(BackgroundService):
         return self._provisioner.with_node(name, structs.replace(before, running=app.running))
 
     def _is_provisioned(self, name: str, app: App, before: App | None) -> bool:
-        if app.release is None or app.release == self._ready.get(name):
+        if app.release is None:
             return True
-        if before is not None:
-            return app.release == before.release or self._is_restored(name, app.release)
-        # It ran this release before the service started.
-        return self.releases.has(name, app.release)
+        if before is None:  # it is new here, or ran this release before the service started
+            return self.releases.has(name, app.release)
+        is_known = app.release in {before.release, self._ready.get(name)}
+        return is_known or self._is_restored(name, app.release)
 
     def _has_inherited(self, name: str, app: App, deleted: App) -> bool:
         """Whether an app was added again here, so that its release has the deleted one's files."""

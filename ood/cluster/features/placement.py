@@ -32,6 +32,7 @@ class CommandPlacement:
         self._store = deps.store
         self._databases = deps.databases
         self._local = local
+        self._guards = cluster.app_guards
         self._deleted = deleted
 
     def of_app(self, name: str) -> str | None:
@@ -64,11 +65,22 @@ class CommandPlacement:
             return None
         return self._first(f"the data of the deleted app {name} is on", name, machines)
 
+    def of_destination(self, name: str, machine: str) -> str | None:
+        """Choose the member that an app is to move to; an unknown one is refused later."""
+        if machine == self._members.me or machine not in self._members.machines:
+            return None
+        return self._first(f"{name} can't move to", name, [machine])
+
+    def check_changeable(self, name: str) -> None:
+        for guard in self._guards:
+            guard(name)
+
     def check_here(self, name: str) -> None:
         """Check that an app runs on this machine.
 
         :raises OodError: an app doesn't run on this machine.
         """
+        self.check_changeable(name)
         machines = self._running(name)
         if self._members.me not in machines:
             machine = self._first(f"{name} runs on", name, machines)

@@ -25,8 +25,9 @@ from ood.cluster.membership.members import cancel_if_gone
 from ood.common import userfiles
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
-from ood.errors import DataLossRiskError, Fault, InvalidError, OodError
+from ood.errors import DataLossRiskError, Fault, InvalidError, OodError, Remedy
 from ood.model.apps.types import LONG_RUNNING, PROXY
+from ood.model.cluster.advice import move_command, restore_databases_command
 from ood.model.cluster.members import runs_on
 from ood.model.deployment.release import data_directory
 from ood.model.document import App
@@ -83,7 +84,7 @@ class RelocationChecker(BackgroundService):
             raise InvalidError([Fault("machines", problem, ", ".join(known))])
 
     async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
-        old, new = self._machines(before), self._machines(after)
+        old, new = self.machines_of(before), self.machines_of(after)
         added = [machine for machine in new if machine not in old]
         if before.type == PROXY or old == new:
             return []
@@ -107,8 +108,17 @@ class RelocationChecker(BackgroundService):
             warnings.append(
                 f"{after.cwd} is not copied: each server runs {name} from its own directory"
             )
+        if not overwrite:
+            self._check_databases(name, old, new)
+        return warnings + await self._check_files(name, before, new, overwrite=overwrite)
+
+    async def _check_files(
+        self, name: str, before: App, new: list[str], *, overwrite: bool
+    ) -> list[str]:
+        old, warnings = self.machines_of(before), []
+        added = [machine for machine in new if machine not in old]
         for machine in (machine for machine in old if added or machine not in new):
-            paths, is_current = await self._written_on(machine, name, before)
+            paths, is_current = await self.written_on(machine, name, before)
             if paths == []:
                 if not is_current:
                     warnings.append(
@@ -118,46 +128,60 @@ class RelocationChecker(BackgroundService):
                 continue
             what = f"{name} has data on {machine} ({', '.join(paths)})" if paths else ""
             what = what or f"{name} may have data on {machine}, which can't be checked now"
-            if added and not overwrite:
-                error = DataLossRiskError(f"{what}, and would run on {', '.join(added)} without it")
+            strands = paths and machine in self._members.machines
+            if (added or strands) and not overwrite:
+                places = ", ".join(added or new)
+                error = DataLossRiskError(f"{what}, and would run on {places} without it")
                 if machine not in new:
-                    error.hint = self._how_to_move(name, machine, paths or ())
+                    error.set_remedies(*self._remedies(name, machine, (added or new)[0]))
                 raise error
             back = f"ood config -a {quote(name)} -s machines {quote(','.join(old))} --overwrite"
             warnings.append(f"{what}; the data stays there and is not copied. To undo: {back}")
         return warnings
 
-    def _how_to_move(self, name: str, machine: str, paths: Sequence[str]) -> str:
-        """Return the steps that bring an app's data from ``machine`` to another one.
-
-        A restore creates no database that a member has, and refuses a backup that lacks one.
-        """
+    def _check_databases(self, name: str, old: Sequence[str], new: Sequence[str]) -> None:
+        """Keep an app on the members with its databases, which only they can back up."""
+        logins = (*self._databases.of(name), *(db.login for db in self._databases.remote(name)))
         hosts = self._database_hosts(name)
-        moving = [engine for engine, host in hosts.items() if host == machine]
-        restore = f"ood restore {quote(name)} --machine {quote(machine)}"
-        if len(moving) < len(hosts):
-            restore += " --overwrite"
-        steps = ["repeat this command with --overwrite"]
+        for host in (hosts[login.engine] for login in logins if not login.external):
+            if host in old and host not in new and host in self._members.machines:
+                error = DataLossRiskError(
+                    f"the database of {name} is on {host}, and backups would no longer include it"
+                )
+                error.set_remedies(*self._remedies(name, host, new[0]))
+                raise error
+
+    def _remedies(self, name: str, machine: str, destination: str) -> list[Remedy]:
+        """Return the ways to run an app on ``destination`` although ``machine`` has its data."""
         if machine in {self._members.me, *self._members.answering}:
-            removals = (f"ood database remove {quote(name)} {quote(engine)}" for engine in moving)
-            steps = [
-                f"ood stop {quote(name)}",
-                f"ood backup (on {quote(machine)})",
-                *removals,
-                *steps,
-            ]
-        elif moving:
-            steps = [
-                f"wait for {machine}, or if it is gone: ood cluster remove {quote(machine)}",
-                *steps,
-            ]
-        steps.append(restore)
-        if outside := ", ".join(path for path in paths if path.startswith("/")):
-            steps.append(
-                f"copy {outside} yourself, and anything else that ood backup reports as not "
-                "included"
+            safe = Remedy("to move it with its data", move_command(name, destination))
+        elif machine in self._members.machines:
+            remove = f"ood cluster remove {quote(machine)}"
+            safe = Remedy(f"wait for {machine}, or if it is gone", remove)
+        else:
+            restore = f"ood restore {quote(name)} --machine {quote(machine)}"
+            safe = Remedy(f"to restore its data, run on {destination}", restore)
+        return [safe, Remedy("to leave the data behind, add --overwrite")]
+
+    async def check_restore(self, name: str, app: App, origin: str) -> None:
+        me, machines = self._members.me, self.machines_of(app)
+        has_database = origin in self._database_hosts(name).values()
+        is_spread = len(app.machines) != 1 or has_database
+        if origin == me or me not in machines or not is_spread or not app.is_program:
+            return
+        if paths := await self.own_files(name, app) if app.release else [app.cwd]:
+            error = DataLossRiskError(
+                f"{name} has its own files on {me} ({', '.join(paths)}), which the backup of "
+                f"{origin} would replace"
             )
-        return f"to move it with its data: {'; '.join(steps)}"
+            unpack = f"ood restore {quote(name)} --machine {quote(origin)} --files DIRECTORY"
+            databases = Remedy("to keep them", restore_databases_command(name, origin))
+            error.set_remedies(
+                *([databases] if self._database_hosts(name) else []),
+                Remedy(f"to extract the files of {origin}", unpack),
+                "to replace them anyway, add --overwrite",
+            )
+            raise error
 
     def _database_hosts(self, name: str) -> dict[str, str]:
         """Return the machines that have an app's databases, by engine."""
@@ -171,7 +195,7 @@ class RelocationChecker(BackgroundService):
             for host in sorted({*self._database_hosts(name).values()} - {*machines})
         ]
 
-    def _machines(self, app: App) -> list[str]:
+    def machines_of(self, app: App) -> list[str]:
         members = self._members.machines.items()
         return sorted(app.machines or (name for name, member in members if runs_on(app, member)))
 
@@ -183,8 +207,7 @@ class RelocationChecker(BackgroundService):
             return not found["isDirectory"]
         return False
 
-    async def _written_on(self, machine: str, name: str, app: App) -> tuple[list[str] | None, bool]:
-        """Return an app's data on a machine, None if unknown; and whether that is current."""
+    async def written_on(self, machine: str, name: str, app: App) -> tuple[list[str] | None, bool]:
         if not app.is_program:
             return [], True
         with suppress(OodError):  # it has just failed, or runs an older ood
@@ -200,9 +223,9 @@ class RelocationChecker(BackgroundService):
 
     async def files_elsewhere(self, name: str, app: App) -> dict[str, list[str]]:
         found = {}
-        for machine in self._machines(app) if app.type != PROXY else ():
+        for machine in self.machines_of(app) if app.type != PROXY else ():
             if machine != self._members.me and machine in self._members.machines:
-                paths, _ = await self._written_on(machine, name, app)
+                paths, _ = await self.written_on(machine, name, app)
                 found[machine] = [app.cwd] if app.release is None else paths or []
         return {machine: paths for machine, paths in found.items() if paths}
 
@@ -225,14 +248,18 @@ class RelocationChecker(BackgroundService):
 
     async def _search(self, name: str, app: App) -> list[str]:
         """Return some paths of what an app has written on this machine."""
+        outside = (
+            await deferToThread(_filled_outside, self._apps, name, app) if app.is_program else []
+        )
+        return [*_printable(outside), *await self.own_files(name, app)][:PATHS_MAX]
+
+    async def own_files(self, name: str, app: App) -> list[str]:
         kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
         if app.release is not None:
             kept += await deferToThread(_filled_persistent, self._apps / name, app.release)
         is_done = kept or app.release is None
         found = sorted({*kept}) if is_done else [*(await self._data.written(name, app)).persistent]
-        if app.is_program:
-            found = [*await deferToThread(_filled_outside, self._apps, name, app), *found]
-        return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the app has chosen the names
+        return _printable(found)
 
     def _search_again(self) -> None:
         for name, paths in (self._reported or {}).items():
@@ -278,6 +305,10 @@ class RelocationChecker(BackgroundService):
                 await self._shared.put({prefix + name: msgspec.json.encode(paths)})
                 reported[name] = paths
             self._searched[name] = app
+
+
+def _printable(paths: Sequence[str]) -> list[str]:
+    return [ascii(path)[1:-1] for path in paths[:PATHS_MAX]]  # the app has chosen the names
 
 
 def _decoded(report: bytes) -> list[str]:

@@ -35,7 +35,8 @@ from ood.cluster.features.lifecycle.admission import prepare_join
 from ood.cluster.features.lifecycle.damaged import DamagedCluster
 from ood.cluster.features.lifecycle.link import EtcdLink, etcd_endpoints, make_etcd_process
 from ood.cluster.features.lifecycle.rollover import CaRollover
-from ood.cluster.features.view import api, problems
+from ood.cluster.features.moves import service as moves
+from ood.cluster.features.view import api, problems, risks
 from ood.cluster.membership.memberfile import read_membership
 from ood.cluster.membership.standing import StandingMonitor
 from ood.cluster.store.document import ClusterStore
@@ -53,8 +54,10 @@ FEATURES = (
     balancer,
     certificates,
     databases,
+    moves,
     api,
     problems,
+    risks,
     pushes,
     release_traffic,
     visitors,

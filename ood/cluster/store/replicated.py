@@ -40,10 +40,14 @@ FAILURES = (UnavailableError, NoAnswerError, EtcdRefusedError)
 class ISwappingStore(IReplicatedStore):
     """Replicated values that several members may change at once."""
 
-    def swap(key: str, old: bytes | None, new: bytes) -> Deferred[bool]:
+    def swap(
+        key: str, old: bytes | None, new: bytes | None, more: Mapping[str, bytes] | None = None
+    ) -> Deferred[bool]:
         """Set a value if it is still ``old``, or absent for None; fire with whether it was set.
 
         Fails as :meth:`put` does.
+
+        :param more: other values to set in the same write.
         """
 
 
@@ -130,15 +134,25 @@ class ReplicatedStore(Service):
             assert isinstance(done, int)
             await self._values.mirror.wait_for_revision(done)
 
-    def swap(self, key: str, old: bytes | None, new: bytes) -> Deferred[bool]:
-        return self._run(self._swap(SHARED + key, old, new))
+    def swap(
+        self,
+        key: str,
+        old: bytes | None,
+        new: bytes | None,
+        more: Mapping[str, bytes] | None = None,
+    ) -> Deferred[bool]:
+        values = {SHARED + name: value for name, value in {**(more or {}), key: new}.items()}
+        return self._run(self._swap(SHARED + key, old, values))
 
-    async def _swap(self, name: str, old: bytes | None, new: bytes) -> bool:
+    async def _swap(self, name: str, old: bytes | None, values: Mapping[str, bytes | None]) -> bool:
         end = self._values.clock.seconds() + CHANGE_SECONDS
         found = (await self._values.read(name, end)).get(name, VersionedValue())
         if (found.content if found.revision else None) != old:
             return False
-        return isinstance(await self._values.change({name: new}, {name: found.revision}, end), int)
+        done = await self._values.change(values, {name: found.revision}, end)
+        if isinstance(done, int):
+            await self._values.mirror.wait_for_revision(done)
+        return isinstance(done, int)
 
     # -- leases
 

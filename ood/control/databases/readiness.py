@@ -20,7 +20,14 @@ from ood.control.databases.log_errors import (
 )
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
-from ood.control.outcome import ReadinessVerdict, SwitchMode, check_after_switch
+from ood.control.outcome import (
+    ReadinessVerdict,
+    SwitchMode,
+    check_after_switch,
+    require_home_page,
+    required_verification,
+)
+from ood.model.deployment.verification import Verification
 from ood.model.remarks import about_component
 from ood.model.status import AppStatus, Remark
 
@@ -93,6 +100,12 @@ class ReadinessChecker:
                     ReadinessVerdict(await table_setup_failures(self._deps, name), []),
                 )
         return status.with_trouble(*found, *warnings)
+
+    async def home_page_works(self, name: str) -> bool:
+        return await required_verification(self._deps, name) is Verification.REQUIRE
+
+    async def require_home_page(self, name: str) -> None:
+        await require_home_page(self._deps, name)
 
     async def check_with_components(self, parent: str) -> ReadinessVerdict:
         """Return why an app or its components are not ready; if they are, any warnings."""

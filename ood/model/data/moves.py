@@ -1,7 +1,7 @@
 """The steps of moving an app to another machine.
 
-The old and the new machine don't communicate: the command line requests each step from both, and
-transfers the files. If it is interrupted, the app stays on the old machine.
+Standalone machines don't communicate: the command line requests each step from both, and transfers
+the files. If it is interrupted, the app stays on the old machine.
 """
 
 from __future__ import annotations
@@ -31,6 +31,60 @@ CHANGED, UNCHANGED = "changed", "unchanged"
 """Files that list NUL-terminated paths: those that changed between the two copies, and those that
 didn't.
 """
+
+CREATE = ("tar", "--create", "--file=-", "--format=posix", "--sparse", "--numeric-owner")
+EXTRACT = (
+    "tar",
+    "--extract",
+    "--file=-",
+    "--numeric-owner",
+    "--preserve-permissions",
+    "--delay-directory-restore",
+)
+FILE_CHANGED = 1
+"""tar's exit status if a file changed while being read. This is expected: copies hard-link the
+running app's packages, so each new copy changes their link count.
+"""
+
+
+def full_copy_arguments(snapshot: str) -> tuple[str, ...]:
+    """Return tar's arguments for sending the whole first snapshot of an app that is moving."""
+    return f"--directory={snapshot}", "."
+
+
+def incremental_copy_arguments(snapshot: str, lists: str) -> tuple[str, ...]:
+    """Return tar's arguments for sending a moving app's changes since its first snapshot.
+
+    The list of unchanged files is sent too, so that the destination can link them.
+    """
+    names = ("--null", "--no-recursion", f"--files-from={lists}/{CHANGED}")
+    return f"--directory={snapshot}", *names, f"--directory={lists}", UNCHANGED
+
+
+class MemberMoveOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """A request to move an app with its data to a member of the cluster.
+
+    :ivar machine: that member.
+    :ivar overwrite: whether to go on if some data can't be moved, or the member has earlier files.
+    """
+
+    machine: str
+    overwrite: bool = False
+
+
+class MemberMoveResult(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of moving an app to a member of the cluster.
+
+    :ivar machine: that member.
+    :ivar sources: the members from which data was moved.
+    :ivar notes: what the user has to know or do.
+    :ivar gaps: what the app needs, but wasn't moved.
+    """
+
+    machine: str
+    sources: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+    gaps: tuple[DataGap, ...] = ()
 
 
 class MoveOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

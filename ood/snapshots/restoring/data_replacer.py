@@ -137,6 +137,9 @@ class DataReplacer:
             return document.with_app(name, app)
 
         await self.store.update(change)
+        await self.wait_until_stopped(name)
+
+    async def wait_until_stopped(self, name: str) -> None:
         # What commands write from now on would be lost.
         await self.commands.end(name, f"the data of {name} is being replaced or moved")
         await self.apps.find(name).settled()

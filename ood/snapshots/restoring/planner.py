@@ -408,6 +408,10 @@ def _remarks(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:
             f"{saved_app.directory} was a symlink to {saved_app.real_directory}, but isn't on "
             "this server; files written there no longer reach the app"
         )
+    yield from missing_source_remarks(name, app)
+
+
+def missing_source_remarks(name: str, app: App) -> Iterator[str]:
     source = app.source or (app.cwd if app.release else "")
     path = source.removeprefix("file://")
     if path.startswith("/") and not userfiles.exists(path):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import tempfile
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from threading import Event
@@ -78,15 +78,21 @@ def check_row_counts(
 
 async def check_saved_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:
     """Load a dump into a temporary database, by the steps of a restore, and compare the result."""
-    engine = databases.engine(database.engine)
     async with scratch_database(databases, database.engine) as login:
-        await engine.load(login, dump)
-        if IStagingEngine.providedBy(engine):
-            await IStagingEngine(engine).compare(login, dump)
-        if database.rows:
-            check_row_counts(
-                f"the database {database.name}", database.rows, await engine.counts(login)
-            )
+        await load_and_compare(databases, login, database, dump)
+
+
+async def load_and_compare(
+    databases: IDatabases, login: Login, database: SavedDatabase, dump: Path
+) -> Sequence[str]:
+    """Load a dump and check the database's content against it; return the engine's remarks."""
+    engine = databases.engine_of(login)
+    remarks = await engine.load(login, dump)
+    if IStagingEngine.providedBy(engine):
+        await IStagingEngine(engine).compare(login, dump)
+    if database.rows:
+        check_row_counts(f"the database {database.name}", database.rows, await engine.counts(login))
+    return remarks or ()
 
 
 @asynccontextmanager

@@ -518,7 +518,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         cluster.check_quorum,
         a_cluster({}, {}, {}),
         OK,
-        "3 of 3 servers reachable; the cluster can survive",
+        "3 of 3 servers reachable; the quorum survives",
         "",
     ),
     (
@@ -555,7 +555,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         {**a_cluster({}, {}), "document": WRITING},
         WARN,
         "separate files on each server: notes.db",
-        "-s machines server1",
+        "ood move",
     ),
     (cluster.check_floating_ips, floating("server1"), OK, "is on server1", ""),
     (

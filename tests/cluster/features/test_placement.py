@@ -91,7 +91,6 @@ class PlacementTests(AppsCase):
         (uploads / "1.png").write_text("")
         error = await self.fails(DataLossRiskError, self.move(one))
         self.assertIn(f"shop has data on a ({uploads})", error.message)
-        self.assertIn(f"copy {uploads} yourself", error.hint)
 
     async def test_files_that_a_restore_would_not_reach_are_named(self) -> None:
         one, two = await self.begin("a", "b")
@@ -127,9 +126,21 @@ class PlacementTests(AppsCase):
         elsewhere.rename(self.site)
         self.assertIn("is not copied", (await self.move(one))["warnings"][0])
 
-    async def test_dropping_a_machine_names_the_data_that_stays_there(self) -> None:
+    async def test_machine_with_data_is_dropped_only_on_request(self) -> None:
         one, two = await self.begin("a", "b")
         await self.shop(one)
         two.data.wrote = WrittenPaths(persistent=("uploads",))
-        (warning,) = (await one.controller.configure("shop", {"machines": ["a"]}))["warnings"]
+        error = await self.fails(DataLossRiskError, self.move(one, machines=["a"]))
+        self.assertIn("ood move shop a", error.hint)
+        (warning,) = (await self.move(one, machines=["a"], overwrite=True))["warnings"]
         self.assertIn("shop has data on b (uploads)", warning)
+
+    async def test_backup_of_another_machine_does_not_replace_own_files(self) -> None:
+        one, _ = await self.begin("a", "b")
+        await self.shop(one)
+        check = one.controller.machines.check_restored_files
+        await check("shop", "b")
+        one.data.wrote = WrittenPaths(persistent=("uploads",))
+        await check("shop", "a")
+        with self.assertRaises(DataLossRiskError):
+            await check("shop", "b")

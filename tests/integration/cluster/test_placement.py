@@ -214,7 +214,7 @@ class RestoreTests(PlacementCase):
         return machine.ood("run", app, "--", "sh", "-c", script).strip()
 
     def test_restore_brings_back_all_of_a_site_or_says_what_is_missing(self) -> None:
-        one, two, three = self.machines.values()
+        _, two, three = self.machines.values()
         source, place = three.directory / "source", str(three.directory / "backups")
         self.write(source, "v1")
         three.ood(
@@ -256,23 +256,3 @@ class RestoreTests(PlacementCase):
         self.assertEqual(self.redis(two, "get page"), "saved")
         self.assertEqual(self.visit_once(two, "notes.example"), "v1 server2 /a")
         wait_until(lambda: not is_problem(), "the problem is over")
-
-        one.ood("backup", "--to", place, "--key-file", str(key))
-        self.site_moves_with_files_and_database_as_the_hint_says(two, one)
-
-    def site_moves_with_files_and_database_as_the_hint_says(
-        self, old: Machine, new: Machine
-    ) -> None:
-        old.ood("database", "add", "notes", "redis")
-        self.redis(old, "set note moved", "notes")
-        change = ("config", "-a", "notes", "-s", "machines", new.name)
-        steps = self.refused(old, *change).partition("with its data: ")[2]
-        for step in steps.split("; "):
-            words = step.removesuffix(f" (on {old.name})").split()
-            if words[0] == "repeat":
-                old.ood(*change, words[-1])
-            else:
-                old.ood(*words[1:], *["--yes"] * (words[1] in {"database", "restore"}))
-        old.ood("start", "notes")
-        self.assertEqual(self.visit_once(old, "notes.example"), f"v1 {new.name} /a")
-        self.assertEqual(self.redis(new, "get note", "notes"), "moved")

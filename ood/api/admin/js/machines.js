@@ -85,14 +85,55 @@ function addresses() {
   return node;
 }
 
+function outageText({ outage, standby }) {
+  if (outage === "failover") return `fails over to ${standby}`;
+  if (outage === "down") return standby ? `is down (${standby} can't take over)` : "is down";
+  return "stays up";
+}
+
+function lossText({ outage, known, machine, databases, files, offSite }) {
+  const data = [...databases, ...(files.length ? ["files"] : [])].join(", ");
+  if (outage === "failover") return "no rows; up to 30s of other changes";
+  if (!known) return `unknown: no report from ${machine}`;
+  return data ? `${offSite ? `changes since ${dateTime(offSite)}` : "all data"} (${data})` : "nothing";
+}
+
+/** What the loss of a server would cost each app; reloaded when a server or a standby changes state. */
+function risks() {
+  const table = grid("Losing a server", "", [
+    ["App", "name", (row) => row.app],
+    ["Without", "", (row) => row.machine || "any server"],
+    ["The app", "", outageText],
+    ["And loses", "", lossText],
+  ], (row) => `${row.app} ${row.machine}`);
+  const node = h("section", { hidden: true }, h("div.heading", h("h2", "Losing a server")), table.node);
+  let shown = "";
+  async function refresh() {
+    const state = JSON.stringify([cluster.machines.map((machine) => machine.answers),
+      [...apps.values()].map((app) => [app.name, app.standby?.inSync, app.machines?.map((machine) => machine.name)])]);
+    if (state === shown || !cluster.machines.length || !cluster.majority) return;
+    shown = state;
+    try {
+      const found = (await request("GET", "/cluster/risks")).risks;
+      table.update(found);
+      show(node, found.length > 0);
+    } catch (problem) {
+      if (problem.status !== 403) showError(problem);
+    }
+  }
+  return { node, refresh };
+}
+
 export function machinesView(root) {
   const table = grid("Cluster", "", [...COLUMNS, ["", "acts", removeCell]], (row) => row.name);
   const none = empty();
-  root.append(heading("Cluster", button("Add server", invite, { class: "btn primary", picture: "plus" })), none, table.node, addresses());
+  const costs = risks();
+  root.append(heading("Cluster", button("Add server", invite, { class: "btn primary", picture: "plus" })), none, table.node, costs.node, addresses());
   return {
     title: "Cluster",
     draw() {
       table.update(cluster.machines.map(withWorkers));
+      costs.refresh();
       const noMajority = cluster.machines.length && !cluster.majority;
       text(none, noMajority ? "The cluster has no quorum: apps keep running, but jobs wait and changes are refused." : "This server is not in a cluster.");
       show(none, noMajority || !cluster.machines.length);

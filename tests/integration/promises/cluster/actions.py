@@ -204,21 +204,14 @@ class ClusterActions(Actions):
         return outcome
 
     def move_site(self) -> Action:
-        """Name another machine for a site; if ood refuses, take its files there by a backup."""
-        site, former = self._site, self._site.machine
-        target = self._other_than(former)
+        """Name another machine for a site; if ood refuses, move it there with its data."""
+        site = self._site
+        target = self._other_than(site.machine)
         if self._assign(target).ok:
-            if site.shape.database:  # which has stayed behind
-                wait_until(lambda: self._serving([target], [site]), "it runs there")
-                self._terminal.require(self._assign(former))
-            else:
-                self._moved(site, target)
-        elif not (site.shape.nested or site.shape.database):  # the backup moves only files
-            self._must("stop", self._name)
-            assert self._on(former)._back_up().ok, "the backup failed for no reason"
-            assert self._assign(target, "--overwrite").ok, "--overwrite isn't enough to move it"
-            self._restore_on(target, former, [site])
-            self._must("start", self._name)
+            self._moved(site, target)
+        elif not site.shape.nested:
+            self._must("move", self._name, target.name)
+            self._moved(site, target)
         seen = (yield)[self._name]
         self._history.replaced(seen.saved_late(f"the data of {self._when}"), None)
         seen.expect(UNCHANGED)

@@ -1,0 +1,124 @@
+"""``ood move`` between the members of a cluster, while visitors write."""
+
+from __future__ import annotations
+
+import subprocess
+
+from tests.integration.cluster.case import ClusterCase
+from tests.support.databases import NO_POSTGRES, NO_REDIS
+from tests.support.http import Client
+from tests.support.machines import Machine
+from tests.support.ood import wait_until
+
+SERVER = """
+const fs = require('fs'), { execFileSync } = require('child_process'), { env } = process
+const host = require('os').hostname()
+const run = (...words) => execFileSync(words.shift(), words, { encoding: 'utf8' }).trim()
+const sql = (text) => run('psql', env.DATABASE_URL, '-XAtqc', text)
+const redis = (...words) =>
+  run('redis-cli', '--no-auth-warning', '-u', env.REDIS_URL.replace('//', '//default'), ...words)
+const flag = (name) => fs.existsSync(`uploads/${name}-${host}`)
+if (flag('crash')) process.exit(1)
+sql('CREATE TABLE IF NOT EXISTS orders (id serial)')
+fs.mkdirSync('uploads', { recursive: true })
+require('http').createServer((request, response) => {
+  if (flag('hang')) return
+  if (request.headers.host === 'write.example') {
+    const id = sql('INSERT INTO orders DEFAULT VALUES RETURNING id')
+    redis('incr', 'orders')
+    fs.writeFileSync(`uploads/${id}.order`, Buffer.alloc(id === '1' ? 4e6 : 10, 'x'))
+  } else if (request.url !== '/') fs.writeFileSync(`uploads${request.url}`, '')
+  const files = fs.readdirSync('uploads').filter((name) => name.endsWith('.order'))
+  const rows = sql('SELECT count(*) FROM orders')
+  response.end([host, rows, redis('get', 'orders'), files.length].join())
+}).listen(env.PORT)
+"""
+
+
+class MoveTests(ClusterCase):
+    skip = NO_POSTGRES or NO_REDIS or None
+    disks = True
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.one, self.two, self.three = self.machines.values()
+        source = self.one.directory / "shop"
+        source.mkdir()
+        (source / "server.js").write_text(SERVER)
+        self.one.ood(
+            "init", "shop", str(source), "--database", "postgres", "--database", "redis",
+            "--domain", "read.example", "--domain", "write.example", "-s", "instances", "1",
+            "-s", "listenTimeout", "40s",
+        )  # fmt: skip
+        self.one.ood("start", "shop")
+        self.ask(self.one, "write.example")
+
+    def ask(self, machine: Machine, host: str = "read.example", path: str = "/") -> str:
+        with self.machines.client.network(), Client(80, host, machine.address) as client:
+            return client.ask(path).body.decode()
+
+    def refused(self, machine: Machine, *arguments: str) -> str:
+        done = machine.run(*arguments)
+        self.assertNotEqual(done.returncode, 0, done.stdout)
+        return " ".join(done.stderr.split())
+
+    def is_clean(self, machine: Machine) -> bool:
+        has_databases = "password" in (machine.home / "databases.json").read_text()
+        return not has_databases and not [*machine.home.rglob("*.order")]
+
+    def test_every_acknowledged_write_arrives_and_no_request_fails(self) -> None:
+        one, two, three = self.one, self.two, self.three
+        self.assertRegex(
+            three.ood("cluster"), r"shop +server1 +is down +all data \(PostgreSQL, Redis, files\)"
+        )
+        self.assertIn("losing server1 would stop shop", three.run("doctor").stdout)
+        change = ("config", "-a", "shop", "-s", "machines", "server2")
+        self.assertIn("ood move shop server2", self.refused(three, *change))
+        self.assertIn("not in this cluster", self.refused(three, "move", "shop", "server9"))
+        self.ask(one, path="/crash-server3")
+        visitors = [self.visit(machine.address, "write.example") for machine in (one, three)]
+        three.ood("move", "shop", "server2")
+        self.assertTrue(self.is_clean(one))
+        self.assertIn("shop stays on server2", self.refused(one, "move", "shop", "server3"))
+        self.assertTrue(self.is_clean(three))
+        for visitor in visitors:
+            self.assertPleased(visitor)
+        counts = f",{1 + sum(len(visitor.texts) for visitor in visitors)}" * 3
+        self.assertEqual(self.ask(three), f"server2{counts}")
+        two.ood("deploy", "shop", str(one.directory / "shop"))
+        two.ood("move", "shop", "server1")
+        self.assertEqual(self.ask(three), f"server1{counts}")
+
+    def test_spread_app_is_gathered_unless_several_members_have_files(self) -> None:
+        one, two, three = self.one, self.two, self.three
+        one.ood("config", "-a", "shop", "--unset", "machines", "--overwrite")
+        self.assertIn("ood move shop server1", two.run("doctor").stdout)
+        wait_until(lambda: self.ask(two) == "server2,1,1,0", "it runs on server2")
+        self.ask(two, "write.example")
+        self.assertIn("can't merge", self.refused(one, "move", "shop", "server3"))
+        one.ood("config", "-a", "shop", "-s", "machines", "server2", "--overwrite")
+        self.assertIn("has earlier files", self.refused(one, "move", "shop", "server1"))
+        one.ood("move", "shop", "server3")
+        self.assertEqual(self.ask(three), "server3,2,2,1")
+        self.assertTrue([*one.home.glob("apps/**/1.order")])
+
+    def test_app_returns_to_its_data_if_both_members_fail_during_the_switch(self) -> None:
+        one, two, three = self.one, self.two, self.three
+        self.ask(one, path="/hang-server2")
+        move = three.popen("ood", "move", "shop", "server2", stderr=subprocess.DEVNULL)
+        self.addCleanup(move.wait)
+
+        def config() -> dict[str, object]:
+            return three.api("/apps/shop/config")
+
+        wait_until(lambda: config()["machines"] == ["server2"], "the trial begins", 90)
+        self.assertIn("is being moved", self.refused(three, "maintenance", "shop", "off"))
+        self.machines.power_off("server1")
+        self.machines.power_on("server1")
+        self.machines.agree()
+        self.machines.power_off("server2")
+        wait_until(lambda: not config()["maintenance"], "the move is undone", 90)
+        self.assertEqual(self.ask(three, "write.example"), "server1,2,2,2")
+        self.machines.power_on("server2")
+        wait_until(lambda: self.is_clean(two), "the destination removes its copy", 90)
+        self.assertEqual(self.ask(two), "server1,2,2,2")
