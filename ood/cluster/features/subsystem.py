@@ -17,6 +17,7 @@ from ood.cluster.etcd.gateway import endpoint_url
 from ood.cluster.etcd.space import SpaceWatcher
 from ood.cluster.features import (
     address,
+    backups,
     apps,
     balancer,
     certificates,
@@ -48,6 +49,7 @@ from ood.store.config_file import FileStore
 
 FEATURES = (
     accounts,
+    backups,
     permits,
     address,
     apps,
