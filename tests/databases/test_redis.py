@@ -2,7 +2,10 @@
 
 import os
 import pwd
+import shutil
+import signal
 import subprocess
+from itertools import count
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -10,16 +13,25 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, TestCase
 
-from ood.common.daemons import PID_FILE
+from ood.common.daemons import PID_FILE, find_daemon
 from ood.databases import server_process
 from ood.databases.clients import DatabaseError
 from ood.databases.redis import engine as redis_module
-from ood.databases.redis.engine import BEFORE, CONFIGURATION, DATA_FILE, RedisEngine
+from ood.databases.redis import files
+from ood.databases.redis.core import APPEND_ONLY
+from ood.databases.redis.engine import RedisEngine
+from ood.databases.redis.files import AOF_DIRECTORY, BEFORE, CONFIGURATION, DATA_FILE
 from ood.databases.server_process import DATA, LOG
 from ood.errors import UnavailableError
 from tests.support import databases
 from tests.support.databases import NO_REDIS, redis, redis_cli, server_directory
 from tests.support.ports import free_port
+
+
+def downgrade(home):
+    """Leave a stopped server as ood did before it used the append-only file."""
+    shutil.rmtree(home / DATA / AOF_DIRECTORY, ignore_errors=True)
+    (home / CONFIGURATION).write_text((home / CONFIGURATION).read_text().replace(APPEND_ONLY, ""))
 
 
 class RedisTests(TestCase):
@@ -41,6 +53,65 @@ class RedisTests(TestCase):
         directory.mkdir()
         await engine.dump(login, directory)
         return engine, login, directory
+
+    async def crash(self, engine, login):
+        """Kill a server; return the file to which it has appended."""
+        home = self.servers / str(login.port)
+        await engine.leave()
+        await find_daemon(reactor, home).end(reactor, signal.SIGKILL)
+        return max((home / DATA / AOF_DIRECTORY).glob("*.incr.aof"))
+
+    async def test_crash_loses_only_a_torn_last_command(self):
+        engine, login, _ = await self.site("SET count 0")
+        torn = b"*2\r\n$4\r\nINCR\r\n$5\r\nco"
+        for number, tail in enumerate((b"", torn, torn + bytes(100_000)), 1):
+            await redis_cli(engine, login, "INCR count")
+            with (await self.crash(engine, login)).open("ab") as file:
+                file.write(tail)
+            await engine.check(login)
+            self.assertEqual(await redis_cli(engine, login, "GET count"), [str(number)])
+
+    async def test_load_replaces_and_keeps_a_corrupt_append_only_file(self):
+        engine, login, directory = await self.site("SET state dumped")
+        log = await self.crash(engine, login)
+        log.write_bytes(b"corrupt\n")
+        await self.refused(engine.check(login), UnavailableError)
+        await engine.stage(login, directory)
+        old = await engine.switch(login, keep_old=True)
+        self.assertEqual(Path(old, log.name).read_bytes(), b"corrupt\n")
+        await self.crash(engine, login)
+        self.assertEqual(await engine.counts(login), {"db0": 1})
+
+    async def test_snapshot_of_an_earlier_ood_survives_a_migration_that_fails_at_any_step(self):
+        engine, login, _ = await self.site("SET count 0")
+        home = self.servers / str(login.port)
+        for steps in count():
+            await engine.end()
+            downgrade(home)
+            allowed = [None] * steps
+            patch = self.patch(files, "sync_directory", lambda _, allowed=allowed: allowed.pop())
+            try:
+                engine._prepare_start(login)
+                break
+            except IndexError:
+                patch.restore()
+            await engine.check(login)
+            self.assertEqual(await redis_cli(engine, login, "INCR count"), [str(steps + 1)])
+        self.assertGreater(steps, 2)
+
+    async def test_new_password_keeps_the_keys_of_a_server_that_an_earlier_ood_started(self):
+        engine, login, _ = await self.site("SET state dumped")
+        await engine.end()
+        downgrade(self.servers / str(login.port))
+        patch = self.patch(files, "prepare_start", lambda *_: None)
+        await engine.check(login)
+        patch.restore()
+        await redis_cli(engine, login, "SET state live")
+        login = replace(login, password="new")
+        await engine.set_password(login)
+        await self.crash(engine, login)
+        await engine.check(login)
+        self.assertEqual(await redis_cli(engine, login, "GET state"), ["live"])
 
     async def test_data_stays_with_its_server_when_another_kind_is_installed(self):
         if os.geteuid() != 0:
@@ -227,6 +298,7 @@ class RedisTests(TestCase):
         engine.start([wiki])
         self.assertEqual(await engine.counts(wiki), {"db0": 1})
         await engine.end()  # simulate a kill before the server has read a corrupt dump
+        downgrade(home)
         snapshot = home / DATA / DATA_FILE
         snapshot.rename(home / BEFORE)
         snapshot.write_bytes(b"broken")

@@ -8,6 +8,8 @@ from ood.model.logins import Login
 
 FORBIDDEN = ("ACL", "CONFIG", "DEBUG", "MODULE", "REPLICAOF", "SHUTDOWN", "SLAVEOF")
 """Commands with which an app could access others' files, or reconfigure its server."""
+APPEND_ONLY = "appendonly yes"
+"""Has Redis log each change, and sync the log to disk once a second."""
 END = "end"
 _DIGESTS = """
 local function sum(total, text)
@@ -80,7 +82,9 @@ def server_configuration(login: Login) -> str:
     Administrative commands, such as CONFIG and SHUTDOWN, are disabled.
     """
     forbidden = (f'rename-command {command} ""' for command in FORBIDDEN)
-    return _lines(login, "dir data", "save 300 1 60 1000", "repl-diskless-sync-delay 0", *forbidden)
+    saving = ("dir data", APPEND_ONLY, "save 300 1 60 1000")
+    replication = ("repl-diskless-sync-delay 0", f"masterauth {login.password}")
+    return _lines(login, *saving, *replication, *forbidden)
 
 
 def trial_configuration(login: Login, directory: str, file: str) -> str:

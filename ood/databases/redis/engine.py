@@ -23,7 +23,7 @@ from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
 from zope.interface import implementer
 
-from ood.common.atomic import FULL_ERRORS, PRIVATE_MODE, sync_directory, write_file
+from ood.common.atomic import sync_directory
 from ood.common.daemons import find_daemon
 from ood.common.system import SYSTEM_PATH
 from ood.databases.clients import (
@@ -35,39 +35,32 @@ from ood.databases.clients import (
     IServerIdentityEngine,
     NotLoadableError,
     client_user,
-    open_dump,
     undo_on_failure,
     unprivileged_user,
 )
 from ood.databases.logins import new_login
 from ood.databases.redis import core as commands
+from ood.databases.redis import files
+from ood.databases.redis.files import BEFORE, CONFIGURATION, DATA_FILE, STAGED, TRIAL
 from ood.databases.server_process import (
     DATA,
     POLL_SECONDS,
+    STOP_SECONDS,
     ServerProcess,
     create_server_directory,
     free_server_port,
     package_user,
     unused_port,
 )
-from ood.errors import MissingPackagesError, UnavailableError
+from ood.errors import MissingPackagesError
 from ood.interfaces.data import IMeasuringEngine, IPasswordRotationEngine, IStagingEngine
 from ood.model.logins import SECRET_FILE, ClientProgram, Login
-from ood.system.live_copy import FileCopier
 
 NAMES = ("redis", "valkey")
 """Names of programs, packages and users, by preference: Valkey can't read Redis 8's data."""
 USUAL_PORT = 6379
-CONFIGURATION = "redis.conf"
 PROMPT_DUMPS = ("--repl-diskless-sync-delay", "0")
 """By default, each dump waits 5 seconds for other replicas, and visitors may wait for the dump."""
-DATA_FILE = "dump.rdb"
-TRIAL, STAGED = "trial.rdb", "staged.rdb"
-"""A dump that a second server is reading, and one that it has read completely."""
-BEFORE = "before.rdb"
-"""The previous data, as an older ood left it if it was killed during a load."""
-REPLACED = "replaced-{}.rdb"
-"""Previous data that no dump has, by the time of the load that replaced it."""
 GROUP_PASSAGE_MODE = 0o710
 _KEYS = re.compile(r"(db\d+):keys=(\d+),expires=(\d+)")
 
@@ -109,6 +102,7 @@ class RedisEngine:
         self._user_name = user
         self._clients = ClientRunner(reactor)
         self._servers: dict[int, ServerProcess] = {}
+        self._primaries: dict[int, int | None] = {}
 
     def _program(self) -> str:
         """Return the kind of server whose user owns the data, even if the other is installed."""
@@ -176,11 +170,18 @@ class RedisEngine:
                 self._reactor,
                 self._clock,
                 self._server_directory(login),
-                lambda: (self._program(), CONFIGURATION, *PROMPT_DUMPS),
+                partial(self._prepare_start, login),
                 title=self.title,
                 user=self._user,
             )
         return self._servers[login.port]
+
+    def _prepare_start(self, login: Login) -> Sequence[str]:
+        """Prepare the files of a server that is about to start; return its command."""
+        files.prepare_start(self._server_directory(login), self._user())
+        primary = self._primaries.get(login.port)
+        role = ("--replicaof", login.host, str(primary)) if primary else ()
+        return self._program(), CONFIGURATION, *PROMPT_DUMPS, *role
 
     async def _ready(self, login: Login, *, stays: bool = True) -> None:
         if login.external:
@@ -215,19 +216,20 @@ class RedisEngine:
             await self._ready(login, stays=False)
 
     def _configure(self, login: Login) -> None:
-        configuration, user = self._server_directory(login) / CONFIGURATION, self._user()
-        fresh = configuration.with_suffix(".new")
-        fresh.unlink(missing_ok=True)
-        write_file(fresh, commands.server_configuration(login).encode(), mode=PRIVATE_MODE)
-        if user is not None:
-            os.chown(fresh, user.pw_uid, user.pw_gid)
-        fresh.replace(configuration)
-        sync_directory(configuration.parent)
+        text = commands.server_configuration(login)
+        files.write_configuration(self._server_directory(login), text, self._user())
 
     async def set_password(self, login: Login) -> None:
+        await self._reconfigure(login)
+
+    async def _reconfigure(self, login: Login) -> None:
         """Restart an app's server, which saves its data first: it takes no CONFIG command."""
-        self._configure(login)
         await self._server(login).end()
+        try:
+            self._prepare_start(login)  # the old configuration says which file has the data
+            self._configure(login)
+        finally:
+            self._server(login).start()
         await self._ready(login)
 
     async def drop(self, login: Login) -> None:
@@ -235,6 +237,7 @@ class RedisEngine:
         if not login.external:
             await self._server(login).end()
             self._servers.pop(login.port, None)
+            self._primaries.pop(login.port, None)
             shutil.rmtree(self._server_directory(login), ignore_errors=True)
 
     def shell(self, login: Login) -> ClientProgram:
@@ -284,6 +287,41 @@ class RedisEngine:
         user = self._client_user(login)
         await self._clients.dump_to(self.dumping(login), directory / self.file, user=user)
 
+    # -- replication
+
+    def user_ids(self) -> Sequence[int]:
+        """Return the ID of the servers' user, unless that is ood's own."""
+        user = self._user()
+        return () if user is None else (user.pw_uid,)
+
+    async def info(self, login: Login) -> Mapping[str, str]:
+        """Return the fields of a server's ``INFO``."""
+        lines = await self._query(login, "INFO")
+        fields = dict(line.strip().split(":", 1) for line in lines if ":" in line)
+        if "role" not in fields:
+            raise DatabaseError(f"Redis: {' '.join(lines) or 'no answer'}")
+        return fields
+
+    async def replicate(self, login: Login, primary: int | None) -> None:
+        """Make a server the replica of a local port, or with None a primary, by a restart."""
+        self._primaries[login.port] = primary
+        await self._ready(login)
+        until = self._clock.seconds() + STOP_SECONDS
+        while int((info := await self.info(login)).get("master_port", 0)) != (primary or 0):
+            # After a full sync, it refuses to stop until it has written its append-only file.
+            if info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0":
+                await self._reconfigure(login)
+            else:
+                await deferLater(self._clock, POLL_SECONDS)
+            if self._clock.seconds() > until:
+                raise DatabaseError("Redis takes too long to change its role")
+
+    async def save_as(self, login: Login, path: Path) -> None:
+        """Dump a replica, which refuses the usual way while it has no link."""
+        if await self._query(login, "SAVE") != ["OK"]:
+            raise DatabaseError("Redis can't save its data", "is the disk full?")
+        await deferToThread(files.copy_snapshot, self._server_directory(login), path)
+
     # -- loading
 
     async def load(self, login: Login, directory: Path) -> None:
@@ -315,26 +353,18 @@ class RedisEngine:
                 (self._server_directory(login) / name).unlink(missing_ok=True)
 
     async def switch(self, login: Login, *, keep_old: bool) -> str:
-        """Restart an app's server with the staged dump; one rename decides which data it has."""
+        """Restart an app's server with the staged dump."""
         server_directory = self._server_directory(login)
-        staged, data_file = server_directory / STAGED, server_directory / DATA / DATA_FILE
-        kept = sorted(server_directory.glob(REPLACED.format("*")))
-        if staged.exists():
+        if (server_directory / STAGED).exists():
             await self._server(login).end()  # it saves its data first
             if await self._responds(login):
                 raise DatabaseError(
                     f"ood has lost track of the Redis on port {login.port}, and can't restart it",
                     "stop that process",
                 )
-            if keep_old and os.path.lexists(data_file):
-                kept.append(server_directory / REPLACED.format(staged.stat().st_mtime_ns))
-                kept[-1].unlink(missing_ok=True)
-                os.link(data_file, kept[-1], follow_symlinks=False)
-            staged.replace(data_file)
-            sync_directory(data_file.parent)
-            sync_directory(server_directory)
+            files.commit_staged(server_directory, keep_old=keep_old)
         await self.check(login)
-        return str(kept[-1]) if keep_old and kept else ""
+        return files.last_replaced(server_directory) if keep_old else ""
 
     async def compare(self, login: Login, directory: Path) -> None:
         """Compare all keys that don't expire, with their types and values."""
@@ -365,7 +395,9 @@ class RedisEngine:
             raise DatabaseError(f"there is no server for port {login.port}")
         copy.unlink(missing_ok=True)
         try:
-            await deferToThread(_copy, directory / self.file, copy, self._user(), interrupt)
+            await deferToThread(
+                files.copy_dump, directory / self.file, copy, self._user(), interrupt
+            )
             yield copy
         finally:
             interrupt.set()
@@ -403,19 +435,3 @@ class RedisEngine:
         finally:
             running.cancel()
             _ = running.addErrback(lambda _: None)  # it was cancelled, or its error is known
-
-
-def _copy(dump: Path, copy: Path, user: pwd.struct_passwd | None, interrupt: Event) -> None:
-    """Copy a dump durably for the servers' user; blocks on the disk."""
-    try:
-        with open_dump(dump) as source:
-            FileCopier(interrupt, changing=False).copy(source.fileno(), str(copy))
-        with copy.open("rb") as written:
-            if user is not None:
-                os.fchown(written.fileno(), user.pw_uid, user.pw_gid)
-            os.fsync(written.fileno())
-    except OSError as error:
-        if error.errno not in FULL_ERRORS:
-            raise
-        reason = "there isn't enough disk space to load the dump"
-        raise UnavailableError(reason, "free some space, then try again", 0) from None
