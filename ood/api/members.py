@@ -45,6 +45,9 @@ class MemberRoutes(BranchResource):
             raise ValueError(f"/cluster/{topic} is mounted already")
         self._mounted[topic] = resource
 
+    def unmount(self, topic: str) -> None:
+        self._mounted.pop(topic, None)
+
     def getChildWithDefault(self, path: bytes, request: WebRequest) -> IResource:
         found = self._mounted.get(path.decode("utf-8", "replace"))
         return found or ErrorResource(

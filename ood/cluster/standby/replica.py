@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol
@@ -64,8 +64,3 @@ class Replica(Protocol):
 
         :param keep: whether this copy stays, as ordinary data; otherwise it is redundant.
         """
-
-
-def make_replicas(context: ReplicaContext) -> Sequence[Replica]:  # noqa: ARG001
-    """Return the replicas of an app's data outside PostgreSQL."""
-    return ()

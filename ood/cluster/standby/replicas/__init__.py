@@ -1,0 +1,15 @@
+"""Copies an app's files and Redis from its leader to its standby, through the members' port."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ood.cluster.standby.replica import Replica, ReplicaContext
+from ood.cluster.standby.replicas.files import FileReplica
+from ood.cluster.standby.replicas.redis import RedisReplica, managed_login
+
+
+def make_replicas(context: ReplicaContext) -> Sequence[Replica]:
+    """Return the replicas of an app's data outside PostgreSQL."""
+    login = managed_login(context)
+    return FileReplica(context), *([RedisReplica(context, login)] if login else [])

@@ -1,0 +1,93 @@
+"""Runs rsync as an app's user, on a connection that ood has opened and authenticated."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from pwd import getpwuid
+from typing import Any
+
+from twisted.internet.protocol import Factory
+
+from ood.databases.clients import ClientRunner, DatabaseError
+from ood.model.logins import SECRET_FILE, ClientProgram
+from ood.net.relay import RelayEnd
+from ood.system.accounts import SystemUser
+
+PARTIAL, VANISHED = 23, 24
+"""rsync's exit statuses if it couldn't copy some files, and if some were deleted meanwhile."""
+SILENT_SECONDS = 60
+"""Time without a sign of the other rsync after which a copy is given up."""
+OPTIONS = (
+    "--recursive",
+    "--links",
+    "--perms",
+    "--times",
+    "--omit-dir-times",  # only root can set those of a read-only release
+    "--omit-link-times",
+    "--modify-window=-1",  # compares nanoseconds
+    "--sparse",
+    "--delete",
+    "--quiet",
+    "--blocking-io",
+    f"--timeout={SILENT_SECONDS}",
+)
+MODULE = """\
+log file = /dev/null
+reverse lookup = no
+[app]
+path = {home}
+read only = yes
+use chroot = no
+munge symlinks = no
+"""
+
+
+@contextmanager
+def relayed_socket(reactor: Any) -> Iterator[tuple[int, RelayEnd]]:
+    """Yield a socket for a child process, and the other end of it, which closes with the socket."""
+    end = RelayEnd()
+    ours, theirs = socket.socketpair()
+    with theirs:
+        with ours:
+            ours.setblocking(False)
+            factory = Factory.forProtocol(lambda: end)
+            reactor.adoptStreamConnection(ours.fileno(), socket.AF_UNIX, factory)
+        yield theirs.fileno(), end
+
+
+async def send(reactor: Any, connection: int, account: SystemUser, home: Path) -> None:
+    """Let the rsync at the other end of a socket read below ``home``."""
+    program = ClientProgram(
+        arguments=("rsync", "--server", "--daemon", f"--config={SECRET_FILE}", "."),
+        secret=MODULE.format(home=home),
+    )
+    user = getpwuid(account.uid)
+    await ClientRunner(reactor).run(program, user=user, stdin=connection, stdout=connection)
+
+
+async def receive(
+    reactor: Any, sender: RelayEnd, account: SystemUser, source: str, arguments: Sequence[str]
+) -> None:
+    """Copy a directory from :func:`send`.
+
+    :param arguments: further options, and the target.
+    :raises DatabaseError: rsync failed.
+    """
+    try:
+        with relayed_socket(reactor) as (connection, end):
+            end.join(sender)
+            shell = (
+                f"--rsh=bash -c 'exec 2>/dev/null; cat <&{connection} & exec cat >&{connection}'"
+            )
+            command = ("rsync", *OPTIONS, shell, f"leader::app/{source}/", *arguments)
+            await ClientRunner(reactor).run(
+                ClientProgram(arguments=command), user=getpwuid(account.uid), pass_fds=(connection,)
+            )
+    except DatabaseError as error:
+        if error.ended is None or error.ended.status != VANISHED:
+            raise
+    finally:
+        sender.abort()
