@@ -129,15 +129,15 @@ def run(module: str, units: dict[str, str], given: Path | None = None) -> str:
         shutil.rmtree(place)
 
 
-def boot_command() -> list[str]:
+def boot_command(name: str = "ood-test") -> list[str]:
     boot = ["systemd-nspawn", "--boot", "--register=no", "--keep-unit", "--private-network"]
-    return [*boot, f"--machine=ood-test-{os.getpid()}", "--link-journal=no"]
+    return [*boot, f"--machine={name}-{os.getpid()}", "--link-journal=no"]
 
 
 @contextmanager
-def private_groups() -> Iterator[str]:
+def private_groups(name: str = "ood-test") -> Iterator[str]:
     """Create control groups for a container; yield their paths, separated by spaces."""
-    groups = [path / f"ood-test-{os.getpid()}" for path in _own_groups()]
+    groups = [path / f"{name}-{os.getpid()}" for path in _own_groups()]
     try:
         for group in groups:
             group.mkdir()

@@ -66,8 +66,8 @@ def bare_archive(suite: str) -> Path:
 class Debian:
     """:ivar root: its file system."""
 
-    def __init__(self, root: Path) -> None:
-        self.root = root
+    def __init__(self, root: Path, name: str = "ood-test") -> None:
+        self.root, self.name = root, name
         self._running = ExitStack()
         self._init = 0
 
@@ -89,9 +89,9 @@ class Debian:
     def boot(self) -> None:
         host = urlsplit((self.root / "etc/apt/sources.list").read_text().split()[1]).hostname
         mirror = socket.gethostbyname(str(host))
-        self.write("/etc/hosts", f"127.0.0.1 localhost\n{mirror} {host}\n")
-        groups = self._running.enter_context(container.private_groups())
-        boot = [*container.boot_command(), "--resolv-conf=off", f"--directory={self.root}"]
+        self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n{mirror} {host}\n")
+        groups = self._running.enter_context(container.private_groups(self.name))
+        boot = [*container.boot_command(self.name), "--resolv-conf=off", f"--directory={self.root}"]
         nspawn = self._start("unshare", "--mount", "sh", "-ec", JOIN_GROUPS, "sh", groups, *boot)
 
         def find_init() -> int:
@@ -99,11 +99,15 @@ class Debian:
 
         wait_until(find_init, "systemd starts")
         self._init = find_init()
+        self.plug_in()
+        self.wait_for("ip link show tap0; systemctl is-system-running | grep -E 'running|degraded'")
+        self.run(NETWORK.format(mirror=mirror))
+
+    def plug_in(self) -> None:
+        """Give the booting system its network interfaces."""
         self._start(
             "slirp4netns", "--mtu=65520", "--disable-host-loopback", str(self._init), "tap0"
         )
-        self.wait_for("ip link show tap0; systemctl is-system-running | grep -E 'running|degraded'")
-        self.run(NETWORK.format(mirror=mirror))
 
     def _start(self, *command: str) -> psutil.Process:
         null = subprocess.DEVNULL

@@ -1,0 +1,1 @@
+"""A shop with a standby, on three hosts with the Debian package."""

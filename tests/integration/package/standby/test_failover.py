@@ -1,0 +1,57 @@
+"""No acknowledged order is lost, whichever host fails, or whatever the administrator does.
+
+``OOD_STANDBY_ROUNDS`` is the number of failures, and ``OOD_STANDBY_SEED`` repeats their choice.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.integration.package.standby import installation
+from tests.integration.package.standby.scenario import Scenario, report
+from tests.support import debian, hosts
+from tests.support.apps import require_node
+from tests.support.package import built_package
+
+ROUNDS = int(os.environ.get("OOD_STANDBY_ROUNDS", "20"))
+LEADER_SHARE = 0.6
+"""Share of the failures that are aimed at the leader; the others hit any host."""
+
+
+class FailoverTests(SynchronousTestCase):
+    skip = debian.lacks() or None
+
+    def test_acknowledged_orders_survive_failures_and_maintenance(self) -> None:
+        package, node = built_package(), require_node(22)
+        seed = int(os.environ.get("OOD_STANDBY_SEED") or random.randrange(10**6))
+        report(f"OOD_STANDBY_SEED={seed}")
+        with TemporaryDirectory(prefix="ood-standby-", dir="/var/tmp") as directory:
+            image = Path(directory, "image")
+            installation.build_image(image, node)
+            with hosts.booted(image, Path(directory, "hosts"), 3) as members:
+                installation.form_cluster(members, package)
+                installation.deploy_shop(members[0])
+                scenario = Scenario(members)
+                try:
+                    self.play(scenario, random.Random(seed))
+                except AssertionError as error:
+                    raise AssertionError(f"seed {seed}: {error}\n{scenario.logs()}") from error
+
+    def play(self, scenario: Scenario, chance: random.Random) -> None:
+        scenario.add_standby()
+        for _ in range(ROUNDS):
+            candidates = [scenario.leader] if chance.random() < LEADER_SHARE else scenario.hosts
+            chance.choice((scenario.cut_power, scenario.partition))(chance.choice(candidates))
+        scenario.switch()
+        scenario.reboot()
+        scenario.update_and_roll_back()
+        scenario.clone()
+        scenario.restore()
+        scenario.upgrade_ood()
+        scenario.remove_standby()
+        self.assertEqual(scenario.missed_goals, [])
