@@ -37,6 +37,7 @@ jobs:
           - projects
           - promises
           - service
+          - standby
           - unit
           - vm
           - web

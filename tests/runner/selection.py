@@ -37,6 +37,7 @@ GROUPS = {
     "debian": Group(
         "integration.package.test_debian integration.package.test_getting_started", jobs=1
     ),
+    "standby": Group("integration.package.standby", jobs=1),
     "vm": Group("integration.package.test_small_server", jobs=2),
     "package": Group("integration.package", jobs=2),
     "projects": Group(

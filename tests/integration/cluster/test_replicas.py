@@ -49,6 +49,7 @@ class Side:
                 clock=reactor,
                 home=SimpleNamespace(apps=top / "apps"),
                 store=SimpleNamespace(document=SimpleNamespace(apps=case.apps)),
+                controller=SimpleNamespace(machines=SimpleNamespace(cluster=self)),
                 data=self.data,
                 databases=self.databases,
             ),
@@ -60,6 +61,9 @@ class Side:
             follows=lambda: self not in case.leaders,
         )
         case.addCleanup(lambda: Deferred.fromCoroutine(self.replica.close()))
+
+    async def take_over(self, name, app):
+        """Provision nothing, as when no member has a release's archive."""
 
     def path(self, name):
         app = self.apps["shop"]

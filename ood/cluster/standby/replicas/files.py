@@ -55,6 +55,7 @@ class FileReplica:
     def __init__(self, context: ReplicaContext) -> None:
         self._context, self._deps, self._name = context, context.deps, context.app
         self._home = context.deps.home.apps / context.app
+        self._state_file = context.directory / "files.json"
         self._link = ReplicaLink(
             context,
             "files",
@@ -78,7 +79,7 @@ class FileReplica:
     def _mirror(self) -> Mirror:
         app = self._deps.store.document.apps.get(self._name)
         account = find_account(app.user, app.group) if app else owner_of((self._home / DATA).stat())
-        return Mirror(self._home, account, self._context.directory / "files.json")
+        return Mirror(self._home, account, self._state_file)
 
     async def lead(self) -> None:
         await self._link.stop()
@@ -120,17 +121,27 @@ class FileReplica:
 
     async def _take_over(self) -> None:
         """Make the last copy the app's own, and finish an update that it has missed."""
+        await self._provision(self._app.release)
         mirror, app, data = self._mirror, self._app, self._deps.data
-        await _in_thread(mirror.finish_install)
         state = mirror.state()
         if not state.is_copy:
             return
+        if not (self._home / "releases" / str(app.release)).exists():
+            raise UnavailableError(f"release {app.release} of {self._name} can't be copied here")
         before = replace(app, release=state.releases[0])
         if before != app:
             await data.share(self._name, app, before)
         _ = await data.gather(self._name, app, before)  # it logs its notes
         await self._seal(str(app.release))
         await _in_thread(mirror.save, replace(state, is_copy=False, synced_ns=file_time_ns()))
+
+    async def _provision(self, release: str | None) -> None:
+        """Provide the app's user, and a release with the Node that it needs on this member."""
+        if self._state_file.exists():
+            await _in_thread(self._mirror.finish_install)
+        cluster = self._deps.controller.machines.cluster
+        assert cluster is not None
+        await cluster.take_over(self._name, replace(self._app, release=release))
 
     async def _seal(self, release: str) -> None:
         with suppress(ConflictError):  # it stays writable, as its status shows
@@ -170,7 +181,10 @@ class FileReplica:
     # -- on the standby
 
     async def _receive(self, request: WebRequest) -> None:
-        layout, mirror = msgspec.convert(json_body(request), Layout), self._mirror
+        layout = msgspec.convert(json_body(request), Layout)
+        for release in layout.releases:
+            await self._provision(release)
+        mirror = self._mirror
         for tree, arguments in (await _in_thread(mirror.prepare, layout, self._app)).items():
             if not await self._copy(tree, arguments):
                 await _in_thread(mirror.discard_spare, tree)

@@ -146,7 +146,6 @@ class Mirror:
 
     def prepare(self, layout: Layout, app: App) -> dict[str, list[str]]:
         """Create the spare trees; return rsync's options and target for each."""
-        self.finish_install()
         spare, trees = self.home / SPARE, layout.trees()
         create_data_directory(self.home, self.account)
         for passage in (self.home / "releases", spare, spare / "releases"):
@@ -213,6 +212,8 @@ class Mirror:
                 sync_directory((self.home / tree).parent)
         (self.home / "manifests").mkdir(mode=0o700, exist_ok=True)
         for path, content in state.records.items():
+            if Path(path).match("releases/*.json") and (self.home / path).exists():
+                continue  # it names this member's Node
             if content is None:
                 (self.home / path).unlink(missing_ok=True)
             else:
