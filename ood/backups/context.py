@@ -7,7 +7,6 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from shlex import quote
 from threading import Event
 from typing import Any, TypeVar
 
@@ -27,6 +26,7 @@ from ood.common.reporting import log_on_error
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppArchives
+from ood.model.cluster.advice import move_command, restore_databases_command
 from ood.model.data.backups import RestoreOrder
 from ood.model.data.engines import TITLES
 from ood.model.data.snapshots import DataGap
@@ -105,6 +105,7 @@ class BackupContext:
     :ivar check_here: raises an error if an app has to be restored on another machine.
     :ivar elsewhere: returns the other machines that have an app's databases, by engine.
     :ivar files_elsewhere: returns an app's files on other machines.
+    :ivar check_files: raises an error if a member's backup lacks an app's files on this machine.
     :ivar hosted: returns the engines of an app's databases on this machine.
     :ivar is_out: returns whether this machine was removed from its cluster.
     :ivar wall: returns the current date and time.
@@ -129,6 +130,7 @@ class BackupContext:
     check_here: Callable[[str], None]
     elsewhere: Callable[[str], Mapping[str, str]]
     files_elsewhere: Callable[[str], Awaitable[Sequence[DataGap]]]
+    check_files: Callable[[str, str], Awaitable[None]]
     hosted: Callable[[str], Sequence[str]]
     is_out: Callable[[], bool]
     wall: Callable[[], datetime]
@@ -227,8 +229,7 @@ class BackupContext:
                 app=name,
                 text=f"its {TITLES.get(engine, engine)} database, which is on {self.member}, "
                 "where the app doesn't run",
-                hint=f"add {self.member} to the app's machines setting, or save a dump yourself: "
-                f"ood database dump {quote(name)} FILE",
+                hint=move_command(name, min(app.machines, default=self.member)),
             )
             for name, app in self.apps.items()
             if app.backups and not self.runs_here(app)
@@ -253,7 +254,7 @@ class BackupContext:
                 app=app,
                 text=f"its {TITLES.get(engine, engine)} database, which is only in the backups of "
                 f"{machine}",
-                hint=f"ood restore {quote(app)} --machine {quote(machine)}, with --from "
+                hint=f"{restore_databases_command(app, machine)}, with --from "
                 "REPOSITORY if they are kept elsewhere",
             )
             for engine, machine in sorted(machines.items())

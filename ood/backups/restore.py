@@ -258,6 +258,7 @@ class _Restore:
         overwrite = name in self._order.overwrite
         if not overwrite:
             self._refuse_partial(saved)
+            await context.check_files(name, saved.member or saved.origin.name)
         async with context.locked(name), context.temporary_directory("restore") as directory:
             await BackupFetcher(context, self._restic, saved, directory).fetch_all()
             missing = context.missing_databases(name, directory)

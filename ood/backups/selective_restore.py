@@ -46,12 +46,12 @@ async def restore_selection(
         async with context.temporary_directory("restore") as directory:
             await BackupFetcher(context, restic, saved, directory).fetch_dumps()
             for gap in context.missing_databases(name, directory):
-                raise BackupError(
-                    f"this backup of {name} lacks {gap.text}", f"{gap.hint}, and --only database"
-                )
+                raise BackupError(f"this backup of {name} lacks {gap.text}", gap.hint)
             return await context.data.load_databases(name, directory, overwrite=overwrite)
 
     async def files(path: str) -> ReplacementResult:
+        if not (overwrite or order.path):
+            await context.check_files(name, saved.member or saved.origin.name)
         gaps = await context.files_elsewhere(name)
         async with context.temporary_directory("restore") as directory:
             fetcher = BackupFetcher(context, restic, saved, directory)

@@ -71,6 +71,7 @@ class Backups(TaskService):
     :param check_here: raises an error if an app has to be restored on another machine.
     :param elsewhere: returns the other machines that have an app's databases, by engine.
     :param files_elsewhere: returns an app's files on other machines.
+    :param check_files: raises an error if a member's backup lacks an app's files on this machine.
     :param hosted: returns the engines of an app's databases on this machine.
     :param is_out: returns whether this machine was removed from its cluster.
     :param member: this machine's name in its cluster; empty if it is standalone.
@@ -101,6 +102,7 @@ class Backups(TaskService):
         check_here: Callable[[str], None],
         elsewhere: Callable[[str], Mapping[str, str]],
         files_elsewhere: Callable[[str], Awaitable[Sequence[DataGap]]],
+        check_files: Callable[[str, str], Awaitable[None]],
         hosted: Callable[[str], Sequence[str]],
         is_out: Callable[[], bool],
         member: str,
@@ -130,6 +132,7 @@ class Backups(TaskService):
             check_here=check_here,
             elsewhere=elsewhere,
             files_elsewhere=files_elsewhere,
+            check_files=check_files,
             hosted=hosted,
             is_out=is_out,
             member=member,

@@ -55,6 +55,7 @@ def make_backups(
             remote.login.engine: remote.machine for remote in runtime.databases.remote(name)
         },
         files_elsewhere=controller.machines.files_elsewhere,
+        check_files=controller.machines.check_restored_files,
         hosted=lambda name: [login.engine for login in runtime.databases.of(name)],
         is_out=lambda: runtime.effective.is_out,
         member=member,

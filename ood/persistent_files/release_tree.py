@@ -533,6 +533,18 @@ def unchanged_shipped_files(
     return []
 
 
+def created_paths(home: Path, app: App) -> list[str]:
+    """Return the data that an app has added to its release; directories end with a slash."""
+    with AppFiles.of(home, app) as app_files:
+        release = app_files.current(app)
+        paths = (path.rstrip("/") for path in release.changes.persistent)
+        return sorted(
+            f"{path}/" if release.tree.is_directory(path) else path
+            for path in paths
+            if path not in release.shipped and path not in release.shipped_directories
+        )
+
+
 def ensure_manifest(home: Path, name: str) -> None:
     """Record which files a release came with, if that hasn't been done, as for a static site.
 

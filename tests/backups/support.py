@@ -201,6 +201,7 @@ class Machine:
             ready=lambda: succeed(None),
             check_here=lambda _: None,
             elsewhere=lambda _: {},
+            check_files=lambda *_: succeed(None),
             files_elsewhere=lambda _: succeed(()),
             member="",
         )

@@ -40,6 +40,7 @@ from ood.model.deployment.release import Release
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 from ood.persistent_files.records import persistent_paths_in_release
+from ood.persistent_files.release_tree import created_paths
 from ood.persistent_files.service import rescue_written_files
 
 KEYS = "releases/"
@@ -48,6 +49,8 @@ PIECE_BYTES = 1 << 18
 """Chunk size for sending an archive."""
 SPARES_SECONDS = 60.0
 """Interval between attempts to fetch the archives of apps that run on other machines."""
+EXCLUDED_MAX = 2000
+"""Written paths to leave out of an archive; they have to fit on a command line."""
 WRITTEN_BYTES = 1 << 20
 """Size of each write to disk, which runs in a thread."""
 
@@ -194,6 +197,11 @@ class SharedReleases(BackgroundService):
         own = await deferToThread(
             persistent_paths_in_release, self._files.apps / name, release.name
         )
+        present = self._store.document.apps.get(name)
+        if present is not None and present.is_program and present.release == release.name:
+            with suppress(OSError):  # it has run already, and is published late
+                created = await deferToThread(created_paths, self._files.apps / name, present)
+                own += [path for path in created if path.rstrip("/") not in own][:EXCLUDED_MAX]
         archive = await self._archives.pack(name, release.name, without=own)
         node = await self._node_for(name, app, release)
         shared = SharedRelease(release=release, archive=archive, node=node)

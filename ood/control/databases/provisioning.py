@@ -36,6 +36,7 @@ from ood.errors import (
     DataLossRiskError,
     Fault,
     InvalidError,
+    MissingPackagesError,
     NotFoundError,
     OodError,
 )
@@ -260,7 +261,13 @@ class DatabaseAdmin:
         login = self._databases.with_app_user(app, login)
         if dumps and other is None and IDumpCommandEngine.providedBy(server):
             return await server.dump_command(login)
-        program = server.dumping(login) if dumps else server.shell(login)
+        try:
+            program = server.dumping(login) if dumps else server.shell(login)
+        except MissingPackagesError:
+            if other is None:
+                raise
+            reason = f"the database of {app} is on {other.machine}, and this server has no client"
+            raise ConflictError(reason, f"repeat the command on {other.machine}") from None
         if program.user:
             return program
         user = client_user(login)

@@ -125,7 +125,7 @@ async def pack(
     """Make the archive ``path`` of the release in ``directory``.
 
     :param account: user who reads the files.
-    :param without: paths to leave out.
+    :param without: paths to leave out; a directory that ends with a slash is included empty.
     :raises ReleaseError: that failed; no archive is left.
     """
     unfinished = path.with_name(path.name + PARTIAL)
@@ -133,7 +133,9 @@ async def pack(
         unfinished.touch(0o600)  # whoever opened it before a chmod could go on reading
         with unfinished.open("w+b") as file:
             _lend(file.fileno(), account)
-            left = ("--anchored", "--no-wildcards", *(f"--exclude=./{each}" for each in without))
+            empty = ("--no-recursion", *(f"./{each}" for each in without if each.endswith("/")))
+            excluded = (f"--exclude=./{each.rstrip('/')}" for each in without)
+            left = (*empty, "--recursion", "--anchored", "--no-wildcards", *excluded)
             arguments = (f"--file={unfinished}", f"--directory={directory}", *left, ".")
             command = ResolvedCommand((*_PACK, *arguments), "/", account)
             await _run(runner, command, None, f"packing {directory.name}", allowed=_CHANGED)

@@ -13,6 +13,7 @@ from ood.cluster.features.moves.records import LEFTOVERS, Leftover
 from ood.common.paths import MOVES_DIRECTORY
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import UnavailableError
+from ood.snapshots.saved_app import release_record_paths
 from ood.system.runner import Runner
 
 
@@ -78,6 +79,8 @@ class LeftoverCleaner:
             if leftover.has_files and leftover.release:
                 runner = Runner(deps.reactor, deps.clock)
                 await ReleaseFiles(deps.home.apps).remove(runner, name, leftover.release)
+                for path in release_record_paths(deps.home.apps, name, leftover.release).values():
+                    path.unlink(missing_ok=True)
 
 
 def decode_leftover(stored: bytes) -> Leftover:
