@@ -42,6 +42,7 @@ from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
+from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
 from ood.api.operations.web_interface import WebInterfaceHandlers
 from ood.api.public.accounts import PublicAccounts
@@ -172,6 +173,7 @@ class Api:
         self._uploads = Uploads(page.uploads, clock, page.certificates)
         self._downloads = Downloads(page.uploads, clock)
         self.address_handlers = FloatingIpHandlers()
+        self.standby_handlers = StandbyHandlers()
         self.cluster_handlers = ClusterHandlers(cluster)
         self.diagnostics_handlers = DiagnosticsHandlers(controller, diagnostics)
         self.move_handlers = MoveHandlers(moves)
@@ -204,6 +206,7 @@ class Api:
             IncidentHandlers(controller, incidents),
             self.cluster_handlers,
             self.address_handlers,
+            self.standby_handlers,
             BackupHandlers(backups),
             self.move_handlers,
         )

@@ -17,15 +17,11 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.ssh import SshTunnel
 from ood.cli.console.output import Output
 from ood.cli.session import Invocation
+from ood.common.apt import PATIENT, QUIET
 from ood.common.programs import run_detached, run_program
 from ood.errors import OodError
 
 SYSTEMD = Path("/run/systemd/system")
-QUIET = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C", "NEEDRESTART_SUSPEND": "1"}
-"""Nothing prompts, errors are in English, and ood isn't restarted in the middle of a command."""
-LOCK_SECONDS = 600
-"""How long to wait for another installation, such as that of an earlier, killed command."""
-PATIENT = ("-o", f"DPkg::Lock::Timeout={LOCK_SECONDS}")
 REPAIRS = (
     ("dpkg --configure -a", ("dpkg", "--configure", "-a")),
     ("--fix-broken", ("apt-get", "install", "-y", "--fix-broken", "--no-remove", *PATIENT)),

@@ -70,6 +70,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "node": ("server.node", "Show or update Node.js versions"),
         "notify": ("server.notify", "Manage notification channels for alerts"),
         "cluster": ("cluster.commands", "Run apps on several servers"),
+        "standby": ("cluster.standby", "Keep a second copy of an app's data, for failover"),
         "lb": ("lb.commands", "Manage the TCP and UDP load balancer"),
     },
     "Help": {

@@ -335,6 +335,7 @@ def _connect(
         problems=subsystems.records.problems,
         permit=subsystems.runtime.monitor.set_permits,
         withdraw=withdraw,
+        database_mover=subsystems.cloning.database_mover,
         release_traffic=diagnostics.release_traffic,
         pushes=subsystems.network.pushes,
         previews=subsystems.cloning.previews,

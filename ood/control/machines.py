@@ -14,6 +14,7 @@ from ood.control.cluster import ClusterOperations, RemoteRequest
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.errors import OodError
 from ood.model.cluster.advice import move_command
+from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
@@ -48,6 +49,7 @@ class Machines:
         self._caches = deps.caches
         self.cluster: ClusterOperations | None = None
         self.fault = ""
+        self.standby: Callable[[str], StandbyStatus | None] = lambda _: None
 
     # -- on all machines
 

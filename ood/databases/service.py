@@ -139,7 +139,7 @@ class Databases(Service):
         if self._known == _Record() and not self._engines.servers.exists():
             return  # no databases, and no server was ever started
         self._engines.start(self._all())
-        self._background.run("removing unfinished databases", self._clean_up())
+        self._background.run("removing unfinished databases", self.clean_up())
 
     @deferred
     async def stopService(self) -> None:
@@ -157,7 +157,8 @@ class Databases(Service):
     def _all(self) -> list[Login]:
         return [login for by_engine in self._known.apps.values() for login in by_engine.values()]
 
-    async def _clean_up(self) -> None:
+    async def clean_up(self) -> None:
+        """Drop the databases that no app has any more."""
         async with self._lock:
             await self._drop_unfinished()
 
@@ -466,15 +467,19 @@ class Databases(Service):
         removed = [login for login in self.stored(app) if engine in {None, login.engine}]
         for login in removed:
             if login.instance:  # this works even if its server no longer starts
-                known = replace(self._known, apps=self._without(app, login.engine))
-                self._write(replace(known, temporary=(*known.temporary, login)))
-                await self._clean_up()
+                self.abandon(app, login)
+                await self.clean_up()
             else:
                 await self.engine_of(login).drop(login)
                 self._write(replace(self._known, apps=self._without(app, login.engine)))
             # Without a quorum, the other machines are notified later.
             with suppress(UnavailableError):
                 await self._announce(app, login.engine)
+
+    def abandon(self, app: str, login: Login) -> None:
+        """Take a database from an app, for :meth:`clean_up` to drop."""
+        known = replace(self._known, apps=self._without(app, login.engine))
+        self._write(replace(known, temporary=(*known.temporary, login)))
 
     def rename(self, old: str, new: str) -> None:
         """Record an app's databases under its new name; they keep their own names."""

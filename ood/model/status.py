@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import msgspec
 
+from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.monitoring.problems import Problem
 from ood.model.remarks import NOT_READY, not_ready_text
@@ -290,6 +291,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar advice: recommendations.
     :ivar parts: its components.
     :ivar node: the version of Node that it gets, or ``system`` if unknown; only for programs.
+    :ivar standby: the state of its standby, if it has one.
     :ivar clone_of: the app that it is a clone of; empty if it is none.
     :ivar preview_of: the app that it is a preview of; empty if it is none.
     :ivar preview_branch: the branch that a preview shows.
@@ -332,6 +334,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     advice: tuple[Advice, ...] = ()
     parts: tuple[str, ...] = ()
     node: str = ""
+    standby: StandbyStatus | None = None
     clone_of: str = ""
     preview_of: str = ""
     preview_branch: str = ""

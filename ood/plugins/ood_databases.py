@@ -44,7 +44,13 @@ def _postgres(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEn
     is_system = user and SYSTEMD.is_dir()
     server = SystemPostgres() if is_system else ManagedPostgres(reactor, clock, directory, user)
     for_clones = partial(PostgresCloneServer, reactor, clock, user=user)
-    return PostgresProductionEngine(ClientRunner(reactor), server, for_clones)
+
+    def for_standby(instance: Path) -> PostgresCloneServer:
+        from ood.databases.postgres.standby_server import PostgresStandbyServer  # noqa: PLC0415 - few servers need it
+
+        return PostgresStandbyServer(reactor, clock, instance, ADMINISTRATOR)
+
+    return PostgresProductionEngine(ClientRunner(reactor), server, for_clones, for_standby)
 
 
 def _mariadb(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEngine:

@@ -8,6 +8,7 @@ import socket
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
 
 from ood.common.clock import PeriodicCall
@@ -112,6 +113,7 @@ class WorkerSync:
         self._changed: dict[str, None] = {}
         self._soon: IDelayedCall | None = None
         self._timer = PeriodicCall(clock, LOADS_SECONDS, self._send_loads)
+        self._expected: set[str] = set()
         self._channels = itertools.count(1)
         self.available_changed: Callable[[], None] = lambda: None
 
@@ -133,6 +135,12 @@ class WorkerSync:
         self._changed[app] = None
         if self._soon is None:
             self._soon = self._clock.callLater(0, self.send)
+
+    def expect(self, apps: set[str]) -> None:
+        """Set the apps whose requests wait despite any obstacle."""
+        for app in apps ^ self._expected:
+            self.changed(app)
+        self._expected = apps
 
     def send(self) -> None:
         if self._soon is not None and self._soon.active():
@@ -169,6 +177,8 @@ class WorkerSync:
         removed: dict[str, tuple[Key, ...]] = {"workers": gone, "loads": gone}
         if pool is not None and app in known.sites:
             availability = _availability(pool)
+            if app in self._expected:
+                availability = replace(availability, obstacle="")
             if availability != known.availability.get(app):
                 changed.availability = {app: availability}
         elif app in known.availability:

@@ -35,6 +35,7 @@ LISTS = {
     "ActionList": ("actions", "Action"),
     "AppList": ("apps", "AppStatus"),
     "AddressList": ("addresses", "AddressStatus"),
+    "StandbyList": ("standbys", "StandbyStatus"),
     "BackupList": ("backups", "BackupSet"),
     "BuildList": ("builds", "Build"),
     "CertificateList": ("certificates", "CertificateStatus"),

@@ -18,6 +18,7 @@ from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
+from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
 from ood.api.operations.web_interface import WebInterfaceHandlers
 
@@ -41,6 +42,7 @@ GROUPS = (
     IncidentHandlers,
     ClusterHandlers,
     FloatingIpHandlers,
+    StandbyHandlers,
     BackupHandlers,
     MoveHandlers,
 )

@@ -48,6 +48,7 @@ if TYPE_CHECKING:
         advice: NotRequired[list[Advice]]
         parts: NotRequired[list[str]]
         node: NotRequired[str]
+        standby: NotRequired[StandbyStatus | None]
         cloneOf: NotRequired[str]
         previewOf: NotRequired[str]
         previewBranch: NotRequired[str]
@@ -130,6 +131,14 @@ if TYPE_CHECKING:
         value: str
         code: NotRequired[str]
         summary: NotRequired[str]
+
+    class StandbyStatus(TypedDict):
+        app: str
+        leader: str
+        standby: str
+        inSync: bool
+        reason: str
+        needsChoice: bool
 
     class Replaced(TypedDict):
         copy: str
@@ -1123,6 +1132,9 @@ if TYPE_CHECKING:
         code: str
         reason: str
         hint: str
+
+    class StandbyList(TypedDict):
+        standbys: list[StandbyStatus]
 
     class BackupStatus(TypedDict):
         state: str

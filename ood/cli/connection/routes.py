@@ -435,6 +435,26 @@ def remove_address(address: str) -> Request[None]:
     return Request("DELETE", f"/cluster/addresses/{segment(address)}")
 
 
+def list_standbys() -> Request[responses.StandbyList]:
+    return Request("GET", "/cluster/standbys")
+
+
+def add_standby(app: str) -> Request[responses.StandbyStatus]:
+    return Request("POST", app_path(app, "standby"))
+
+
+def remove_standby(app: str) -> Request[None]:
+    return Request("DELETE", app_path(app, "standby"))
+
+
+def switch_standby(app: str) -> Request[responses.StandbyStatus]:
+    return Request("POST", app_path(app, "standby/switch"))
+
+
+def keep_standby_copy(app: str) -> Request[None]:
+    return Request("POST", app_path(app, "standby/keep"))
+
+
 def get_backups() -> Request[responses.BackupStatus]:
     return Request("GET", "/backups")
 

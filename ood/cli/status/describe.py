@@ -53,14 +53,21 @@ NO_CERTIFICATE = {
 """Descriptions of apps without any certificate, by state."""
 
 
+def standby_state(standby: responses.StandbyStatus) -> str:
+    """Say whether a standby is in sync, and why not."""
+    return "in sync" if standby["inSync"] else f"not in sync: {standby['reason']}"
+
+
 def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
     """Return the ``(label, text)`` rows that ``ood status APP`` shows about an app."""
+    standby = app.get("standby")
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),
         ("preview of", app.get("previewOf", "")),
         ("branch", app.get("previewBranch", "")),
         ("clone of", app.get("cloneOf", "")),
+        ("standby", f"{standby['standby']}, {standby_state(standby)}" if standby else ""),
         ("directory", app["cwd"]),
         ("user", app["user"]),
         ("port", str(app["port"] or "")),

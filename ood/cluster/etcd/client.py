@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, TypeVar
 
-import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.web.iweb import IPolicyForHTTPS
@@ -30,7 +29,7 @@ MAINTENANCE_SECONDS = 120.0
 AVOIDED_SECONDS = 10.0
 """Time for which a failed endpoint is tried last."""
 
-T = TypeVar("T", bound=msgspec.Struct)
+T = TypeVar("T")
 
 
 class EtcdClient:
@@ -116,6 +115,10 @@ class EtcdClient:
             {"create_request": wanted},
             lambda message: received(m.decode_reply(message, m.WatchReply)),
         )
+
+    async def forward(self, path: str, message: object, *, idempotent: bool) -> dict[str, Any]:
+        """Send another program's request; return the response as it is."""
+        return await self._ask(path, message, dict[str, Any], idempotent=idempotent)
 
     # -- leases
 

@@ -12,7 +12,7 @@ import msgspec
 
 from ood.cluster.etcd.gateway import NoAnswerError
 
-T = TypeVar("T", bound=msgspec.Struct)
+T = TypeVar("T")
 
 
 class Header(msgspec.Struct, frozen=True):

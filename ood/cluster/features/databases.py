@@ -306,6 +306,8 @@ class SharedDatabases(BackgroundService):
         This covers only databases from before this start: a newer one may be about to be announced.
         """
         for key, login in self._brought.items():
+            if self._databases.has_standby(key[0]):
+                continue
             found = None if key[0] in self._moving else self._known.get(key)
             if found and not self._is_mine(key, found) and self._stored().get(key) == login:
                 self.log.warn(

@@ -16,8 +16,10 @@ from ood.balancer.subsystem import BalancerSubsystem
 from ood.certs.service import CertificateService
 from ood.cluster.membership.standing import MemberStanding
 from ood.cluster.store.replicated import ISwappingStore
+from ood.cluster.store.standbys import StandbyRecords
 from ood.common.home import StateDirectory
 from ood.control.apps.registry import AppRegistry
+from ood.control.clones.database_mover import DatabaseMover
 from ood.control.controller import Controller
 from ood.control.previews.lifecycle import PreviewLifecycle
 from ood.control.previews.queue import PreviewQueue
@@ -83,6 +85,7 @@ class FeatureDependencies:
     archives: AppTransfers
     backups: Backups
     release_traffic: ReleaseTraffic
+    database_mover: DatabaseMover
 
 
 @dataclass(frozen=True)
@@ -121,5 +124,11 @@ class ClusterContext:
     problem_sources: list[Callable[[], Iterable[str | Consequence]]] = field(default_factory=list)
     catch_up: Callable[[], Awaitable[None]] = _up_to_date
     standing: MemberStanding = field(default_factory=MemberStanding)
+    standbys: StandbyRecords | None = None
+
+    def holds(self, app: str) -> bool:
+        """Whether an app must not run here now, because its standby may have taken over."""
+        return self.standbys is not None and self.standbys.holds(app)
+
     app_guards: list[Callable[[str], None]] = field(default_factory=list)
     syncs: list[Callable[[], Awaitable[None]]] = field(default_factory=list)

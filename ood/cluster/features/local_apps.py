@@ -71,7 +71,7 @@ class LocalApps(BackgroundService):
     ) -> None:
         super().__init__()
         self._members = cluster.members
-        self._standing = cluster.standing
+        self._standing, self._holds = cluster.standing, cluster.holds
         self._clock = deps.clock
         self._store = deps.store
         self._apps = deps.apps
@@ -134,6 +134,8 @@ class LocalApps(BackgroundService):
         if not self.runs_here(app):
             self._active.pop(name, None)
             return structs.replace(app, running=False)
+        if self._holds(name):
+            app = structs.replace(app, running=False)
         before = self._active.get(name)
         if name in self._deleted:
             self._deleted.discard(name)

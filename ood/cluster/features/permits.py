@@ -58,7 +58,7 @@ class ClusterPermits:
     """
 
     def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
-        self._me = cluster.members.me
+        self._me, self._holds = cluster.members.me, cluster.holds
         self._shared = cluster.shared
         self._standing = cluster.standing
         self._clock = deps.clock
@@ -69,6 +69,8 @@ class ClusterPermits:
 
     def awaited(self, name: str) -> str:
         app, state = self._store.document.apps.get(name), self._standing.state
+        if self._holds(name.partition("/")[0]):
+            return "its database's leader"
         if "/" in name or (app is not None and app.type == JOB):
             is_ready = state is MemberState.MEMBER and self._shared.quorum
             return self._failures.get(name, "") if is_ready else QUORUM
@@ -106,7 +108,8 @@ class ClusterPermits:
         lock, is_granted = await self._locks.acquire(key), False
         try:
             await self._standing.confirm()
-            if wanted(_last_run((await self._shared.read(key)).get(key))):
+            is_held = self._holds(key.split("/")[1])
+            if not is_held and wanted(_last_run((await self._shared.read(key)).get(key))):
                 await self._shared.put({key: wall_time().isoformat().encode()})
                 check_locks_held([lock])
                 is_granted = True

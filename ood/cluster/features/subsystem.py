@@ -17,8 +17,8 @@ from ood.cluster.etcd.gateway import endpoint_url
 from ood.cluster.etcd.space import SpaceWatcher
 from ood.cluster.features import (
     address,
-    backups,
     apps,
+    backups,
     balancer,
     certificates,
     databases,
@@ -26,6 +26,7 @@ from ood.cluster.features import (
     propagation,
     pushes,
     release_traffic,
+    standbys,
     visitors,
 )
 from ood.cluster.features.accounts import service as accounts
@@ -41,10 +42,12 @@ from ood.cluster.features.view import api, problems, risks
 from ood.cluster.membership.memberfile import read_membership
 from ood.cluster.membership.standing import StandingMonitor
 from ood.cluster.store.document import ClusterStore
+from ood.cluster.store.standbys import StandbyRecords
 from ood.cluster.versions import check_all_can_read
 from ood.common.home import StateDirectory
 from ood.errors import StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT
+from ood.model.document import Document
 from ood.store.config_file import FileStore
 
 FEATURES = (
@@ -62,6 +65,7 @@ FEATURES = (
     risks,
     pushes,
     release_traffic,
+    standbys,
     visitors,
 )
 """Modules with a function ``connect(cluster, deps)``."""
@@ -122,9 +126,8 @@ class ClusterSubsystem(Service):
         self._channel = channel = MemberChannel(
             reactor, clock, link.directory, machine, shared=link.shared, identity=link.identity
         )
-        self.store.check = lambda *change: check_all_can_read(
-            channel.members.machines.values(), *change
-        )
+        self._standbys = StandbyRecords(link.values, channel.members, self.store)
+        self.store.check = self._check_change
         self._standing = StandingMonitor(
             clock,
             link.directory,
@@ -179,6 +182,7 @@ class ClusterSubsystem(Service):
             [self._problems],
             catch_up=self.store.catch_up,
             standing=self._standing,
+            standbys=self._standbys,
         )
         for feature in FEATURES:
             try:
@@ -190,6 +194,10 @@ class ClusterSubsystem(Service):
         propagation.connect(
             cluster, deps, self.store
         )  # last, to see requests before other features
+
+    def _check_change(self, before: Document, after: Document) -> None:
+        check_all_can_read(self._channel.members.machines.values(), before, after)
+        standbys.check_change(self._standbys, before, after)
 
     def _has_app(self, name: str) -> bool:
         return name in self.store.document.apps or name in self.store.unread.apps

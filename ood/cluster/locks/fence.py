@@ -13,6 +13,7 @@ import select
 import signal
 import sys
 import time
+from collections.abc import Callable
 
 POLL_SECONDS = 0.25
 """Interval of checks: the deadline moves closer if etcd reports the lock as expired."""
@@ -45,8 +46,13 @@ def session_processes(session: int) -> set[int]:
 
 def kill_session(session: int) -> None:
     """Kill all processes of a Unix session, and their descendants."""
+    kill_all(lambda: session_processes(session))
+
+
+def kill_all(find: Callable[[], set[int]]) -> None:
+    """Kill processes until ``find`` returns no more."""
     for _ in range(KILLS_MAX):
-        processes = session_processes(session)
+        processes = find()
         if not processes:
             return
         for pid in processes:

@@ -79,6 +79,7 @@ class AppStatuses:
                 *([f"it runs on {node}"] if node is not None and node.lacking else []),
             ),
             certificate=certificate,
+            standby=self._machines.standby(name),
             maintenance=app.maintenance is not None,
             cache=self._deps.caches.status(name) if app.cache else None,
             advice=(

@@ -60,14 +60,14 @@ class DatabaseMover(BackgroundService):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self.on_stop(self._deps.store.subscribe(self._converge))
+        self.on_stop(self._deps.store.subscribe(self.converge))
         apps = self._deps.store.document.apps
         self._begun = {
             name for name in apps if apps[name].clone_of or self._databases.misplaced(name)
         }
         self._begin(self._begun)  # production's server may have another version now
 
-    def _converge(self, document: Document) -> None:
+    def converge(self, document: Document) -> None:
         misplaced = {*filter(self._databases.misplaced, document.apps)}
         new, self._begun = misplaced - self._begun, misplaced
         self._begin(new)
@@ -86,7 +86,7 @@ class DatabaseMover(BackgroundService):
 
     async def _attempt(self, name: str) -> bool:
         await self._deployments.wait_until_unlocked(name)
-        if not (before := self._databases.movable(name)):
+        if self._databases.has_standby(name) or not (before := self._databases.movable(name)):
             return True
         is_done = True
         try:
@@ -96,17 +96,20 @@ class DatabaseMover(BackgroundService):
             self._notice(name, f"can't move its database to another server: {error}")
             is_done = False
         if (after := self._databases.movable(name)) and after != before:
-            await self._rebuild(name, [login for login in before if login not in after])
+            await self.rebuild(name, [login for login in before if login not in after])
         return is_done
 
-    async def move(self, name: str) -> None:
-        """Move those of an app's databases that need it; the caller holds its lock."""
-        for login in self._databases.movable(name):
-            await self._move(name, login)
+    async def move(self, name: str, instance: str = "") -> None:
+        """Move those of an app's databases that need it; the caller holds its lock.
 
-    async def _move(self, name: str, old: Login) -> None:
+        :param instance: that of a new standby, to move into.
+        """
+        for login in self._databases.movable(name):
+            await self._move(name, login, instance)
+
+    async def _move(self, name: str, old: Login, instance: str) -> None:
         self._cloner.machines.check_here(name)
-        async with self._databases.successor(name, old) as new:
+        async with self._databases.successor(name, old, instance) as new:
             if new is None:
                 return
             await self._check_users(name, old)
@@ -139,7 +142,7 @@ class DatabaseMover(BackgroundService):
                 f"remove it there; {name} itself can use {{{login.engine}.url}}",
             )
 
-    async def _rebuild(self, name: str, moved: list[Login]) -> None:
+    async def rebuild(self, name: str, moved: list[Login]) -> None:
         """Build a release again if it has an old login compiled in."""
         app = self._deps.store.document.app(name)
         release = app_trees(self._cloner.apps, name, app).get(RELEASE)

@@ -21,7 +21,7 @@ from ood.databases.postgres.server import (
 from ood.databases.postgres.staged_load import TEMPLATE
 from ood.databases.shared_server import CloneServer
 from ood.interfaces.data import IActivityEngine, ICloneEngine, ISharedEngine
-from ood.model.logins import Login, ServerProfile
+from ood.model.logins import STANDBY_INSTANCE, Login, ServerProfile
 
 FIRST_PORT = 15450
 """Far from the ports that Debian gives to further clusters."""
@@ -65,18 +65,27 @@ class PostgresCloneServer(CloneServer, ManagedPostgres):
         return (*super().command(), *(f"--{name}={value}" for name, value in settings.items()))
 
 
-@implementer(ICloneEngine, IActivityEngine)
-class PostgresCloneEngine(PostgresEngine):
-    """The PostgreSQL engine for the databases of clones."""
+@implementer(ICloneEngine)
+class PostgresInstanceEngine(PostgresEngine):
+    """The engine of a separate PostgreSQL instance that resembles production's."""
 
     _server: PostgresCloneServer
 
     async def set_up(self, profile: ServerProfile) -> None:
         await self._server.adopt(profile)
         superuser = await self._superuser()
-        await superuser.run(f"CREATE EXTENSION IF NOT EXISTS {COUNTERS} SCHEMA public;")
         async with self._roles_lock:
             await superuser.run(profile.script, TEMPLATE)
+
+
+@implementer(IActivityEngine)
+class PostgresCloneEngine(PostgresInstanceEngine):
+    """The PostgreSQL engine for the databases of clones."""
+
+    async def set_up(self, profile: ServerProfile) -> None:
+        await super().set_up(profile)
+        superuser = await self._superuser()
+        await superuser.run(f"CREATE EXTENSION IF NOT EXISTS {COUNTERS} SCHEMA public;")
 
     async def activity(self, login: Login) -> int:
         superuser = await self._prepare(login)
@@ -96,6 +105,7 @@ class PostgresProductionEngine(PostgresEngine):
     """The PostgreSQL engine for production databases; it creates the engines for clones.
 
     :param for_clones: creates the server for clones, given its directory.
+    :param for_standby: the same for an app with a standby.
     """
 
     def __init__(
@@ -103,11 +113,15 @@ class PostgresProductionEngine(PostgresEngine):
         clients: ClientRunner,
         server: SystemPostgres | ManagedPostgres,
         for_clones: Callable[[Path], PostgresCloneServer],
+        for_standby: Callable[[Path], PostgresCloneServer] | None = None,
     ) -> None:
         super().__init__(clients, server)
         self._for_clones = for_clones
+        self._for_standby = for_standby or for_clones
 
     def instance(self, directory: Path) -> ICloneEngine:
+        if directory.name.startswith(STANDBY_INSTANCE):
+            return PostgresInstanceEngine(self._clients, self._for_standby(directory))
         return PostgresCloneEngine(self._clients, self._for_clones(directory))
 
     async def profile(self, original: Login | None) -> ServerProfile:

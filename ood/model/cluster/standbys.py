@@ -6,14 +6,24 @@ import msgspec
 
 from ood.model.logins import STANDBY_INSTANCE, Login, ServerProfile
 
+STANDBYS_DIRECTORY = "standbys"
+"""In the state directory; has a subdirectory for each standby with a copy on this server."""
+VOTERS_MIN = 3
+"""Of two members, the survivor has no quorum."""
+PORTS = range(2100, 2199, 3)
+"""The first of each standby's three ports."""
+
 
 class Standby(msgspec.Struct, frozen=True, kw_only=True):
     """The cluster's record of an app's two copies. Patroni's leader key says which one is live.
 
     :ivar id: random, so that the remains of an earlier standby never pass for this one.
+    :ivar user: the app's system user, whose processes are killed when its member stops leading.
+    :ivar engines: the databases that are copied.
     :ivar addresses: the IP addresses of the two members, by name.
-    :ivar port: PostgreSQL's port on both. Patroni's API and its etcd gateway have the next two.
-    :ivar pem: the secret key and the certificate with which these three trust each other.
+    :ivar port: PostgreSQL's port on both.
+    :ivar pem: the secret key and the certificate with which PostgreSQL, Patroni and the etcd
+        gateway trust each other.
     :ivar etcd: the ID of the etcd cluster that has Patroni's keys.
     :ivar pinned: the only member that may lead, while the standby is being added or removed.
     :ivar login: the app's database, once it has moved in.
@@ -21,6 +31,8 @@ class Standby(msgspec.Struct, frozen=True, kw_only=True):
 
     app: str
     id: str
+    user: str
+    engines: tuple[str, ...]
     addresses: dict[str, str]
     port: int
     pem: bytes
@@ -33,6 +45,14 @@ class Standby(msgspec.Struct, frozen=True, kw_only=True):
     def instance(self) -> str:
         """The name of its PostgreSQL instance."""
         return f"{STANDBY_INSTANCE}{self.id}"
+
+    @property
+    def api_port(self) -> int:
+        return self.port + 1
+
+    @property
+    def gateway_port(self) -> int:
+        return self.port + 2
 
     def other(self, member: str) -> str:
         return next(name for name in self.addresses if name != member)

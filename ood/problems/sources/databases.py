@@ -22,7 +22,7 @@ from ood.databases.service import Databases
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
-from ood.model.logins import Login
+from ood.model.logins import STANDBY_INSTANCE, Login
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
@@ -98,6 +98,8 @@ class _Server:
         login = self.login
         if login.external:
             return f"{self.title} at {login.host}{f':{login.port}' if login.port else ''}"
+        if str(login.instance).startswith(STANDBY_INSTANCE):
+            return f"{self.title} on port {login.port}"
         if login.instance:
             return f"{self.title} for clones on port {login.port}"
         has_several = login.engine in {"mongodb", "redis"}

@@ -138,6 +138,7 @@ export function appView(root, name, wantedTab = "", moment = "") {
     const wanted = app.running || app.type === "proxy";
     text(facts, [app.type === "static" ? "static files" : wanted && !app.job && app.state !== "asleep" && `${app.sum.online} of ${count(app.sum.wanted, app.sum.parts)} online`,
       ["node", "static"].includes(app.type) ? "" : app.type, app.version && `version ${app.version}`, app.release && `release ${app.release}`,
+      app.standby && `standby on ${app.standby.standby}, ${app.standby.inSync ? "in sync" : `not in sync: ${app.standby.reason}`}`,
       app.previewOf ? `preview of ${app.previewOf}, branch ${app.previewBranch}` : app.cloneOf && `clone of ${app.cloneOf}`]
       .filter(Boolean).join(" · "));
     text(toggle, app.running ? "Stop" : "Start");

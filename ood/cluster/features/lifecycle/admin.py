@@ -36,6 +36,7 @@ from ood.cluster.membership.roster import MACHINES, REMOVED
 from ood.cluster.membership.standing import MemberStanding, MemberState
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.store.replicated import SHARED
+from ood.cluster.store.standbys import STANDBYS
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
@@ -247,7 +248,7 @@ class ClusterAdmin:
             values={
                 name: values.decrypt(pair).content
                 for name, pair in kept.items()
-                if not name.startswith(MACHINE_KEYS)
+                if not name.startswith((*MACHINE_KEYS, STANDBYS))
             },
         )
 

@@ -1,0 +1,373 @@
+"""One member's copy of an app's data, whose role follows Patroni's leader key."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum, auto
+
+import msgspec
+from twisted.internet.defer import CancelledError, TimeoutError
+from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
+from twisted.logger import Logger
+
+from ood.cluster.etcd.messages import prefix_end
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.standby.decisions import Removal, publish_removal
+from ood.cluster.standby.gateway import EtcdGateway
+from ood.cluster.standby.guard import kill_app
+from ood.cluster.standby.patroni import Patroni
+from ood.cluster.standby.replica import ReplicaContext, make_replicas
+from ood.cluster.standby.requests import Delete
+from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
+from ood.common.atomic import replace_file, sync_directory
+from ood.common.background import Background, with_timeout
+from ood.common.clock import Condition
+from ood.control.dependencies import with_app_values
+from ood.errors import OodError
+from ood.model.cluster.standbys import STANDBYS_DIRECTORY, Standby
+
+RECORD_FILE = "standby.json"
+MARGIN_SECONDS = 3.0
+"""A leader is killed this long before its lease can expire, to allow for a busy server."""
+CHECK_SECONDS = 1.0
+"""Interval between checks of the role, besides those after a change; also that of retries."""
+PROMOTION_POLL_SECONDS = 0.05
+DRAIN_SECONDS = 5.0
+"""Time for requests and jobs to finish before a switch; new requests wait meanwhile."""
+LEFT_BEHIND_SECONDS = 60.0
+"""Time without progress after which a follower is copied anew, as when it lacks too much WAL."""
+
+
+class CopyRecord(msgspec.Struct, frozen=True):
+    """The content of ``standby.json``, which outlives the cluster.
+
+    :ivar me: this member's name when the standby was added.
+    """
+
+    me: str
+    standby: Standby
+
+
+class Role(Enum):
+    """The role that the replicas have been given."""
+
+    NONE = auto()
+    LEADER = auto()
+    FOLLOWER = auto()
+
+
+class DataCopy:
+    """Runs the app here while this member holds the leader key, and otherwise follows the peer.
+
+    :param is_commanded: whether a command is adding or removing the standby.
+    :ivar error: why the last attempt to converge failed.
+    :ivar is_removed: whether the standby is gone from this member.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        cluster: ClusterContext,
+        deps: FeatureDependencies,
+        records: StandbyRecords,
+        record: CopyRecord,
+        is_commanded: Callable[[], bool],
+    ) -> None:
+        self._cluster, self._deps, self._records = cluster, deps, records
+        self._clock, self._databases, self._is_commanded = deps.clock, deps.databases, is_commanded
+        self.standby = standby = record.standby
+        self.app, self.me, self.peer = standby.app, record.me, standby.other(record.me)
+        self._directory = deps.home.path / STANDBYS_DIRECTORY / standby.id
+        self.patroni = Patroni(deps, standby, self.me)
+        self._prefix = records.prefix(standby)
+        self._gateway = EtcdGateway(
+            records.values.client,
+            deps.clock,
+            standby,
+            prefix=self._prefix,
+            me=self.me,
+            leadership=self,
+        )
+        self.error, self.is_removed = "", False
+        self._role, self._is_due, self._is_drained = Role.NONE, False, False
+        self._is_only_copy = is_commanded()  # then the app runs without the leader key
+        self._is_serving = self._has_lease and self._is_placed  # workers outlive an upgrade
+        self._position, self._progressed = 0, 0.0
+        self._background, self._changes = Background(), Condition(deps.clock)
+        context = ReplicaContext(
+            cluster=cluster,
+            deps=deps,
+            app=self.app,
+            id=standby.id,
+            peer=self.peer,
+            directory=self._directory,
+            leads=lambda: self.leads,
+            follows=lambda: not self._has_lease and records.leader(standby) == self.peer,
+        )
+        self.replicas = make_replicas(context)
+
+    @property
+    def _has_lease(self) -> bool:
+        return self._clock.seconds() < self.patroni.deadline
+
+    @property
+    def _is_placed(self) -> bool:
+        app = self._deps.store.document.apps.get(self.app)
+        return app is None or app.machines == (self._cluster.members.me,)
+
+    @property
+    def leads(self) -> bool:
+        return self._role is Role.LEADER and self._has_lease
+
+    @property
+    def may_run(self) -> bool:
+        """Whether the app may have processes here at this instant."""
+        return self._is_only_copy or (self._is_serving and self._has_lease and not self._is_drained)
+
+    def wake(self) -> None:
+        """Converge soon; the first call starts the work."""
+        self._notify()
+        if not len(self._background):
+            self._background.run(f"running the standby of {self.app}", self._run())
+
+    async def stop(self) -> None:
+        """Stop converging."""
+        await self._background.stop()
+
+    async def leave(self) -> None:
+        """End all work, but leave Patroni running."""
+        await self.stop()
+        await self.patroni.process.leave()
+        await self._close()
+
+    async def _close(self) -> None:
+        for replica in self.replicas:
+            await replica.close()
+        await self._gateway.close()
+
+    # -- for the gateway
+
+    async def may_lead(self) -> bool:
+        key = APPS + self.app
+        found = (await self._cluster.shared.read(key)).get(key)
+        if found is None or self._records.is_forgotten(self.standby):
+            return False
+        return msgspec.json.decode(found, type=Standby).pinned in {"", self.me}  # noqa: TID251 - ood's own
+
+    def extend(self, expires: float) -> None:
+        if self._is_only_copy and self.app not in self._records.by_app:
+            return  # the guard must spare the app when Patroni stops
+        if is_new := not self._has_lease:
+            self._step_down()
+        self.patroni.deadline = expires - MARGIN_SECONDS
+        if is_new:
+            self._notify()
+
+    def resign(self) -> None:
+        self._step_down()
+        if self.patroni.deadline:
+            self.patroni.deadline = 0
+
+    def _notify(self) -> None:
+        self._is_due = True
+        self._changes.notify()
+
+    def _step_down(self) -> None:
+        if self._is_serving and not self._is_only_copy:
+            self._is_serving, self._role = False, Role.NONE
+            self._deps.apps.reconverge()
+            kill_app(self.standby.user)
+            self.log.info("{app} no longer leads on this server", app=self.app)
+
+    # -- for a switch
+
+    async def flush(self) -> None:
+        for replica in self.replicas:
+            await replica.flush()
+
+    async def drain(self) -> None:
+        """Stop the app here until :meth:`undrain`, so that nothing writes after the last flush."""
+
+        async def finish() -> None:
+            await self._deps.apps.find(self.app).settled()
+
+        self._is_drained = True
+        self._deps.apps.reconverge()
+        with suppress(TimeoutError, OodError):
+            await with_timeout(finish(), DRAIN_SECONDS, self._clock)
+        kill_app(self.standby.user)
+
+    def undrain(self) -> None:
+        self._is_drained = False
+        self._deps.apps.reconverge()
+
+    # -- converging
+
+    async def _run(self) -> None:
+        while not self.is_removed:
+            self._is_due, before = False, self.error
+            try:
+                await self._converge()
+                self.error = ""
+            except CancelledError:
+                raise
+            except Exception as error:  # failover must outlast any fault
+                self.error = error.message if isinstance(error, OodError) else repr(error)
+                if self.error != before:
+                    self.log.warn("standby of {app}: {error}", app=self.app, error=self.error)
+            await self._changes.until(lambda: self._is_due, self._clock.seconds() + CHECK_SECONDS)
+
+    async def _converge(self) -> None:
+        records = self._records
+        if not self._has_lease:
+            self._step_down()
+        if not records.known:
+            return
+        if records.is_forgotten(self.standby):
+            await self._await_removal()
+            return
+        self._save(records.by_app[self.app])
+        if self.standby.pinned == self.me and not self._is_commanded():  # it failed, or ood did
+            await publish_removal(records, self.standby, Removal(self.me))
+            return
+        await self.patroni.set_up(records.values.key(PATRONI).decode())
+        self._gateway.listen(self._deps.reactor)
+        self.patroni.process.start()
+        if self.standby.login is not None and not self.standby.pinned:
+            self._databases.keep_copy(self.app, self.standby.login)
+        if self._has_lease:
+            await self._lead()
+        elif records.leader(self.standby) == self.peer:
+            await self._follow()
+
+    def _save(self, standby: Standby) -> None:
+        path = self._directory / RECORD_FILE
+        if standby != self.standby or not path.exists():
+            self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            replace_file(path, msgspec.json.encode(CopyRecord(self.me, standby)))
+            sync_directory(self._directory.parent)
+            self.standby = standby
+
+    async def _lead(self) -> None:
+        if self._role is not Role.LEADER:
+            self._role = Role.NONE
+            await self._cluster.catch_up()
+            for replica in self.replicas:
+                await replica.lead()
+            while self._has_lease and not await self.patroni.is_primary():
+                await deferLater(self._clock, PROMOTION_POLL_SECONDS)
+            if not self._has_lease:
+                return
+            await self._announce()
+            self._role, self._is_serving, self._is_only_copy = Role.LEADER, True, False
+            self._deps.apps.reconverge()
+            self.log.info("{app} leads on this server", app=self.app)
+        await self._place()
+        term = self._records.patroni_key(self.standby, "leader").mod_revision
+        report = LagReport(term, self._lag())
+        if self.leads and report != self._records.lags.get(self.standby.id):
+            await self._cluster.shared.put({LAGS + self.standby.id: msgspec.json.encode(report)})
+
+    def _lag(self) -> str:
+        for login in self._databases.stored(self.app):
+            if not login.external and login.engine not in self.standby.engines:
+                return f"its {login.engine} database is newer than the standby, and isn't copied"
+        return next(filter(None, (replica.lag() for replica in self.replicas)), "")
+
+    async def _announce(self) -> None:
+        assert self._databases.others is not None
+        for login in self._databases.stored(self.app):
+            await self._databases.others.announce(self.app, login.engine)
+
+    async def _place(self) -> None:
+        """Make this member the app's, which also brings its jobs, backups and commands here."""
+        await self._announce()
+        if not self._is_placed:
+            machines = (self._cluster.members.me,)
+            await self._deps.store.update(
+                lambda document: with_app_values(document, self.app, machines=machines)
+            )
+
+    async def _follow(self) -> None:
+        """Follow the peer, and start over if PostgreSQL can't catch up with it."""
+        records, now = self._records, self._clock.seconds()
+        state = records.patroni_key(self.standby, f"members/{self.me}").value
+        is_new = self._role is not Role.FOLLOWER
+        if is_new:
+            for replica in self.replicas:
+                await replica.follow()
+            self._role = Role.FOLLOWER
+        if (
+            is_new
+            or records.synchronous(self.standby) == self.me
+            or _position(state) > self._position
+        ):
+            self._position, self._progressed = _position(state), now
+        elif now - self._progressed > LEFT_BEHIND_SECONDS:
+            self._progressed = now
+            if self._cluster.shared.quorum and await self.patroni.is_left_behind():
+                self.log.warn("copying the database of {app} anew", app=self.app)
+                await self.patroni.discard_data()
+
+    # -- the end
+
+    async def _await_removal(self) -> None:
+        """Keep Patroni stopped until it is decided which copy stays; then carry that out."""
+        key = REMOVALS + self.standby.id
+        found = (await self._cluster.shared.read(key)).get(key)
+        removal = None if found is None else msgspec.json.decode(found, type=Removal)  # noqa: TID251 - ood's own
+        is_kept = removal is not None and removal.keeper == self.me
+        self._is_only_copy = is_kept and self.may_run
+        self.resign()
+        await self.patroni.process.end()
+        if removal is None:
+            return
+        if is_kept and not self._is_only_copy:
+            for replica in self.replicas:
+                await replica.lead()
+        await self._close()
+        for replica in self.replicas:
+            await replica.dissolve(keep=is_kept or removal.forced)
+        await self._release_databases(removal)
+        if is_kept:
+            await self._place()
+        keys = Delete(self._prefix, prefix_end(self._prefix))
+        await self._records.values.client.forward("/v3/kv/deleterange", keys, idempotent=True)
+        await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
+        self.is_removed = True
+        self._deps.apps.reconverge()
+        self._deps.database_mover.converge(self._deps.store.document)
+
+    async def _release_databases(self, removal: Removal) -> None:
+        databases, instance = self._databases, self.standby.instance
+        if removal.keeper != self.me:
+            for login in databases.stored(self.app):
+                if login.external:
+                    continue
+                if removal.forced:
+                    name = databases.set_aside(self.app, login.engine)
+                    self.log.warn("a database of {app} is kept as {name}", app=self.app, name=name)
+                else:
+                    databases.abandon(self.app, login)
+        stored = (login for name in databases.names() for login in databases.stored(name))
+        if kept := [login for login in stored if login.instance == instance]:
+            await self.patroni.detach()
+            databases.engine_of(kept[0]).start(kept)
+        else:
+            await databases.registry.remove_instance("postgres", instance)
+        await databases.clean_up()
+
+
+class _MemberKey(msgspec.Struct):
+    xlog_location: int = 0
+
+
+def _position(member_key: bytes) -> int:
+    """Return how much WAL a member has, according to Patroni; 0 if that is unknown."""
+    with suppress(msgspec.MsgspecError):
+        return msgspec.json.decode(member_key, type=_MemberKey).xlog_location  # noqa: TID251 - the gateway bounds it
+    return 0

@@ -1,0 +1,152 @@
+"""What a standby requires of an app and of its two servers."""
+
+from __future__ import annotations
+
+import os
+import platform
+import shutil
+from collections.abc import Collection, Iterator
+from shlex import join, quote
+
+import msgspec
+from twisted.internet.threads import deferToThread
+
+from ood.cluster.features.databases import is_on_loopback
+from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.standby.patroni import PROGRAM
+from ood.common.apt import PATIENT, QUIET
+from ood.common.programs import run_program
+from ood.common.system import OUTSIDE_UNIT, SYSTEM_PATH
+from ood.databases.postgres.server import PROGRAMS
+from ood.databases.redis.engine import program_path
+from ood.errors import ConflictError, NotFoundError
+from ood.model.cluster.standbys import PORTS, VOTERS_MIN
+from ood.net.listen import port_is_free
+from ood.snapshots.inventory import app_trees
+from ood.snapshots.loss_detection.sqlite_files import find_databases
+from ood.system.accounts import find_account
+from ood.system.users.usernames import PREFIX as OWN_USERS
+
+ENGINES = ("postgres", "redis")
+
+
+class ServerNeeds(msgspec.Struct, frozen=True):
+    """What both servers must have.
+
+    :ivar system: see :func:`system_name`.
+    :ivar postgres: the major version.
+    :ivar redis: the name of its program and package; empty if the app has no Redis.
+    """
+
+    app: str
+    system: str
+    postgres: str
+    redis: str
+
+
+def system_name() -> str:
+    """Return the release and architecture, which determine PostgreSQL's sort order and format."""
+    release = platform.freedesktop_os_release()
+    version = release.get("VERSION_ID") or release.get("VERSION_CODENAME", "")
+    return f"{release['NAME']} {version} ({platform.machine()})"
+
+
+def server_needs(app: str, postgres: str, engines: Collection[str]) -> ServerNeeds:
+    """Return the needs of an app that runs on this server."""
+    redis = os.path.basename(program_path("server")) if "redis" in engines else ""
+    return ServerNeeds(app, system_name(), postgres, redis)
+
+
+def _refusal(app: str, reason: str, hint: str = "see: ood help failover") -> ConflictError:
+    return ConflictError(f"{app} can't have a standby: {reason}", hint)
+
+
+def check_cluster(cluster: ClusterContext, app: str, peer: str) -> None:
+    """Check that the cluster could fail over to ``peer``."""
+    members, machines = cluster.members, cluster.members.machines
+    if peer not in machines:
+        raise NotFoundError(f"there is no server {peer} in this cluster", "see: ood cluster")
+    if len(machines) < VOTERS_MIN:
+        reason = f"failover needs {VOTERS_MIN} voters, and the cluster has {len(machines)}"
+        raise _refusal(app, reason, "add a server or a witness: ood cluster invite")
+    if peer == members.me:
+        raise _refusal(app, f"it runs on {peer} itself", "name another server")
+    if machines[peer].witness:
+        raise _refusal(app, f"{peer} is a witness, which stores no data", "name another server")
+    if peer not in members.answering:
+        raise _refusal(app, f"{peer} doesn't respond", "see: ood cluster")
+    if len({machine.version for machine in machines.values()}) > 1:
+        raise _refusal(app, "the members run different versions of ood", "see: ood cluster")
+
+
+async def check_app(deps: FeatureDependencies, name: str, me: str) -> None:
+    """Check that all of an app's data can be copied, and that all its writers can be fenced."""
+    apps, app = deps.store.document.apps, deps.store.document.app(name)
+    if not app.is_program or app.release is None or app.clone_of:
+        raise _refusal(name, "only deployed programs that aren't clones are covered")
+    sharers = [other for other in apps if apps[other].user == app.user]
+    if not (app.user or "").startswith(OWN_USERS) or sharers != [name]:
+        raise _refusal(name, "it needs a system user of its own, which ood has created")
+    trees, account = app_trees(deps.home.apps, name, app), find_account(app.user, app.group)
+    for path in await deferToThread(find_databases, [*trees.values()], account):
+        raise _refusal(name, f"SQLite can't be copied while it is in use ({path})")
+    _check_databases(deps, name)
+    if app.machines != (me,):
+        pin = f"run it beside its database: ood config -a {quote(name)} -s machines {quote(me)}"
+        raise _refusal(name, "it runs on several servers", pin)
+    for path in deps.archives.mounts(name):
+        raise _refusal(name, f"{path} is a mount point, which isn't copied")
+    for other, shared in (await deps.archives.apps_sharing_data(name)).items():
+        raise _refusal(name, f"it shares {shared} with {other}")
+
+
+def _check_databases(deps: FeatureDependencies, app: str) -> None:
+    databases = deps.databases
+    for remote in databases.remote(app):
+        if is_on_loopback(remote.login):
+            raise _refusal(app, f"it has a database on {remote.machine}")
+    local = [*filter(is_on_loopback, databases.of(app))]
+    for login in local:
+        title = databases.engine(login.engine).title
+        if login.engine not in ENGINES:
+            raise _refusal(app, f"{title} isn't covered, only PostgreSQL and Redis")
+        if login.external:
+            raise _refusal(app, f"ood doesn't manage its {title} database")
+    if all(login.engine != "postgres" for login in local):
+        reason = "it has no PostgreSQL database on its server, whose leader it would follow"
+        raise _refusal(app, reason, f"add one: ood database add {quote(app)} postgres")
+
+
+async def prepare_server(needs: ServerNeeds, me: str) -> list[int]:
+    """Install what this server lacks; return the ports that a new standby could have here."""
+    if os.geteuid() != 0:
+        raise _refusal(needs.app, f"ood doesn't run as root on {me}")
+    if needs.system != system_name():
+        raise _refusal(needs.app, f"it runs on {needs.system}, but {me} has {system_name()}")
+    if missing := [*_missing_packages(needs)]:
+        await deferToThread(_install, missing, me)
+    return [port for port in PORTS if all(map(port_is_free, range(port, port + PORTS.step)))]
+
+
+def _missing_packages(needs: ServerNeeds) -> Iterator[str]:
+    if not any(PROGRAMS.glob("*/bin/postgres")):
+        yield "postgresql"
+    if not (PROGRAMS / needs.postgres / "bin/postgres").exists():
+        yield f"postgresql-{needs.postgres}"
+    if not os.path.exists(PROGRAM):
+        yield from ("patroni", "python3-etcd")
+    for name in filter(None, ("rsync", needs.redis)):
+        if shutil.which(name, path=SYSTEM_PATH) is None:
+            yield name
+
+
+def _install(packages: list[str], me: str) -> None:
+    """Install packages, which the service's own unit may not do; blocks."""
+    outside = () if os.access("/usr", os.W_OK) else OUTSIDE_UNIT
+    apt = (*outside, "env", *(f"{name}={value}" for name, value in QUIET.items()), "apt-get")
+    install = ("install", "-y", "--no-install-recommends", *packages)
+    if run_program((*apt, *install)).returncode:  # the lists of packages may be old
+        run_program((*apt, "update"))
+        if run_program((*apt, *install, *PATIENT)).returncode:
+            reason = f"can't install {', '.join(packages)} on {me}"
+            raise ConflictError(reason, f"run there: sudo apt-get {join(install)}")
