@@ -48,6 +48,7 @@ nav:
           - guides/access.md
           - guides/remote.md
           - guides/clusters.md
+          - guides/failover.md
       - Upgrades and security:
           - guides/upgrading.md
           - guides/system-upgrade.md
@@ -79,6 +80,7 @@ nav:
           - reference/upstreams.md
           - reference/balancer.md
           - reference/cluster.md
+          - reference/standby.md
       - Databases and backups:
           - reference/data.md
           - reference/databases.md

@@ -19,7 +19,8 @@ from ood.cluster.standby.decisions import Removal, publish_removal
 from ood.cluster.standby.gateway import EtcdGateway
 from ood.cluster.standby.guard import kill_app
 from ood.cluster.standby.patroni import Patroni
-from ood.cluster.standby.replica import ReplicaContext, make_replicas
+from ood.cluster.standby.replica import ReplicaContext
+from ood.cluster.standby.replicas import make_replicas
 from ood.cluster.standby.requests import Delete
 from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
 from ood.common.atomic import replace_file, sync_directory

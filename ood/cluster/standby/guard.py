@@ -47,13 +47,14 @@ def kill_app(user: str) -> None:
 def _spawn(user: str, command: list[str]) -> int:
     account, prctl = pwd.getpwnam(user), ctypes.CDLL(None).prctl
     prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)  # PostgreSQL detaches itself from Patroni
-    if child := os.fork():
-        return child
-    os.setgroups([])
-    os.setgid(account.pw_gid)
-    os.setuid(account.pw_uid)
-    prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
-    os.execv(command[0], command)  # noqa: S606 - no shell
+    child = os.fork()
+    if not child:
+        os.setgroups([])
+        os.setgid(account.pw_gid)
+        os.setuid(account.pw_uid)
+        prctl(PR_SET_PDEATHSIG, signal.SIGTERM, 0, 0, 0)
+        os.execv(command[0], command)  # noqa: S606 - no shell
+    return child
 
 
 def _watch(path: str, patroni: int) -> str:
