@@ -35,6 +35,7 @@ from tests import FOR_REGISTRY
 from tests.support.apps import SOURCES
 from tests.support.crawler import BROWSER, GPTBOT, PATIENCE_SECONDS, Clients, Run, Visit
 from tests.support.http import Client
+from tests.support.ood import wait_until
 
 PATHS = {"loop": "/render", "pool": "/query", "next": "/products"}
 """The expensive page of each case: a busy event loop, an exhausted pool, and Next.js."""
@@ -143,13 +144,16 @@ def p95(visits: Sequence[Visit]) -> str:
 def flood(crawler: Clients, seconds: float, peak: float) -> list[str]:
     """Run the crawler beside people, and return the measured columns."""
     browsers = replace(crawler, rate=PEOPLE_PER_SECOND, agent=BROWSER, network="198.19")
-    with browsers.running() as people, crawler.running() as crawling:
-        time.sleep(seconds)
-        crawling.stop()
-        ended = time.monotonic()
-        recovered = recovery(people, ended)
-        people.stop()
-    began = min(visit.sent for visit in crawling.visits())
+    with browsers.running() as people:
+        wait_until(people.visits, "people have begun")
+        with crawler.running() as crawling:
+            wait_until(crawling.visits, "the crawler has begun")
+            began = min(visit.sent for visit in crawling.visits())
+            time.sleep(max(began + seconds - time.monotonic(), 0))
+            crawling.stop()
+            ended = time.monotonic()
+            recovered = recovery(people, ended)
+            people.stop()
     during = [visit for visit in people.visits() if began <= visit.sent < ended]
     responses = sum(
         visit.status == 200 and visit.sent + visit.seconds <= ended
