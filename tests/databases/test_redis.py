@@ -99,6 +99,17 @@ class RedisTests(TestCase):
             self.assertEqual(await redis_cli(engine, login, "INCR count"), [str(steps + 1)])
         self.assertGreater(steps, 2)
 
+    async def test_bytes_after_a_dump_are_not_taken_for_commands(self):
+        engine, login, directory = await self.site("SET state dumped")
+        home, dump = self.servers / str(login.port), directory / engine.file
+        await engine.end()
+        downgrade(home)
+        (home / DATA / DATA_FILE).write_bytes(dump.read_bytes())
+        self.assertEqual(await engine.counts(login), {"db0": 1})
+        dump.write_bytes(dump.read_bytes() + b"*1\r\n$8\r\nFLUSHALL\r\n")
+        await engine.load(login, directory)
+        self.assertEqual(await engine.counts(login), {"db0": 1})
+
     async def test_new_password_keeps_the_keys_of_a_server_that_an_earlier_ood_started(self):
         engine, login, _ = await self.site("SET state dumped")
         await engine.end()

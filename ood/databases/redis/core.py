@@ -88,7 +88,7 @@ def server_configuration(login: Login) -> str:
 
 
 def trial_configuration(login: Login, directory: str, file: str) -> str:
-    """Return the ``redis.conf`` of a temporary server that checks a dump and never saves.
+    """Return the ``redis.conf`` of a temporary server that checks a dump.
 
     :param file: the name of the dump in ``directory``.
     """

@@ -318,9 +318,12 @@ class RedisEngine:
 
     async def save_as(self, login: Login, path: Path) -> None:
         """Dump a replica, which refuses the usual way while it has no link."""
-        if await self._query(login, "SAVE") != ["OK"]:
-            raise DatabaseError("Redis can't save its data", "is the disk full?")
+        await self._save(login)
         await deferToThread(files.copy_snapshot, self._server_directory(login), path)
+
+    async def _save(self, login: Login) -> None:
+        if await self._query(login, "SAVE", COUNT_SECONDS) != ["OK"]:
+            raise DatabaseError("Redis can't save its data", "is the disk full?")
 
     # -- loading
 
@@ -338,6 +341,8 @@ class RedisEngine:
         async with self._trial_copy(login, directory) as copy:
             async with self._serving(copy) as trial:
                 filled = [found[1] for found in await self._keyspace(trial)]
+                copy.unlink()
+                await self._save(trial)  # without trailing bytes, which would count as commands
             copy.replace(server_directory / STAGED)
         sync_directory(server_directory)
         if not filled or f"db{login.database}" in filled:
@@ -349,8 +354,8 @@ class RedisEngine:
 
     async def unstage(self, login: Login) -> None:
         if not login.external:
-            for name in (TRIAL, STAGED):
-                (self._server_directory(login) / name).unlink(missing_ok=True)
+            shutil.rmtree(self._server_directory(login) / TRIAL, ignore_errors=True)
+            (self._server_directory(login) / STAGED).unlink(missing_ok=True)
 
     async def switch(self, login: Login, *, keep_old: bool) -> str:
         """Restart an app's server with the staged dump."""
@@ -390,22 +395,24 @@ class RedisEngine:
                 "a dump can't be loaded into an external Redis server",
                 "copy the file to its server, and start it there",
             )
-        copy, interrupt = self._server_directory(login) / TRIAL, Event()
-        if not copy.with_name(CONFIGURATION).exists():
+        trial, interrupt = self._server_directory(login) / TRIAL, Event()
+        if not trial.with_name(CONFIGURATION).exists():
             raise DatabaseError(f"there is no server for port {login.port}")
-        copy.unlink(missing_ok=True)
+        copy = trial / DATA / DATA_FILE
         try:
+            create_server_directory(trial, self._user())
             await deferToThread(
-                files.copy_dump, directory / self.file, copy, self._user(), interrupt
+                files.copy_dump, directory / self.file, trial / DATA_FILE, self._user(), interrupt
             )
+            (trial / DATA_FILE).rename(copy)
             yield copy
         finally:
             interrupt.set()
-            copy.unlink(missing_ok=True)
+            shutil.rmtree(trial, ignore_errors=True)
 
     @asynccontextmanager
     async def _serving(self, dump: Path) -> AsyncIterator[Login]:
-        """Run a server that has read a dump and never writes; it ends with the block, or with ood.
+        """Run a server that has read a dump; it ends with the block, or with ood.
 
         :raises DatabaseError: it can't read the dump.
         """

@@ -8,6 +8,7 @@ moves it into its own directory.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from contextlib import suppress
 from pathlib import Path
@@ -28,14 +29,16 @@ DATA_FILE = "dump.rdb"
 """The snapshot, which the server writes every few minutes and when it stops."""
 AOF_FILE, AOF_DIRECTORY = "appendonly.aof", "appendonlydir"
 """The append-only file of Redis 6, and the directory with its parts since Redis 7."""
-TRIAL, STAGED = "trial.rdb", "staged.rdb"
-"""A dump that a second server is reading, and one that it has read completely."""
+TRIAL, STAGED = "trial", "staged.rdb"
+"""The directory of a second server that reads a dump, and the dump as it has saved it."""
 NEXT = "next.rdb"
 """A dump that replaces the server's data at its next start."""
 BEFORE = "before.rdb"
 """The previous data, as an older ood left it if it was killed during a load."""
 REPLACED = "replaced-{}"
 """Previous data that no dump has, by the time of the load that replaced it."""
+END_MARK_BYTES = 40
+"""Hexadecimal digits that redis-cli leaves after a dump, whose own end is never such text."""
 BLOCK_BYTES = 1 << 16
 """Size of each read in the search for the end of the data."""
 
@@ -61,6 +64,7 @@ def prepare_start(directory: Path, user: struct_passwd | None) -> None:
         sync_directory(directory)
         write_configuration(directory, f"{configuration}\n{APPEND_ONLY}\n", user)
     if os.path.lexists(dump):
+        _trim_end_mark(dump)
         with suppress(FileNotFoundError):
             shutil.rmtree(data / AOF_DIRECTORY)
         for name in (AOF_FILE, DATA_FILE):
@@ -74,6 +78,15 @@ def prepare_start(directory: Path, user: struct_passwd | None) -> None:
             with tree.opened(f"{AOF_DIRECTORY}/{commands.name}") as file:
                 if file is not None and os.fstat(file).st_uid == tree.top_status().st_uid:
                     _trim_zeros(file)
+
+
+def _trim_end_mark(dump: Path) -> None:
+    """Remove redis-cli's mark from a dump that an earlier ood has loaded as it was."""
+    with open(os.open(dump, os.O_RDWR | os.O_NOFOLLOW | os.O_CLOEXEC), "r+b") as file:
+        end = file.seek(max(os.fstat(file.fileno()).st_size - END_MARK_BYTES, 0))
+        if re.fullmatch(rb"[0-9a-f]+", file.read()):
+            file.truncate(end)
+            os.fsync(file.fileno())
 
 
 def _trim_zeros(file: int) -> None:

@@ -21,6 +21,10 @@ FAILOVER_SECONDS_MAX, SWITCH_SECONDS_MAX = 30, 5
 """The manual's promises: the time without orders after a failure, and during a planned switch."""
 LOST_SECONDS_MAX = 30
 """Likewise, the span of the uploads and sessions that a failover may lose."""
+REPACK = """cd /srv; dpkg-deb -R ood.deb package
+    touch package/opt/ood/lib/python*/site-packages/ood/version.py
+    dpkg-deb -Znone -b package ood.deb; rm -r package"""
+"""Makes a package that ood takes for a newer one."""
 
 
 def report(line: str) -> None:
@@ -201,9 +205,12 @@ class Scenario:
         self.leader.run(f"ood delete {CLONE} --purge --yes")
 
     def upgrade_ood(self) -> None:
+        for host in self.hosts:
+            host.run(REPACK)
         with self.visited("upgrade of ood", SWITCH_SECONDS_MAX):
             for host in self.hosts:
-                host.run("dpkg -i /srv/ood.deb")
+                output = host.run("dpkg -i /srv/ood.deb")
+                assert "upgraded" in output.lower(), output
                 self.wait_until_in_sync()
         self.switch()
 
