@@ -222,6 +222,10 @@ class Backups(TaskService):
     def is_busy(self) -> bool:
         return self._progress is not None
 
+    @property
+    def is_saving_extras(self) -> bool:
+        return self._extras.is_saving
+
     def status(self) -> BackupStatus:
         record, repository, installed = (
             self._record_with_extras(),

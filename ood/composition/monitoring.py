@@ -70,7 +70,13 @@ class MonitoringSubsystem:
             in_thread=deferToThread,
         )
         servers.is_disk_full = self._disks.is_full
-        self._processors = CpuProbe(clock, programs, problems, subsystems.is_working)
+        self._processors = CpuProbe(
+            clock,
+            programs,
+            problems,
+            # A backup every five minutes would hide a lasting overload.
+            lambda: subsystems.is_working() and not subsystems.backups.is_saving_extras,
+        )
         self.sources: dict[str, ProblemSource] = {
             "the sites' responses": HttpErrorProbe(
                 clock,

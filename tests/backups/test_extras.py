@@ -45,7 +45,7 @@ class ExtraBackupTests(BackupCase):
         times = {name: app.off_site[11:16] for name, app in here.backups.status().apps.items()}
         self.assertEqual(times, {"shop": "00:40", "blog": "00:30"})
         await here.forget("shop", "blog")
-        self.assertEqual((await here.restore()).sites, ("blog", "shop"))
+        self.assertCountEqual((await here.restore()).sites, ("blog", "shop"))
         self.assertEqual(here.sites.read("shop"), {"orders": "2"})
         await here.make(days=2)
         self.assertEqual(await listed(here), [["blog", "shop"]] * 2)

@@ -75,7 +75,7 @@ def show_app_details(
     :param problems: problems that are printed separately, and so not repeated as warnings.
     """
     output.sentence(one_line_status(app))
-    usage = storage_details(storage, wall_time()) if storage else ()
+    usage = storage_details(storage, wall_time(), app.get("standby")) if storage else ()
     for label, text in (*app_details(app), *usage):
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)
     if app["workers"]:
@@ -180,7 +180,7 @@ async def _show_several(
             for line in restore_advice(session.invocation.home_path):
                 output.advise(line)
         if backups is not None:
-            _show_backups(output, backups, problems)
+            _show_backups(output, backups, apps, problems)
         show_problems(output, problems)
     unreachable = [member["name"] for member in answer.get("machines", ()) if not member["answers"]]
     if _is_degraded(apps, unreachable, problems) or (
@@ -225,13 +225,16 @@ async def _backups(session: CommandContext) -> responses.BackupStatus | None:
 
 
 def _show_backups(
-    output: Output, backups: responses.BackupStatus, problems: Sequence[responses.Problem]
+    output: Output,
+    backups: responses.BackupStatus,
+    apps: Sequence[responses.AppStatus],
+    problems: Sequence[responses.Problem],
 ) -> None:
     """Show the backups' state; programs that parse the table only get it if they were set up."""
     if (output.terminal or backups["wanted"]) and not has_backup_problem(problems):
         output.sentence(backup_sentence(backups, wall_time()))
     if output.terminal or backups["wanted"]:
-        for line in loss_lines(backups, wall_time()):
+        for line in loss_lines(backups, wall_time(), apps):
             output.sentence(line)
     if backups["running"] and (output.terminal or backups["wanted"]):
         output.sentence(f"Backup task in progress: {backups['running']}")

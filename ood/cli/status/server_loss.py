@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 
 from ood.cli.connection import responses
@@ -14,6 +14,7 @@ NIGHTLY_REASONS = {
     "delays": ", because a backup has delayed requests",
     "unmeasured": ", until a backup has been timed",
 }
+STANDBY_LOSS = "no rows; up to 30s of other changes"
 NAMED_INTERVALS = {"1h": "hourly", "1d": "nightly"}
 
 
@@ -22,8 +23,12 @@ def describe_loss(off_site: str | None, now: datetime) -> str:
     return f"the last {format_age(off_site, now)} of changes" if off_site else "all data"
 
 
-def loss_with_interval(backup: responses.AppBackup, now: datetime) -> str:
+def loss_with_interval(
+    backup: responses.AppBackup, now: datetime, standby: responses.StandbyStatus | None
+) -> str:
     """Describe what an app would lose, and why; empty if the service is too old to tell."""
+    if standby and standby["inSync"]:
+        return f"{STANDBY_LOSS} (standby on {standby['standby']})"
     if not (milliseconds := backup.get("intervalMs")):
         return ""
     loss = describe_loss(backup.get("offSite"), now)
@@ -34,13 +39,16 @@ def loss_with_interval(backup: responses.AppBackup, now: datetime) -> str:
     return f"{loss} (backed up {NAMED_INTERVALS.get(length, f'every {length}')}{reason})"
 
 
-def loss_lines(status: responses.BackupStatus, now: datetime) -> Iterator[str]:
+def loss_lines(
+    status: responses.BackupStatus, now: datetime, statuses: Sequence[responses.AppStatus] = ()
+) -> Iterator[str]:
     """Yield what losing the server would cost; apps with the same loss share a line."""
     apps: dict[str, list[str]] = {}
+    standbys = {app["name"]: app.get("standby") for app in statuses}
     for name, backup in sorted(status.get("apps", {}).items()):
-        if loss := loss_with_interval(backup, now):
+        if loss := loss_with_interval(backup, now, standbys.get(name)):
             apps.setdefault(loss, []).append(name)
-    if excluded := status.get("excluded"):
+    if excluded := [name for name in status.get("excluded", ()) if not standbys.get(name)]:
         apps["all data (backups is false)"] = sorted(excluded)
     if apps:
         yield "Losing this server now would cost:"

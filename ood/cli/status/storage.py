@@ -31,7 +31,9 @@ async def ask_storage(session: CommandContext, app: str) -> responses.AppStorage
     return None
 
 
-def storage_details(storage: responses.AppStorage, now: datetime) -> Iterator[tuple[str, str]]:
+def storage_details(
+    storage: responses.AppStorage, now: datetime, standby: responses.StandbyStatus | None = None
+) -> Iterator[tuple[str, str]]:
     """Yield ``(label, text)`` rows about an app's last backup and disk usage."""
     if backup := storage["backup"]:
         good = backup["good"]
@@ -41,7 +43,7 @@ def storage_details(storage: responses.AppStorage, now: datetime) -> Iterator[tu
             else "none yet"
         )
         yield "backup", text + BACKUP_NOTES.get(backup["state"], "")
-        if loss := loss_with_interval(backup, now):
+        if loss := loss_with_interval(backup, now, standby):
             yield "at risk", f"losing its server would cost {loss}"
     yield "disk", "; ".join(filter(None, (_total(storage, now), storage["error"])))
     for use in storage["uses"]:

@@ -5,10 +5,11 @@ import { followSteps, request } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime } from "./format.js";
 import { reloadOn } from "./live.js";
+import { serverLoss } from "./storage.js";
 import { badge, button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
 
 const DESCRIPTIONS = {
-  good: "Backups run every night.",
+  good: "Backups run every night, and at each app's interval.",
   waiting: "The first backup hasn't run yet.",
   none: "Backups can't run, because restic is not installed. On the server, run: sudo ood backup",
   off: "Backups are off.",
@@ -28,6 +29,8 @@ const facts = (status) => [
   ["Last restore test", status.checked && dateTime(status.checked)],
   ["Next", status.next && dateTime(status.next)],
   ["Repository", `${status.place}${status.sameMachine ? " (lost if this server fails)" : ""}${status.appendOnly ? " (append-only)" : ""}`],
+  ...Object.entries(status.apps ?? {}).map(([name, backup]) => [`Losing this server costs ${name}`, serverLoss(name, backup)]),
+  ...(status.excluded ?? []).map((name) => [`Losing this server costs ${name}`, serverLoss(name, {}) || "all data (backups is false)"]),
 ].filter(([, value]) => value);
 
 const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${what}${hint ? ` (${hint})` : ""}`;
@@ -138,7 +141,7 @@ export async function backupsView(root) {
       show(gapList, gaps.length);
       if (status.running && !backUp.disabled) text(running, `${status.running} …`);
       factList.replaceChildren(...facts(status).map(([name, value]) => h("div", h("dt", name), h("dd", value))));
-      const { backups } = status.tried ? await request("GET", "/backups/saved") : { backups: [] };
+      const { backups } = status.tried || Object.values(status.apps ?? {}).some(({ good }) => good) ? await request("GET", "/backups/saved") : { backups: [] };
       table.update(backups);
       show(none, !backups.length);
       show(test, backups.length);

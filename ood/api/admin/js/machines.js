@@ -4,6 +4,7 @@ import { request } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime, number, percent } from "./format.js";
 import { apps, cluster } from "./live.js";
+import { STANDBY_LOSS } from "./storage.js";
 import { button, customCell, dialog, empty, field, grid, heading, showError, stateCell, textInput, toast } from "./ui.js";
 
 /** Add totals over the workers of all apps to a machine. */
@@ -93,7 +94,7 @@ function outageText({ outage, standby }) {
 
 function lossText({ outage, known, machine, databases, files, offSite }) {
   const data = [...databases, ...(files.length ? ["files"] : [])].join(", ");
-  if (outage === "failover") return "no rows; up to 30s of other changes";
+  if (outage === "failover") return STANDBY_LOSS;
   if (!known) return `unknown: no report from ${machine}`;
   return data ? `${offSite ? `changes since ${dateTime(offSite)}` : "all data"} (${data})` : "nothing";
 }

@@ -3,7 +3,7 @@
 import { appPath, rights } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { ago, bytes, dateTime } from "./format.js";
-import { polled } from "./live.js";
+import { apps, polled } from "./live.js";
 import { grid } from "./ui.js";
 
 /** ood answers from its cache, so asking is cheap. */
@@ -11,10 +11,13 @@ const RELOAD_MS = 5000;
 const KINDS = { data: "Data", directory: "App directory", databases: "Databases", releases: "Releases", snapshots: "Snapshots", caches: "Build caches", logs: "Logs" };
 const BACKUP_NOTES = { failed: "; the last attempt failed", late: "; the next one is overdue", off: "; backups are off" };
 const NIGHTLY_REASONS = { slow: ", because a backup takes too long to run hourly", delays: ", because a backup has delayed requests", unmeasured: ", until a backup has been timed" };
+export const STANDBY_LOSS = "no rows; up to 30s of other changes";
 const NAMED_INTERVALS = { 3600000: "hourly", 86400000: "nightly" };
 
 /** What an app would lose with its server; empty if that server's ood is too old to tell. */
-export function serverLoss({ offSite, intervalMs, intervalReason }) {
+export function serverLoss(name, { offSite, intervalMs, intervalReason }) {
+  const standby = apps.get(name)?.standby;
+  if (standby?.inSync) return `${STANDBY_LOSS} (standby on ${standby.standby})`;
   if (!intervalMs) return "";
   if (!offSite) return "all data (no off-site backup)";
   const interval = NAMED_INTERVALS[intervalMs] ?? `every ${Math.round(intervalMs / 60000)} min`;
@@ -44,7 +47,7 @@ export function storageView(name) {
       const backup = source?.get()?.backup;
       return backup && (backup.good ? `${dateTime(backup.good)}, ${ago(backup.good)}` : "none yet") + (BACKUP_NOTES[backup.state] ?? "");
     },
-    serverLoss: () => serverLoss(source?.get()?.backup ?? {}),
+    serverLoss: () => serverLoss(name, source?.get()?.backup ?? {}),
     draw() {
       const storage = source?.get();
       show(node, storage);
