@@ -381,6 +381,12 @@ class ReleaseTree:
             declared={*self.handover.declared},
         )
 
+    @property
+    def scattered_files(self) -> tuple[str, ...]:
+        """The regular files that the app has written outside its persistent paths."""
+        files = (path for path in self.changes.along if not path.endswith("/"))
+        return tuple(path for path in files if not is_link(self.files[path]))
+
     def _unchanged(self) -> Files:
         """Return the versions at which shipped files count as unchanged; content decides."""
         handover, versions = self.handover, dict(self.shipped)
@@ -537,7 +543,7 @@ def created_paths(home: Path, app: App) -> list[str]:
     """Return the data that an app has added to its release; directories end with a slash."""
     with AppFiles.of(home, app) as app_files:
         release = app_files.current(app)
-        paths = (path.rstrip("/") for path in release.changes.persistent)
+        paths = (*release.changes.persistent, *release.scattered_files)
         return sorted(
             f"{path}/" if release.tree.is_directory(path) else path
             for path in paths

@@ -37,7 +37,10 @@ def find_written_paths(home: Path, app: App) -> WrittenPaths:
         }
         keys = (release.key(path) for path in release.changes.persistent)
         covered = {BESIDE, *(path.rstrip("/") for path in app.shared)}
-        return WrittenPaths(tuple(sorted({key for key in keys if not is_below(key, covered)})))
+        return WrittenPaths(
+            tuple(sorted({key for key in keys if not is_below(key, covered)})),
+            scattered=release.scattered_files,
+        )
 
 
 def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:

@@ -257,9 +257,10 @@ class RelocationChecker(BackgroundService):
         kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
         if app.release is not None:
             kept += await deferToThread(_filled_persistent, self._apps / name, app.release)
-        is_done = kept or app.release is None
-        found = sorted({*kept}) if is_done else [*(await self._data.written(name, app)).persistent]
-        return _printable(found)
+        if kept or app.release is None:
+            return _printable(sorted({*kept}))
+        written = await self._data.written(name, app)
+        return _printable(written.persistent or written.scattered)
 
     def _search_again(self) -> None:
         for name, paths in (self._reported or {}).items():

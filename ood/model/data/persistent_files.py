@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 FileVersion = tuple[int, int]
 """Modification time in ns, and size. A link has a negative checksum of its target as its size."""
@@ -37,6 +37,8 @@ class WrittenPaths:
     """The paths that an app has written in its release, which must survive deployments.
 
     :ivar persistent: paths to add to the setting ``shared``.
+    :ivar scattered: other written files, such as many uploads among the project's own images.
     """
 
     persistent: tuple[str, ...] = ()
+    scattered: tuple[str, ...] = field(default=(), compare=False, kw_only=True)

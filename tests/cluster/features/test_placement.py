@@ -140,7 +140,7 @@ class PlacementTests(AppsCase):
         await self.shop(one)
         check = one.controller.machines.check_restored_files
         await check("shop", "b")
-        one.data.wrote = WrittenPaths(persistent=("uploads",))
+        one.data.wrote = WrittenPaths(scattered=("images/1.png",))
         await check("shop", "a")
         with self.assertRaises(DataLossRiskError):
             await check("shop", "b")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sqlite3
 import subprocess
+from contextlib import closing
 
-from tests.integration.cluster.case import ClusterCase
-from tests.support.databases import NO_POSTGRES, NO_REDIS
+from tests.integration.cluster.case import SITE, ClusterCase
+from tests.support.databases import NO_MARIADB, NO_MONGODB, NO_POSTGRES, NO_REDIS
 from tests.support.http import Client
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
@@ -122,3 +124,33 @@ class MoveTests(ClusterCase):
         self.machines.power_on("server2")
         wait_until(lambda: self.is_clean(two), "the destination removes its copy", 90)
         self.assertEqual(self.ask(two), "server1,2,2,2")
+
+
+class OtherDataTests(ClusterCase):
+    skip = NO_MARIADB or NO_MONGODB or None
+    disks = True
+
+    def test_own_directory_moves_with_sqlite_mariadb_and_mongodb(self) -> None:
+        one, two, _ = self.machines.values()
+        directory = self.machines.disks["server1"].path / "wiki"
+        one.reach(directory).mkdir()
+        (one.reach(directory) / "server.js").write_text(SITE)
+        with closing(sqlite3.connect(one.directory / "wiki.db")) as database:
+            database.execute("CREATE TABLE pages AS SELECT 'in SQLite' AS text")
+        one.shell("cp", "wiki.db", str(directory))
+        one.shell("chown", "-R", "nobody", str(directory))
+        one.ood(
+            "init", "wiki", "--cwd", str(directory), "--script", "server.js", "--user", "nobody"
+        )
+        for engine in ("mariadb", "mongodb"):
+            one.ood("database", "add", "wiki", engine)
+        dump = one.directory / "wiki.sql"
+        dump.write_text("CREATE TABLE pages (text text);\nINSERT INTO pages VALUES ('kept');\n")
+        one.ood("database", "load", "wiki", str(dump), "--engine", "mariadb", "--yes")
+        one.ood("start", "wiki")
+        one.ood("move", "wiki", "server2")
+        hosts = [found["machine"] for found in one.json("database")["databases"]]
+        self.assertEqual(hosts, ["server2", "server2"])
+        self.assertIn("'kept'", two.ood("database", "dump", "wiki", "--engine", "mariadb"))
+        self.assertIn(b"in SQLite", (two.reach(directory) / "wiki.db").read_bytes())
+        self.assertIn("already in use", " ".join(two.run("move", "wiki", "server1").stderr.split()))

@@ -46,7 +46,8 @@ class RiskAssessor:
                 machine: reports.get(machine, {}).get(name)
                 for machine in self._relocation.machines_of(app)
             }
-            standby = None
+            standbys = self._cluster.standbys
+            standby = None if standbys is None else standbys.status(name)
             risks += (
                 with_standby(risk, standby, keeps_quorum=keeps_quorum)
                 for risk in assess_app(name, runners, self._databases(name), answering)
