@@ -32,39 +32,54 @@ function sessionFrom(address) {
   return session;
 }
 
-function getHttp2(address, path, signal, done) {
+function getHttp2(address, path, done) {
   const headers = { ':path': path, 'user-agent': options.agent };
-  const stream = sessionFrom(address).request(headers, { signal });
+  const stream = sessionFrom(address).request(headers);
   let status = 0;
   stream.on('response', (head) => (status = head[':status']));
   stream.on('error', () => done(0));
   stream.on('close', () => done(stream.rstCode ? 0 : status)).resume();
+  return () => stream.close(http2.constants.NGHTTP2_CANCEL);
 }
 
-function getHttp1(address, path, signal, done) {
+function getHttp1(address, path, done) {
   const headers = { host: options.host, 'user-agent': options.agent };
-  const request = { ...endpoint(address), agent: agents[options.protocol], path, headers, signal };
-  ({ http, https })[options.protocol]
-    .get(request, (response) => {
-      response.on('close', () => done(response.complete ? response.statusCode : 0)).resume();
-    })
-    .on('error', () => done(0));
+  const agent = agents[options.protocol];
+  const request = { http, https }[options.protocol].get({
+    ...endpoint(address),
+    agent,
+    path,
+    headers,
+  });
+  request.on('response', (response) => {
+    response.on('close', () => done(response.complete ? response.statusCode : 0)).resume();
+  });
+  request.on('error', () => done(0));
+  return () => request.destroy();
 }
 
 async function visit(number) {
   const get = options.protocol === 'h2' ? getHttp2 : getHttp1;
   const address = `${options.network}.${number % options.addresses}.1`;
-  const signal = AbortSignal.timeout(options.patience_seconds * 1000);
   const sent = now();
   const path = `${options.path}/${number}`;
-  const status = await new Promise((done) => get(address, path, signal, done));
+  let timeout;
+  const status = await new Promise((done) => {
+    const cancel = get(address, path, done);
+    timeout = setTimeout(() => {
+      done(0);
+      cancel();
+    }, options.patience_seconds * 1000);
+  });
+  clearTimeout(timeout);
   console.log(JSON.stringify([sent, now() - sent, status]));
 }
 
 const began = now();
 const visits = [];
 const timer = setInterval(() => {
-  while (visits.length < (now() - began) * options.rate) visits.push(visit(visits.length));
+  const due = (now() - began) * options.rate;
+  while (visits.length < due) visits.push(visit(visits.length));
 }, 10);
 process.stdin.resume().on('end', async () => {
   clearInterval(timer);
