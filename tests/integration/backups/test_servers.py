@@ -42,6 +42,7 @@ class ServerTests(BackupCase):
         self.place = self.top / "web1"
         make_repository(self.place)
         self.here = self.machine()
+        await self.here.backups._schedule.stop()  # advancing the date would start a nightly backup
         await self.here.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
         await self.here.sites.add("shop", {"index.html": "good"})
 
