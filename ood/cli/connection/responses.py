@@ -723,6 +723,7 @@ if TYPE_CHECKING:
         order: NotRequired[str]
         apps: NotRequired[list[str]]
         partial: NotRequired[bool]
+        filesOnly: NotRequired[bool]
         gaps: NotRequired[list[Gap]]
         fuller: NotRequired[str]
         doubtful: NotRequired[bool]

@@ -153,7 +153,8 @@ def _confirmed(
     """
     output, apps = session.output, " with ".join(filter(None, app_and_components(app, snapshot)))
     release = f"release {snapshot['release']}" if snapshot["release"] else "its own directory"
-    what = "its database" if snapshot.get("partial") else f"{release} and its data"
+    part = "its code and files" if snapshot.get("filesOnly") else "its database"
+    what = part if snapshot.get("partial") else f"{release} and its data"
     what = (
         what
         if snapshot.get("partial") or app in (snapshot.get("apps") or [app])

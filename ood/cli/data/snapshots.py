@@ -124,6 +124,8 @@ def _row(app: str, snapshot: responses.Snapshot) -> list[str]:
 
 def _content(app: str, snapshot: responses.Snapshot) -> str:
     own, components = app_and_components(app, snapshot)
+    if snapshot.get("filesOnly"):
+        return f"the files of {components}" if components else "its files"
     if snapshot.get("partial"):
         return f"the database of {components}" if components else "its database"
     return ", ".join(

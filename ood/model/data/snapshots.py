@@ -101,7 +101,8 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar kind: ``update``, ``failed``, ``unstarted``, ``replaced`` or ``manual``.
     :ivar order: sorts snapshots by age, even if the clock was set back.
     :ivar apps: the app and those of its components that it contains.
-    :ivar partial: whether it contains only a database.
+    :ivar partial: whether it contains only a database, or only files.
+    :ivar files_only: whether it is of the second kind, from a restore of only files.
     :ivar gaps: what the app needs, but it doesn't contain.
     :ivar fuller: the first snapshot with fewer gaps from a retry of its failed update, if any.
     :ivar doubtful: whether it follows a failed migration before which no snapshot could be made.
@@ -122,6 +123,7 @@ class Snapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     order: str = ""
     apps: tuple[str, ...] = ()
     partial: bool = False
+    files_only: bool = False
     gaps: tuple[DataGap, ...] = ()
     fuller: str = ""
     doubtful: bool = False

@@ -55,7 +55,9 @@ def describe_pending(snapshot: Snapshot, work: RestoreJournal | None) -> Snapsho
     gaps = tuple(gap for gap in snapshot.gaps if gap.text != PENDING)
     if work is None or Path(work.copy).name != snapshot.name or gaps == snapshot.gaps:
         return snapshot
-    return replace(snapshot, in_progress=True, partial=not work.trees, gaps=gaps)
+    return replace(
+        snapshot, in_progress=True, partial=snapshot.files_only or not work.trees, gaps=gaps
+    )
 
 
 @dataclass(frozen=True)

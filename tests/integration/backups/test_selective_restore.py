@@ -81,5 +81,6 @@ class CommandTests(NotesCase):
         ood("update", HOST)
         result = self.service.json("restore", HOST, "--only", "files", "-y", "--overwrite")
         self.assertEqual((self.ask("/add"), result["unrestored"]), ("v1 5 4", []))
+        self.assertIn("its files", ood("snapshots", HOST))
         ood(*shlex.split(result["results"][HOST]["undo"].partition("ood ")[2]), "--yes")
         self.assertEqual(self.ask("/"), "v2 5 5")

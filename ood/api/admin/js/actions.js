@@ -67,7 +67,7 @@ export const rollback = (name, release) =>
   runAction(name, "Rolling back", switchedTo(release), () => postWithSteps(name, "Rolling back", "rollback", { release }));
 
 export function restoreSnapshot(name, snapshot) {
-  const done = snapshot.partial ? "has its earlier database" : switchedTo(`${snapshot.release || "cwd"} with its earlier data`);
+  const done = snapshot.partial ? `has its earlier ${snapshot.filesOnly ? "files" : "database"}` : switchedTo(`${snapshot.release || "cwd"} with its earlier data`);
   const attempt = (overwrite) => postWithSteps(name, "Restoring", "rollback", { copy: snapshot.name, overwrite });
   return runAction(name, "Restoring", done, () => unlessUnsafe("Restore", attempt));
 }

@@ -19,7 +19,8 @@ export const cautions = (snapshot) => [
 
 function content(name, snapshot) {
   const parts = snapshot.apps.filter((app) => app !== name);
-  if (snapshot.partial) return parts.length ? `the database of ${parts.join(", ")}` : "its database";
+  const data = snapshot.filesOnly ? "files" : "database";
+  if (snapshot.partial) return parts.length ? `the ${data} of ${parts.join(", ")}` : `its ${data}`;
   return [snapshot.apps.includes(name) && (snapshot.release ? `release ${snapshot.release}` : "its own directory"), ...parts].filter(Boolean).join(", ");
 }
 
