@@ -1,0 +1,84 @@
+"""Failures in which Patroni alone would lose rows, or leave the standby behind."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+
+from tests.integration.package.standby.scenario import CURL, PATIENCE_SECONDS, VISITOR, Scenario
+from tests.integration.package.standby.visitors import APP
+
+INSTANCE = "/var/lib/ood/databases/postgres-standby-*"
+PATRONI = f"$(ps -o pid=,comm= --ppid $(cut -d' ' -f1 {INSTANCE}/pid) | sed -n 's/patroni//p')"
+OOD = "$(systemctl show -P MainPID ood)"
+PSQL = f"runuser -u postgres -- psql -At -h {INSTANCE}/data -p 2100"
+AWAIT_LOGIN = """import json, time
+while "standby" not in str(json.load(open("/var/lib/ood/databases.json"))["apps"]):
+    time.sleep(0.01)"""
+
+
+def kill_patroni(scenario: Scenario) -> None:
+    """Patroni stays down, because ood hangs."""
+    _fence(scenario, "death of Patroni", "KILL")
+
+
+def freeze_patroni(scenario: Scenario) -> None:
+    _fence(scenario, "hang of Patroni and ood", "STOP")
+
+
+def _fence(scenario: Scenario, event: str, signal: str) -> None:
+    host = scenario.leader
+
+    def repair() -> None:
+        assert host.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "there are two primaries"
+        host.run(f"kill -CONT {OOD}")
+
+    host.run(f"{PSQL} -c 'SELECT 1'")
+    fail = partial(host.run, f"kill -STOP {OOD}; kill -{signal} {PATRONI}")
+    scenario.survive(event, host, fail, repair)
+
+
+def outrun_standby(scenario: Scenario) -> None:
+    """The leader alerts, and the standby is copied anew if the WAL that it needs is gone."""
+    leader, standby = scenario.leader, scenario.standby
+    standby.run("systemctl stop ood")
+    segments = "-c 'SELECT txid_current()' -c 'SELECT pg_switch_wal()' " * 140
+    leader.run(f"{PSQL} {segments} -c CHECKPOINT")
+    leader.wait_for("ood problems | grep 'not in sync'")
+    assert "not in sync" in leader.attempt(f"ood standby switch {APP}").stdout
+    standby.run("systemctl start ood")
+    standby.wait_for("journalctl -u ood | grep anew")
+    scenario.switch()
+
+
+def interrupt_adding(scenario: Scenario) -> None:
+    """ood crashes as soon as the app's login has moved to the new instance."""
+    leader = scenario.leader
+    with scenario.visited("crash during standby add", PATIENCE_SECONDS, planned=False):
+        leader.run(
+            f"""ood standby add {APP} {scenario.standby.name} &
+            timeout {PATIENCE_SECONDS} python3 -c '{AWAIT_LOGIN}'; kill -KILL {OOD}; wait"""
+        )
+        for host in (leader, scenario.standby):
+            host.wait_for(f"! ls -d {INSTANCE}")
+
+
+def recreate_cluster(scenario: Scenario) -> None:
+    """A stale standby that starts first in a new cluster must not lead. This ends the cluster."""
+    leader, stale = scenario.leader, scenario.standby
+    stale.shut_down()
+    leader.run(f"{CURL} {VISITOR} -d '' localhost/orders/unreplicated")
+    scenario.voter.cut_power()
+    leader.cut_power()
+    stale.boot()
+    stale.run(f"ood cluster leave --force --yes; ood cluster create --address {stale.address}")
+    stale.wait_for("ood standby | grep recreated")
+    leader.boot()
+    (join,) = re.findall(r"ood cluster join .*--token \S+", stale.run("ood cluster invite"))
+    leader.run(f"ood cluster leave --force --yes; {join} --address {leader.address} --apps keep")
+    for host in (stale, leader):
+        assert host.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "a copy was started unasked"
+    leader.run(f"ood standby remove {APP} --force --yes; ood start {APP}")
+    assert "unreplicated" in scenario.read("orders")
+    assert not scenario.missing()
+    stale.wait_for(f"ood database | grep former.{APP}")
