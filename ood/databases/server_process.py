@@ -161,6 +161,10 @@ class ServerProcess:
             self._problem = ""
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
 
+    def last_lines(self, count: int) -> list[str]:
+        """Return the end of the log."""
+        return self._lines_after(0)[-count:]
+
     def _log_bytes(self) -> int:
         log = self._directory / LOG
         return log.stat().st_size if log.exists() else 0

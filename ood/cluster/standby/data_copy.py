@@ -36,6 +36,8 @@ MARGIN_SECONDS = 3.0
 CHECK_SECONDS = 1.0
 """Interval between checks of the role, besides those after a change; also that of retries."""
 PROMOTION_POLL_SECONDS = 0.05
+LOG_LINES = 20
+"""Lines of Patroni's log that usually show why it failed."""
 DRAIN_SECONDS = 5.0
 """Time for requests and jobs to finish before a switch; new requests wait meanwhile."""
 LEFT_BEHIND_SECONDS = 60.0
@@ -327,6 +329,9 @@ class DataCopy:
         await self.patroni.process.end()
         if removal is None:
             return
+        if self.standby.login is None:  # adding has failed, and the log is about to be deleted
+            for line in self.patroni.process.last_lines(LOG_LINES):
+                self.log.info("Patroni of {app}: {line}", app=self.app, line=line)
         if is_kept and not self._is_only_copy:
             for replica in self.replicas:
                 await replica.lead()
