@@ -60,5 +60,7 @@ jobs:
         if: always()
         with:
           name: results-${{ matrix.group }}-${{ github.run_attempt }}
-          path: .venv-test/results.jsonl
+          path: |
+            .venv-test/results.jsonl
+            .venv-test/standby.txt
           include-hidden-files: true

@@ -102,7 +102,6 @@ class ReplicaCase(ChannelCase):
     skip = NO_REDIS or ("this needs root" if os.geteuid() else None)
 
     async def sides(self, **settings):
-        self.patch(link, "RETRY_SECONDS", 0.2)
         self.apps = {"shop": App(script="server.js", user=USER, confine=True, **settings)}
         one, two = await self.start("one", "two")
         await until(lambda: one.members.answering == two.members.answering == {"one", "two"})
@@ -113,13 +112,13 @@ class ReplicaCase(ChannelCase):
         await leader.replica.lead()
         if standby:
             await standby.replica.follow()
-            try:
-                await until(lambda: not leader.replica.lag())
-            finally:
-                self.assertEqual(leader.replica.lag(), "")
+            await self.catch_up(leader.replica)
 
 
 class FileTests(ReplicaCase):
+    async def catch_up(self, replica):
+        await replica.flush()
+
     async def begin(self, **settings):
         one, two = await self.sides(shared=("uploads/",), **settings)
         one.replica, two.replica = FileReplica(one.context), FileReplica(two.context)
@@ -213,6 +212,9 @@ class FileTests(ReplicaCase):
 
 
 class RedisTests(ReplicaCase):
+    async def catch_up(self, replica):
+        await until(lambda: not replica.lag())
+
     async def begin(self):
         one, two = await self.sides()
         login = await one.databases.provide("shop", "redis")

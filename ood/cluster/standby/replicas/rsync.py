@@ -12,7 +12,7 @@ from typing import Any
 from twisted.internet.protocol import Factory
 
 from ood.databases.clients import ClientRunner, DatabaseError
-from ood.model.logins import SECRET_FILE, ClientProgram
+from ood.model.logins import ClientProgram
 from ood.net.relay import RelayEnd
 from ood.system.accounts import SystemUser
 
@@ -34,15 +34,10 @@ OPTIONS = (
     "--blocking-io",
     f"--timeout={SILENT_SECONDS}",
 )
-MODULE = """\
-log file = /dev/null
-reverse lookup = no
-[app]
-path = {home}
-read only = yes
-use chroot = no
-munge symlinks = no
-"""
+SENDER = 'cd "$0" && read -ra options && exec rsync --server --sender "${options[@]}"'
+"""Runs a sender with the options in the first line of its input, which are never evaluated."""
+REMOTE_SHELL = 'shift 3; echo "$*" >&{0}; exec 2>/dev/null; cat <&0 >&{0} & exec cat <&{0}'
+"""Takes the place of ssh: sends that line to a descriptor, and then connects rsync with it."""
 
 
 @contextmanager
@@ -59,11 +54,8 @@ def relayed_socket(reactor: Any) -> Iterator[tuple[int, RelayEnd]]:
 
 
 async def send(reactor: Any, connection: int, account: SystemUser, home: Path) -> None:
-    """Let the rsync at the other end of a socket read below ``home``."""
-    program = ClientProgram(
-        arguments=("rsync", "--server", "--daemon", f"--config={SECRET_FILE}", "."),
-        secret=MODULE.format(home=home),
-    )
+    """Let the rsync at the other end of a socket read what ``account`` can, from ``home``."""
+    program = ClientProgram(arguments=("bash", "--norc", "-c", SENDER, str(home)))
     user = getpwuid(account.uid)
     await ClientRunner(reactor).run(program, user=user, stdin=connection, stdout=connection)
 
@@ -79,10 +71,8 @@ async def receive(
     try:
         with relayed_socket(reactor) as (connection, end):
             end.join(sender)
-            shell = (
-                f"--rsh=bash -c 'exec 2>/dev/null; cat <&{connection} & exec cat >&{connection}'"
-            )
-            command = ("rsync", *OPTIONS, shell, f"leader::app/{source}/", *arguments)
+            shell = f"--rsh=bash --norc -c '{REMOTE_SHELL.format(connection)}'"
+            command = ("rsync", *OPTIONS, shell, f"leader:{source}/", *arguments)
             await ClientRunner(reactor).run(
                 ClientProgram(arguments=command), user=getpwuid(account.uid), pass_fds=(connection,)
             )

@@ -11,9 +11,12 @@ from contextlib import contextmanager
 from itertools import groupby, pairwise
 
 from tests.integration.package.standby.visitors import APP, STORES, Write, visiting
+from tests.support.debian import CACHE
 from tests.support.hosts import Host
 from tests.support.ood import wait_until
 
+FIGURES = CACHE / "standby.txt"
+"""Also gets what is printed, which the test runner's workers don't show."""
 CLONE = f"staging.{APP}"
 CURL, VISITOR = "curl -sSf -m 30", f"-H Host:{APP}"
 PATIENCE_SECONDS = 120
@@ -29,6 +32,8 @@ REPACK = """cd /srv; dpkg-deb -R ood.deb package
 
 def report(line: str) -> None:
     print(line, file=sys.stderr, flush=True)
+    with FIGURES.open("a") as file:
+        print(line, file=file)
 
 
 class Scenario:
@@ -209,8 +214,10 @@ class Scenario:
             host.run(REPACK)
         with self.visited("upgrade of ood", SWITCH_SECONDS_MAX):
             for host in self.hosts:
+                unit = host.run("systemctl cat ood")
                 output = host.run("dpkg -i /srv/ood.deb")
-                assert "upgraded" in output.lower(), output
+                assert "ood is running" in output, output
+                assert host.run("systemctl cat ood") != unit, "ood took it for the same version"
                 self.wait_until_in_sync()
         self.switch()
 
