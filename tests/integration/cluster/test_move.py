@@ -6,6 +6,7 @@ import sqlite3
 import subprocess
 from contextlib import closing
 
+from ood.databases.postgres.engine import PROGRAMS
 from tests.integration.cluster.case import SITE, ClusterCase
 from tests.support.databases import NO_MARIADB, NO_MONGODB, NO_POSTGRES, NO_REDIS
 from tests.support.http import Client
@@ -16,7 +17,7 @@ SERVER = """
 const fs = require('fs'), { execFileSync } = require('child_process'), { env } = process
 const host = require('os').hostname()
 const run = (...words) => execFileSync(words.shift(), words, { encoding: 'utf8' }).trim()
-const sql = (text) => run('psql', env.DATABASE_URL, '-XAtqc', text)
+const sql = (text) => run('PSQL', env.DATABASE_URL, '-XAtqc', text)
 const redis = (...words) =>
   run('redis-cli', '--no-auth-warning', '-u', env.REDIS_URL.replace('//', '//default'), ...words)
 const flag = (name) => fs.existsSync(`uploads/${name}-${host}`)
@@ -46,7 +47,9 @@ class MoveTests(ClusterCase):
         self.one, self.two, self.three = self.machines.values()
         source = self.one.directory / "shop"
         source.mkdir()
-        (source / "server.js").write_text(SERVER)
+        (source / "server.js").write_text(
+            SERVER.replace("PSQL", str(max(PROGRAMS.glob("*/bin/psql"))))
+        )
         self.one.ood(
             "init", "shop", str(source), "--database", "postgres", "--database", "redis",
             "--domain", "read.example", "--domain", "write.example", "-s", "instances", "1",
