@@ -118,11 +118,12 @@ export async function backupsView(root) {
     const key = field("key", "Recovery key", h("input", { type: "password", autocomplete: "off" }), "Only needed if the repository already contains backups.");
     dialog({
       title: "Change the backup repository", ok: "Change", fields: [place, key],
-      body: h("p", "ood creates a backup there immediately. Earlier backups stay where they are."),
+      body: h("p", "ood creates a backup there immediately. Earlier backups stay where they are. In a cluster, all members get an off-site repository, with its key and credentials."),
       allowed: () => place.control.value.trim() !== "",
       submit: async () => {
         const status = await request("PUT", "/backups/place", { place: place.control.value.trim(), key: key.control.value });
         toast("Backup repository changed", "ok", "Keep a copy of the recovery key off this server: sudo ood backup key");
+        for (const [name, reason] of Object.entries(status.notShared ?? {})) toast(`${name} doesn't back up there yet`, "bad", reason);
         load();
         if (status.state !== "off") backUp.click();
       },
