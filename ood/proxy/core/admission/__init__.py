@@ -1,0 +1,1 @@
+"""Decides which requests an overloaded app gets now, and which wait."""

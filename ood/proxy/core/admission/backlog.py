@@ -1,0 +1,67 @@
+"""Detects that requests are piling up inside an app."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from itertools import islice
+
+CROWD = 12
+"""Open requests below which there is no backlog: twice a browser's connections."""
+LATE_FACTOR, LATE_SECONDS = 1.5, 0.03
+"""A response is late beyond this multiple of the usual time, plus a margin for scheduling."""
+FAST_SECONDS = 0.01
+"""Such a response has waited for nothing."""
+GROWTH = 1.25
+"""Load only explains a late response if this many times the usual requests were open."""
+FRONT_SHARE, FRONT_MAX = 0.15, 64
+"""A response is in order if its request was among this share, and number, of the oldest."""
+EVIDENCE = 4
+"""Late responses in a row that show a backlog. A flood adds to it while more are awaited."""
+MEMORY = 8
+"""Responses over which the usual values are averaged."""
+
+
+class BacklogDetector:
+    """Looks for responses that come in order, and take longer the more requests are open.
+
+    Long polls end in any order, and a slow third-party API takes as long for few as for many.
+
+    :ivar usual_seconds: the response time without a backlog.
+    :ivar samples: the number of responses behind that value, up to :data:`MEMORY`.
+    """
+
+    def __init__(self) -> None:
+        self._open: OrderedDict[object, int] = OrderedDict()
+        self._usual_open = 0.0
+        self._evidence = 0
+        self.usual_seconds = 0.0
+        self.samples = 0
+
+    def add(self, request: object) -> None:
+        self._open[request] = len(self._open) + 1
+
+    def discard(self, request: object) -> None:
+        self._open.pop(request, None)
+
+    def is_late(self, seconds: float) -> bool:
+        return self.samples > 0 and seconds > LATE_FACTOR * self.usual_seconds + LATE_SECONDS
+
+    def answered(self, request: object, seconds: float) -> bool:
+        """Record a response; return whether there is a backlog."""
+        crowd = len(self._open)
+        front = islice(self._open, min(int(crowd * FRONT_SHARE) + 1, FRONT_MAX))
+        in_order = crowd >= CROWD and request in front
+        position = self._open.pop(request, 0)
+        if not position or (crowd >= CROWD and seconds < FAST_SECONDS and self.samples):
+            return False
+        is_loaded = in_order and position >= GROWTH * self._usual_open
+        if is_loaded and self.is_late(seconds):
+            self._evidence += 1
+            return self._evidence >= EVIDENCE
+        self._evidence = 0
+        is_rising = in_order and seconds > 1.1 * self.usual_seconds > 0
+        if not is_rising or (not is_loaded and self.is_late(seconds)):
+            self.samples = min(self.samples + 1, MEMORY)
+            self._usual_open += (position - self._usual_open) / self.samples
+            self.usual_seconds += (seconds - self.usual_seconds) / self.samples
+        return False
