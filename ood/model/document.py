@@ -154,6 +154,8 @@ class App(AppSettings, frozen=True, dict=True):
         keys = tuple(key for key in EVERY_REQUEST if getattr(self, names[key]))
         if len(self.redirected_hosts) == len(self.redirects):  # the Host tells these apart
             keys = tuple(key for key in keys if key != "redirects")
+        if isinstance(self.concurrency, str):  # only a fixed limit has to count every request
+            keys = tuple(key for key in keys if key != "concurrency")
         return (*keys, "sticky") if self.sticky == "cookie" else keys
 
     @property

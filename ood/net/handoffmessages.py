@@ -30,6 +30,12 @@ class Nack(msgspec.Struct, frozen=True):
     full: bool = False
 
 
+class Backlog(msgspec.Struct, frozen=True):
+    """A worker's warning that handed-off requests pile up, and now take ``ms``."""
+
+    ms: Count
+
+
 KINDS: Mapping[str, type[msgspec.Struct]] = {"ack": Ack, "nack": Nack}
 
 _decode_object = msgspec.json.Decoder(dict[str, Any]).decode  # noqa: TID251 - workers' messages

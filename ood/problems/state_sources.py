@@ -13,7 +13,13 @@ from ood.interfaces import IStore
 from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
-from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, group_by_topic, with_full_stop
+from ood.model.monitoring.problems import (
+    Problem,
+    Trouble,
+    TroubleRelation,
+    group_by_topic,
+    with_full_stop,
+)
 from ood.model.status import CertificateStatus
 from ood.model.timezones import unknown_zones
 

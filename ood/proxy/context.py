@@ -31,6 +31,7 @@ from ood.proxy.core.retry import RetryPolicy
 from ood.proxy.core.route import HostTable
 from ood.proxy.httpspolicy import HttpsPolicy
 from ood.proxy.ipc.opener import OpenerClient
+from ood.proxy.queueing.gates import Gates
 from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.proxy.reporting.error_log import AppLog, ErrorLog
 from ood.proxy.reporting.redirect_loops import RedirectLoopDetector
@@ -55,6 +56,7 @@ class ProxyContext:
     :ivar apps: the workers or servers of each app.
     :ivar traffic: counts and logs requests.
     :ivar rules: the rules of each app.
+    :ivar gates: the queue of each app.
     :ivar errors: logs why visitors get errors.
     :ivar loops: notices redirects to HTTPS that never end.
     :ivar heads: caches converted heads for a moment.
@@ -103,6 +105,7 @@ class ProxyContext:
         self.live = ConnectionRegistry(clock, self._forget_requests)
         self.upstreams = UpstreamPool(self.reactor, self.live, apps)
         self.rules = RuleEngine(clock, self.background)
+        self.gates = Gates(clock, self.live)
         self.https_policy = HttpsPolicy(certificates, *ports)
         self.errors = ErrorLog(clock, app_log)
         self.loops = RedirectLoopDetector(clock)
@@ -155,6 +158,7 @@ class ProxyContext:
         self.rules.converge(document)
         self.sticky.converge(apps)
         self.https_policy.converge(document)
+        self.gates.converge(document)
 
     def _forget_requests(self) -> None:
         """Drop cached request data, which may include passwords."""

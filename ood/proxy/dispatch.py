@@ -89,7 +89,7 @@ class Dispatcher:
                     else None
                 )
                 if backends is not None:
-                    self._hand_off_unless_asset(backends, incoming, head, peeked)
+                    self._hand_off_or_serve(backends, incoming, head, peeked)
                     return
             elif serve_fast(self._context, incoming, head, peeked):
                 return
@@ -102,13 +102,20 @@ class Dispatcher:
         else:
             self._take_other(incoming, head, peeked)
 
-    def _hand_off_unless_asset(
+    def _hand_off_or_serve(
         self, backends: IBackends, incoming: UnreadConnection, head: Request, peeked: int
     ) -> None:
-        """Answer a request for an asset here; the connection's next request decides anew."""
-        if incoming.entry.scheme == b"http" and may_be_asset(self._context, backends.name, head):
+        """Serve an asset, or a request that may have to queue; the next request decides anew."""
+        gate, is_plain = (
+            self._context.gates.by_app.get(backends.name),
+            incoming.entry.scheme == b"http",
+        )
+        if (is_plain and may_be_asset(self._context, backends.name, head)) or (
+            gate is not None and not gate.allows_handoff(head)
+        ):
             client = self._client(incoming)
-            client.release = lambda: self._pending(incoming).wait_idle()
+            if is_plain:
+                client.release = lambda: self._pending(incoming).wait_idle()
             client.serve(head, peeked)
         else:
             self.hand_off(backends, incoming.sock)

@@ -109,6 +109,9 @@ class Handler:
     def client_drained(self) -> None:
         """Called when the downstream is no longer full."""
 
+    def client_ended(self) -> None:
+        """Called when the client has closed its side after its request; it has probably left."""
+
     def client_failed(self) -> None:
         """Release everything because the client is gone; make no more calls to it."""
 

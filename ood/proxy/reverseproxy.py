@@ -197,6 +197,7 @@ class ReverseProxy(Service):
 
     async def _drain(self) -> None:
         await self._within(limits.DRAIN_SECONDS, self.context.live.drain())
+        self.context.gates.stop()
         await self.context.background.stop()
         self.context.reactor.stop()
 

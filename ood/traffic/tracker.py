@@ -13,7 +13,7 @@ from ood.traffic.routes.samples import LOCAL_REPLY, STORED
 from ood.traffic.traffic import MACHINE, PAGE, QUEUE, SLOW_SECONDS, TCP, RequestHead, Traffic
 
 _LOGGED_FIELDS = re.compile(rb"\n(?i:(referer|user-agent)):[ \t]*([^\r]*)")
-_EVENT_STREAM = re.compile(rb"(?im)^content-type:[ \t]*text/event-stream")
+EVENT_STREAM = re.compile(rb"(?im)^content-type:[ \t]*text/event-stream")
 _REQUEST_ID = re.compile(rb"\n(?i:x-request-id):[ \t]*([^\r]*)")
 
 
@@ -105,7 +105,7 @@ class RequestTracker:
         self.status, self.size = status, size
         now: float = self._traffic.now()
         waited = now - self._waiting_since
-        if waited < SLOW_SAMPLE_SECONDS or _EVENT_STREAM.search(fields) is None:
+        if waited < SLOW_SAMPLE_SECONDS or EVENT_STREAM.search(fields) is None:
             self._waited = waited
 
     def switched(self, size: int) -> None:

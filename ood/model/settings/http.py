@@ -643,6 +643,8 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
             for_proxy=True,
+            proxied=True,
+            cacheable=True,
             group=Group.REQUESTS,
         ),
     ] = "auto"

@@ -270,6 +270,7 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar checks: pattern for the User-Agent of health checks.
     :ivar health: path of health checks.
     :ivar diagnostics: the app's setting.
+    :ivar unlimited: whether ``concurrency`` is off, so that a backlog isn't reported.
     """
 
     own: tuple[str, ...]
@@ -288,6 +289,7 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     checks: str = ""
     health: str = ""
     diagnostics: bool = False
+    unlimited: bool = False
 
 
 def encode_hosts(hosts: RoutingConfig) -> bytes:

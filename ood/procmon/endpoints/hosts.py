@@ -76,6 +76,7 @@ class HostsByApp:
             paths=reserved.paths,
             proxies=document.settings.trusted_proxies,
             diagnostics=app.diagnostics,
+            unlimited=app.concurrency == "off",
             idle=app.may_sleep,
             checks=CHECKS if app.may_sleep and not app.wake_on_checks else "",
             health=(app.health_path or "") if app.may_sleep and not app.wake_on_checks else "",

@@ -7,6 +7,7 @@ const { Requests } = require('./requests.cjs');
 const { HandBack } = require('./handback.cjs');
 const { Drain } = require('./drain.cjs');
 const { Rebalance } = require('./rebalance.cjs');
+const { Backlog } = require('./backlog.cjs');
 const { Stats } = require('./stats.cjs');
 const { FlightRecorder } = require('./flight.cjs');
 const { Uploads } = require('./uploads.cjs');
@@ -33,6 +34,7 @@ class Member {
     const handBack = new HandBack(node, this.join);
     this.drain = new Drain(servers, this.requests, this.join, handBack);
     this.rebalance = new Rebalance(servers, this.requests, handBack);
+    this.backlog = new Backlog(this.requests, handBack);
     this.hello(this.join);
     this.flight = new FlightRecorder(servers, this.requests, env);
     this.stats = new Stats(this.join, this.requests, servers, this.flight);
@@ -54,14 +56,16 @@ class Member {
     const join = new Join(this.node, this.env.OOD_JOIN, {
       connection: (id, handle, ktls) => this.connection(id, handle, ktls),
       message: () => {},
-      lost: () => {},
+      lost: () => this.backlog.proxies.delete(join),
     });
+    this.backlog.proxies.add(join);
     this.hello(join, { way });
   }
 
   connection(id, handle, ktls) {
     if (handle instanceof this.node.Pipe) this.requests.trust(handle);
     else if (ktls) this.kernelTls.mark(handle);
+    this.backlog.connectionReady();
     return this.servers.connection(id, handle);
   }
 
@@ -72,6 +76,7 @@ class Member {
         this.shutdown.update(message);
         this.setAccessLog(message.log === true);
         this.setSampling(message.diagnostics === true);
+        this.requests.backlog = message.unlimited === true ? null : this.backlog;
         this.setIdleTracking(message);
         break;
       case 'drain':

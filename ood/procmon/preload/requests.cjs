@@ -57,6 +57,7 @@ class Requests {
     this.sessions = new Sessions();
     this.access = null; // an `Access` while the access log is on
     this.samples = null; // a `Samples` while diagnostics are on
+    this.backlog = null; // a `Backlog` unless `concurrency` is off
     this.idle = null; // an `Idle` if the app may sleep
     this.upgraded = new Map(); // socket -> protocol
     this.onResponseEnd = () => {}; // called with the socket when a response or the connection ends
@@ -250,6 +251,11 @@ class Requests {
     return socket[kSince] === undefined ? this.now : socket[kSince];
   }
 
+  /** Return when the app got the socket's unanswered request, if it has one. */
+  began(socket) {
+    return socket._httpMessage ? socket._httpMessage[kBegan] : undefined;
+  }
+
   /** Return a connection's average requests per millisecond, or 0 if it is mostly silent. */
   rate(socket) {
     const age = this.now - socket[kFirst];
@@ -345,6 +351,7 @@ class Requests {
     const ms = now - began;
     if (this.samples !== null) this.samples.end(response, response[kTarget], status, began, now);
     socket[kMeter].count(status, ms, bytes);
+    if (this.backlog !== null && socket[kMeter] === this.handed) this.backlog.answered(response, socket, began, now);
     const isNotable = status >= 500 || (ms >= SLOW_MILLISECONDS && status >= 100);
     if (isNotable && socket[kMeter] === this.handed) this.failures.count(response[kTarget], status);
     this.sessions.record(response);

@@ -84,6 +84,7 @@ class Stats {
       const now = performance.now();
       this.sample(now - before - SAMPLE_MILLISECONDS);
       before = requests.now = now;
+      if (requests.backlog !== null) requests.backlog.sample(now);
     }, SAMPLE_MILLISECONDS);
     timer.unref();
   }

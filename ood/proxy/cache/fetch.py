@@ -418,6 +418,10 @@ class CacheFetch(Handler):
         if self.handler is not None:
             self.handler.client_drained()
 
+    def client_ended(self) -> None:
+        if self.handler is not None and not (self._flight is not None and self._flight.waiting):
+            self.handler.client_ended()
+
     def client_failed(self) -> None:
         """Continue the fetch if other requests are waiting for it."""
         flight, draining = self._flight, self._request.context.draining

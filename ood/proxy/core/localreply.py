@@ -19,6 +19,9 @@ from ood.errors import RETRY_SECONDS
 from ood.model.values.units import format_size_bytes
 from ood.proxy.core.route import is_forwarded, is_loopback
 
+OVERLOADED_RETRY_SECONDS = 30
+"""Long enough that a crawler which obeys it relieves the app."""
+
 _ACCEPT = re.compile(rb"\n(?i:accept):([^\r]*)")
 _HTML = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
@@ -218,6 +221,12 @@ def buffers_full() -> LocalReply:
     """Return the page for an upload while the buffer budget is exhausted."""
     text = "Too many uploads are arriving right now. Please try again shortly."
     return LocalReply(503, text, retry_after=RETRY_SECONDS)
+
+
+def overloaded() -> LocalReply:
+    """Return the page for a request that the app's queue refuses."""
+    text = "This site is very busy right now. Please try again shortly."
+    return LocalReply(503, text, retry_after=OVERLOADED_RETRY_SECONDS)
 
 
 def unknown_host(host: bytes | None) -> LocalReply:

@@ -21,8 +21,10 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, apply_changes
 from ood.proxy.core.rules.preflight import has_preflight_filter
 from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.forwarding.queued import QueuedRequest
 from ood.proxy.forwarding.relay import RequestRelay, ResponseRelay
 from ood.proxy.forwarding.tunnel import open_tunnel
+from ood.proxy.queueing.app_queue import Turn
 from ood.proxy.upstream.connection import UpstreamConnection
 from ood.proxy.upstream.sticky import CookieAffinity
 from ood.traffic.traffic import MACHINE
@@ -53,6 +55,7 @@ class Exchange(Handler):
         "_stats",
         "_tried",
         "_tries",
+        "_turn",
         "_upstream",
         "_waiting",
         "_watched",
@@ -83,6 +86,7 @@ class Exchange(Handler):
         self._sent = False
         self._retried = False
         self._tries = 0
+        self._turn: Turn | None = None
         self._tried: tuple[Backend, ...] = ()
         self._waiting: Deferred[None] | None = None
         self._watched = False
@@ -99,8 +103,28 @@ class Exchange(Handler):
         longest = self._routed.body_bytes_max
         if longest is not None and self._request.length > longest:
             self._fail(localreply.too_large(longest))
-        else:
+            return
+        gate = self._context.gates.by_app.get(self._routed.app)
+        if gate is not None and gate.wants(self._request, self._routed.peer.address):
+            self._turn = turn = gate.enter(self._routed)
+            if turn is not None and turn.is_waiting:
+                turn.decided, self._stats.queued = self._dequeued, True
+                seconds = self._routed.response_seconds
+                QueuedRequest(self._downstream, self, seconds, self._refuse).start()
+                return
+        self._attempt(fresh=False)
+
+    def _dequeued(self, is_admitted: bool) -> None:
+        if is_admitted:
+            self._downstream.handler, self._stats.queued = self, False
+            self._stats.restart_wait()
             self._attempt(fresh=False)
+        else:
+            self._turn = None
+            self._refuse()
+
+    def _refuse(self) -> None:
+        self._fail(localreply.overloaded())
 
     def _attempt(self, *, fresh: bool) -> None:
         app = self._routed.app
@@ -268,6 +292,9 @@ class Exchange(Handler):
         self._fail(page)
 
     def client_failed(self) -> None:
+        if self._turn is not None:
+            self._turn.abandon()
+            self._turn = None
         self._drop_upstream()
         self._end()
 
@@ -429,6 +456,9 @@ class Exchange(Handler):
             self._upstream = None  # release it first: the reply may start the next request
             clean = self._request_relay is None or self._request_relay.done
             upstream.give_back(response, self._downstream, clean=clean)
+            if self._turn is not None:
+                self._turn.answered()
+                self._turn = None
             self._end()
             self._downstream.reply(outgoing, data, end=True)
             return
@@ -444,6 +474,7 @@ class Exchange(Handler):
             body,
             filters=filters,
             sending=self._request_relay if self._body_asked else None,
+            turn=self._turn,
         )
         relay.start()
         relay.pass_on(payload, rest, outgoing)
@@ -470,6 +501,9 @@ class Exchange(Handler):
             self._active = False
             self._context.counters.in_flight -= 1
             self._free_body()
+            if self._turn is not None:
+                self._turn.release()
+                self._turn = None
             if self._waiting is not None:  # its place in the queue is free for another request
                 self._waiting.cancel()
 

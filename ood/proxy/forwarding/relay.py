@@ -16,7 +16,9 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BodyLimits
 from ood.proxy.core.routed import BodyFilter, RoutedRequest, apply_filters, replaces_body
 from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.queueing.app_queue import Turn
 from ood.proxy.upstream.connection import UpstreamConnection
+from ood.traffic.tracker import EVENT_STREAM
 
 
 class RequestRelay:
@@ -74,6 +76,7 @@ class ResponseRelay(Handler):
 
     :param filters: change the body.
     :param sending: the request's body, which may be incomplete.
+    :param turn: lasts while the app sets the pace, because it may render as it streams.
     """
 
     __slots__ = (
@@ -82,6 +85,7 @@ class ResponseRelay(Handler):
         "_filters",
         "_response",
         "_sending",
+        "_turn",
         "_upstream",
     )
 
@@ -95,6 +99,7 @@ class ResponseRelay(Handler):
         *,
         filters: Sequence[BodyFilter],
         sending: RequestRelay | None,
+        turn: Turn | None,
     ) -> None:
         self._context = context
         self._downstream = downstream
@@ -103,13 +108,26 @@ class ResponseRelay(Handler):
         self._body = body
         self._filters = filters
         self._sending = sending
+        self._turn = turn
 
     def start(self) -> None:
         """Take the exchange's place; :meth:`pass_on` follows."""
         self._downstream.handler = self
         self._upstream.user = self
+        if self._turn is not None and EVENT_STREAM.search(self._response.fields):
+            self._release_turn()
         if not self._body.done and (self._sending is None or self._sending.done):
             self._downstream.watch()  # else the client is being read
+
+    def _release_turn(self) -> None:
+        if self._turn is not None:
+            self._turn.release()
+            self._turn = None
+
+    def _end_turn(self) -> None:
+        if self._turn is not None:
+            self._turn.answered()
+            self._turn = None
 
     def _apply_back_pressure(self) -> None:
         downstream = self._downstream
@@ -120,6 +138,7 @@ class ResponseRelay(Handler):
         downstream.touch(limits.BODY_IDLE_SECONDS if full else NEVER)
         if full:
             self._upstream.pause_reading()
+            self._end_turn()
 
     def pass_on(self, payload: bytes, rest: bytes, head: Response | None = None) -> None:
         """Send a part of the body.
@@ -134,6 +153,7 @@ class ResponseRelay(Handler):
             sent = self._sending is None or self._sending.done
             self._context.counters.in_flight -= 1
             self._upstream.give_back(self._response, downstream, clean=sent and not rest)
+            self._end_turn()
             trailers = b"" if self._filters and replaces_body(self._filters) else body.trailers
             if head is not None:
                 downstream.reply(head, payload, end=True, trailers=trailers)
@@ -201,4 +221,5 @@ class ResponseRelay(Handler):
 
     def client_failed(self) -> None:
         self._context.counters.in_flight -= 1
+        self._release_turn()
         self._upstream.drop()

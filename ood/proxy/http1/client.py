@@ -333,6 +333,7 @@ class ClientConnection(ClientStream):
             handler.body_ended(b"")
         elif self._body_done():
             self.touch(limits.WATCH_SECONDS)
+            handler.client_ended()
         else:
             handler.cancel()
 

@@ -28,9 +28,8 @@ def serve_fast(
     This applies if the request is the connection's only one, no rule affects it, and there is an
     idle connection to the app.
     """
-    if request.keep_alive or request.length or request.upgrade or request.end != peeked:
-        return False
-    if request.binds:
+    has_more = request.keep_alive or request.length != 0 or request.end != peeked
+    if has_more or request.upgrade or request.binds:
         return False
     if context.repeated.by_request and _repeat(context, incoming, request):
         return True
@@ -45,6 +44,9 @@ def serve_fast(
         or not context.https_policy.allows_handoff(app, request.target, entry)
         or may_be_asset(context, app, request)
     ):
+        return False
+    gate = context.gates.by_app.get(app)
+    if gate is not None and gate.wants(request, incoming.address[0]):
         return False
     upstream = context.upstreams.idle(app, once=request.method != b"GET")
     if upstream is None:

@@ -19,7 +19,7 @@ from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp
 from ood.net.connect import connect_local, is_listening
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import BLOCKED, REST_SECONDS, TRIES_MAX, HandoffChannel, PendingHandoff
-from ood.net.handoffmessages import decode
+from ood.net.handoffmessages import KINDS, Backlog, decode
 from ood.net.listen import RawSocket
 from ood.net.returned import is_unread
 from ood.proxy.core.balance import pick_by_hash
@@ -32,7 +32,10 @@ SETTLE_SECONDS_MAX = 2.0
 """Time for workers to accept connections from a proxy process that exits; they need 5 ms."""
 SETTLE_PAUSE_SECONDS = 0.01
 
+OnBacklog = Callable[[str, float], None]
+"""Takes an app whose worker has a backlog, and its response time in seconds."""
 Send = Callable[[m.FromProxy], None]
+_KINDS = {**KINDS, "backlog": Backlog}
 _load = attrgetter("channel.load")
 _pipes = attrgetter("pipes")
 
@@ -59,6 +62,7 @@ class WorkerBackend(Backend):
         self._drained = False
         self._used = 0, 0, self.visited, 0
         self.channel: HandoffChannel | None = None
+        self.on_backlog: OnBacklog = lambda _app, _seconds: None
 
     @property
     def awaits_channel(self) -> bool:
@@ -175,7 +179,11 @@ class WorkerBackend(Backend):
     def line_received(self, line: bytes) -> None:
         """Process messages about connections; the service gets the others."""
         assert self.channel is not None
-        self.channel.take(decode(line))
+        message = decode(line, _KINDS)
+        if isinstance(message, Backlog):
+            self.on_backlog(self.app, message.ms / 1000)
+        else:
+            self.channel.take(message)
 
     def acknowledged(self) -> None:
         if self.accepting:
@@ -371,6 +379,7 @@ class WorkerPools:
         self._others = others
         self._apps: dict[str, WorkerPool] = {}
         self._workers: dict[int, WorkerBackend] = {}
+        self.on_backlog: OnBacklog = lambda _app, _seconds: None
 
     def backends(self, name: str) -> IBackends:
         """Return the workers or servers of an app; none if there is no such app."""
@@ -419,6 +428,7 @@ class WorkerPools:
             worker = self._workers[number] = WorkerBackend(
                 self._clock, pool, number, state, self._send
             )
+            worker.on_backlog = self.on_backlog
             pool.all.append(worker)
         worker.update(state)
 

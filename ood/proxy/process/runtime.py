@@ -79,6 +79,7 @@ class ProxyRuntime:
         )
         self._proxy = ReverseProxy(reactor, self._context, begin.open_files, begin.number)
         self._context.loops.report = lambda app, proxy: send(m.RedirectLoop(app, proxy))
+        self._workers.on_backlog = self._context.gates.backlog_reported
         self._context.pushes = self._pushes
         self._caches = CacheReplicator(reactor, clock, begin.number, self._context.cache)
         self._cache_uses: dict[str, m.CacheUse] = {}
@@ -93,6 +94,7 @@ class ProxyRuntime:
             ({"availability", "sites"}, self._update_asleep),
             ({"availability", "workers"}, self._update_resting),
             ({"peers"}, self._leave_peers),
+            ({"peers"}, lambda _: self._share_limits(begin.number)),
         )
 
     def start(self) -> None:
@@ -104,8 +106,10 @@ class ProxyRuntime:
         return totals_of(self._context.counters, self._context.tls_counters)
 
     def _report_state(self) -> None:
-        """Report how workers and caches are used, and the state of external servers."""
+        """Report how workers, queues and caches are used, and the state of external servers."""
         self._workers.report_use()
+        for name, counts in self._context.gates.take_counts().items():
+            self.send(m.QueueUse(name, counts))
         for name, use in self._context.cache.stats.items():
             report = m.CacheUse(name, use.hits, use.misses, use.entries, use.size)
             if report != self._cache_uses.get(name):
@@ -229,6 +233,10 @@ class ProxyRuntime:
             if state.asleep
             or (name in cached.resting and not state.obstacle and not apps.backends(name).workers())
         }
+
+    def _share_limits(self, number: int) -> None:
+        numbers = sorted({number, *self._state.peers})
+        self._context.gates.share(numbers.index(number), len(numbers))
 
     def _leave_peers(self, update: Update) -> None:
         for number in update.removed.get("peers", ()):

@@ -15,6 +15,8 @@ TARGET_FACTOR, TARGET_SECONDS = 1.6, 0.015
 """The target is this multiple of the baseline plus a margin, so the app never runs out of work."""
 BASELINE_SAMPLES_MIN, BASELINE_SAMPLES_MAX = 3, 16
 """Responses for the first baseline, and over which later ones are averaged."""
+OUTLIER_TARGETS = 3
+"""A probe's response counts as this many targets at most, so that a stall has little effect."""
 ROUND_SAMPLES = 8
 """Fewest responses between two changes of the limit."""
 STEP_DOWN, STEP_UP = 0.8, 2.0
@@ -72,6 +74,8 @@ class AdaptiveLimit:
     def record(self, seconds: float, concurrency: int, *, is_probe: bool) -> None:
         """Record a response to a request that was one of ``concurrency`` when it was sent."""
         if is_probe:
+            if self.value > LIMIT_MIN:
+                seconds = min(seconds, OUTLIER_TARGETS * self.target)
             self._samples = min(self._samples + 1, BASELINE_SAMPLES_MAX)
             self.baseline += (seconds - self.baseline) / self._samples
             if self.value > LIMIT_MIN:
@@ -84,7 +88,10 @@ class AdaptiveLimit:
             self._adjust()
 
     def _adjust(self) -> None:
-        ratio = self.target * self._count / self._seconds
+        mean = self._seconds / self._count
+        if mean < self.baseline / 2:  # it was measured during a stall
+            self.baseline = mean
+        ratio = self.target / mean
         wanted = self._concurrency / self._count * min(ratio, STEP_UP)
         lowest = self.value * (STEP_DOWN if ratio < 1 else 1)
         self.value = max(wanted, lowest, LIMIT_MIN)

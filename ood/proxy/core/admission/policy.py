@@ -86,6 +86,13 @@ class Admission:
         is_saturated = self._adaptive is not None and self._adaptive.saturated
         return len(self.queue) > 0 and (self.fixed > 0 or is_saturated)
 
+    def configure(self, fixed: int) -> None:
+        if fixed != self.fixed:
+            self.fixed = fixed
+            self._adaptive = AdaptiveLimit() if self.queue and not fixed else None
+            if self.holds_people:
+                self._free_people()
+
     def route(self, name: str) -> Route:
         route = self._routes.pop(name, None)
         if route is None and len(self._routes) >= ROUTES_MAX:
@@ -190,9 +197,12 @@ class Admission:
         if not heads:
             return None
         ticket = self.queue.choose(heads)
+        self.admit(ticket, now)
+        return ticket, True
+
+    def admit(self, ticket: Ticket, now: float) -> None:
         self.queue.discard(ticket)
         self._send(ticket, now)
-        return ticket, True
 
     # Places.
 

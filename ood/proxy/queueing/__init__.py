@@ -1,0 +1,1 @@
+"""Holds the requests that an overloaded app has no room for."""

@@ -1,0 +1,166 @@
+"""Runs an app's admission policy with real requests and a clock."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Callable
+
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from ood.proxy.core.admission.policy import Admission
+from ood.proxy.core.admission.tickets import Ticket
+from ood.proxy.core.routed import RoutedRequest
+from ood.proxy.queueing.clients import address_of, crawler_of
+from ood.traffic.histogram import BOUNDS_MS
+from ood.traffic.queues import AFFECTED_SECONDS, NAMES_MAX, QueueCounts
+from ood.traffic.routes.grouping import RouteTree
+from ood.traffic.routes.samples import TEXT_LENGTH_MAX
+from ood.traffic.routes.segments import segments_of
+
+TICK_SECONDS = 0.1
+"""Resolution of the policy's timeouts."""
+READ_AHEAD_BYTES = 65_536
+"""About as much of a waiting request's body is read."""
+
+_METHODS = frozenset((b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS"))
+
+
+class Turn:
+    """A request's part in the queue. Exactly one of its methods must be called.
+
+    :ivar decided: if it is waiting, called with whether it may be sent.
+    """
+
+    __slots__ = ("_queue", "arrived", "decided", "is_waiting", "ticket")
+
+    def __init__(self, queue: AppQueue, ticket: Ticket) -> None:
+        self._queue = queue
+        self.ticket = ticket
+        self.arrived = ticket.since
+        self.is_waiting = False
+        self.decided: Callable[[bool], None] | None = None
+
+    def answered(self) -> None:
+        """Record that the app has sent its whole response."""
+        self._queue.policy.answered(self.ticket, self._queue.clock.seconds())
+        self._queue.advance_soon()
+
+    def release(self) -> None:
+        """Free its place, without a response time that says anything about the app."""
+        self._queue.stop_waiting(self)
+        self._queue.policy.release(self.ticket)
+        self._queue.advance_soon()
+
+    def abandon(self) -> None:
+        """Record that the client has left."""
+        self._queue.counts.abandoned += self.is_waiting
+        self._queue.stop_waiting(self)
+        self._queue.policy.abandon(self.ticket)
+
+
+class AppQueue:
+    """One app's queue in this proxy process. It has no timer unless requests are limited.
+
+    :param changed: called when a limit may have begun or ended.
+    :ivar counts: since the last report.
+    """
+
+    def __init__(self, clock: IReactorTime, changed: Callable[[], None]) -> None:
+        self.clock = clock
+        self.policy = Admission()
+        self.counts = QueueCounts()
+        self._changed = changed
+        self._routes = RouteTree()
+        self._waiting: dict[Ticket, Turn] = {}
+        self._soon: IDelayedCall | None = None
+        self._timer: IDelayedCall | None = None
+        self._is_closed = False
+
+    def enter(self, routed: RoutedRequest) -> Turn | None:
+        """Admit or queue a request; return None for an upload, whose pace the client sets."""
+        request, policy = routed.request, self.policy
+        is_upload = not 0 <= request.length <= READ_AHEAD_BYTES
+        if is_upload and not policy.fixed:
+            return None
+        path = request.target.partition(b"?")[0][:TEXT_LENGTH_MAX].decode("latin-1")
+        method = request.method.decode("ascii") if request.method in _METHODS else "OTHER"
+        route = self._routes.public(self._routes.learn(method, segments_of(path)))
+        crawler = crawler_of(request)
+        client = crawler or address_of(request, routed.peer)
+        size = request.end + (READ_AHEAD_BYTES if is_upload else request.length)
+        ticket = Ticket(policy.route(route), client, bool(crawler), size, self.clock.seconds())
+        turn = Turn(self, ticket)
+        if not policy.arrive(ticket):
+            turn.is_waiting = True
+            self._waiting[ticket] = turn
+            self.advance_soon()
+        if self._timer is not None:
+            _count(self.counts.crawlers if crawler else self.counts.addresses, client)
+            _count(self.counts.routes, route)
+        return turn
+
+    def stop_waiting(self, turn: Turn) -> None:
+        if turn.is_waiting:
+            turn.is_waiting, turn.decided = False, None
+            del self._waiting[turn.ticket]
+            if self.clock.seconds() - turn.arrived >= AFFECTED_SECONDS:
+                self._count_affected(turn.ticket)
+
+    def advance_soon(self) -> None:
+        """Let requests go after the current event, which may be in the middle of a connection."""
+        if self._waiting and self._soon is None:
+            self._soon = self.clock.callLater(0, self._advance)
+        is_active = self._waiting or (self.policy.limit and not self.policy.fixed)
+        if is_active and self._timer is None and not self._is_closed:
+            self._timer = self.clock.callLater(TICK_SECONDS, self._tick)
+            self._changed()
+
+    def take_counts(self) -> QueueCounts:
+        counts, self.counts = self.counts, QueueCounts()
+        if not self._is_closed:
+            counts.limit, counts.queued = self.policy.limit, len(self._waiting)
+            counts.overloaded = self.policy.is_overloaded
+        return counts
+
+    def close(self) -> None:
+        """Send all waiting requests to the app."""
+        self._is_closed = True
+        for call in (self._soon, self._timer):
+            if call is not None and call.active():
+                call.cancel()
+        for ticket in [*self._waiting]:
+            if ticket in self._waiting:
+                self.policy.admit(ticket, self.clock.seconds())
+                self._decide(ticket, is_sent=True)
+
+    def _tick(self) -> None:
+        self._timer = None
+        self.policy.tick(self.clock.seconds())
+        self._changed()
+        self.advance_soon()
+
+    def _advance(self) -> None:
+        self._soon = None
+        while decision := self.policy.advance(self.clock.seconds()):
+            self._decide(decision[0], is_sent=decision[1])
+
+    def _decide(self, ticket: Ticket, *, is_sent: bool) -> None:
+        turn = self._waiting[ticket]
+        decided = turn.decided
+        self.stop_waiting(turn)
+        if is_sent:
+            self.counts.waits[bisect_left(BOUNDS_MS, (ticket.since - turn.arrived) * 1000)] += 1
+        else:
+            self.counts.refused += 1
+            self._count_affected(ticket)
+        assert decided is not None
+        decided(is_sent)
+
+    def _count_affected(self, ticket: Ticket) -> None:
+        if not ticket.is_crawler and len(self.counts.affected) < NAMES_MAX:
+            self.counts.affected.add(ticket.client)
+
+
+def _count(counts: dict[str, int], name: str) -> None:
+    if name in counts or len(counts) < NAMES_MAX:
+        counts[name] = counts.get(name, 0) + 1

@@ -1,0 +1,138 @@
+"""The cheap check that each request passes on its way to an app."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from twisted.internet.interfaces import IReactorTime
+
+from ood.model.document import Document
+from ood.proxy.connections import ConnectionRegistry
+from ood.proxy.core.heads import Request
+from ood.proxy.core.routed import RoutedRequest
+from ood.proxy.queueing.app_queue import AppQueue, Turn
+from ood.proxy.queueing.clients import crawler_of, is_exempt
+from ood.traffic.queues import QueueCounts
+
+OBSERVED_PER_SECOND: Final = 150.0
+"""Requests that the policy sees while an app has no limit, for under 1% of a CPU."""
+BURST_SECONDS: Final = 10.0
+"""That budget can be spent this far ahead, so that the start of a flood is seen in full."""
+RECALL_SECONDS: Final = 2.0
+"""Pause in hand-offs after a worker reported a backlog; it returns connections for half as long."""
+
+
+class Gate:
+    """Passes an app's requests to its queue: all while it has a limit, otherwise a sample.
+
+    :param due: the shared gates with something to report, which this one joins.
+    """
+
+    def __init__(
+        self, app: str, clock: IReactorTime, live: ConnectionRegistry, due: dict[str, Gate]
+    ) -> None:
+        self._app = app
+        self._live = live
+        self._due = due
+        self._spent_until = 0.0
+        self._recalled_until = 0.0
+        self.is_limited = False
+        self.queue = AppQueue(clock, self.refresh)
+
+    def refresh(self) -> None:
+        was_limited, self.is_limited = self.is_limited, self.queue.policy.limit > 0
+        if was_limited or self.is_limited:
+            self._due[self._app] = self
+
+    def wants(self, request: Request, address: str) -> bool:
+        """Whether a request has to :meth:`enter`."""
+        if not self._is_observing():
+            return False
+        if is_exempt(request, address, is_fixed=self.queue.policy.fixed > 0):
+            self._spend()
+            return False
+        return True
+
+    def enter(self, routed: RoutedRequest) -> Turn | None:
+        self._spend()
+        return self.queue.enter(routed)
+
+    def allows_handoff(self, request: Request) -> bool:
+        """Whether a connection may go to a worker, where its requests can't be held."""
+        if self._recalled_until:
+            if self.queue.clock.seconds() < self._recalled_until:
+                return False
+            self._recalled_until = 0.0
+        if not self._is_observing():
+            return True
+        if self.queue.policy.holds_people or crawler_of(request):
+            return False
+        self._spend()
+        return True
+
+    def backlog_reported(self, seconds: float) -> None:
+        now = self.queue.clock.seconds()
+        self._recalled_until = now + RECALL_SECONDS
+        self.queue.policy.backlog_reported(now, seconds)
+        self.queue.advance_soon()
+
+    def _is_observing(self) -> bool:
+        return self.is_limited or self._spent_until < self._live.now + BURST_SECONDS
+
+    def _spend(self) -> None:
+        if not self.is_limited:
+            self._live.wake()  # its time stands still while all connections are handed off
+            self._spent_until = max(self._spent_until, self._live.now) + 1 / OBSERVED_PER_SECOND
+
+
+class Gates:
+    """The gates of the apps whose ``concurrency`` isn't ``off``."""
+
+    def __init__(self, clock: IReactorTime, live: ConnectionRegistry) -> None:
+        self._clock = clock
+        self._live = live
+        self._settings: dict[str, int | str] = {}
+        self._due: dict[str, Gate] = {}
+        self._rank = 0
+        self._processes = 1
+        self.by_app: dict[str, Gate] = {}
+
+    def converge(self, document: Document) -> None:
+        self._settings = {name: app.concurrency for name, app in document.apps.items()}
+        self._apply()
+
+    def share(self, rank: int, processes: int) -> None:
+        """Set this proxy process's position among those that divide fixed limits."""
+        self._rank, self._processes = rank, processes
+        self._apply()
+
+    def stop(self) -> None:
+        self._settings = {}
+        self._apply()
+
+    def _apply(self) -> None:
+        before, self.by_app = self.by_app, {}
+        for name, setting in self._settings.items():
+            if setting == "off":
+                continue
+            gate = before.pop(name, None) or Gate(name, self._clock, self._live, self._due)
+            self.by_app[name] = gate
+            gate.queue.policy.configure(
+                max(1, (setting + self._rank) // self._processes) if isinstance(setting, int) else 0
+            )
+            gate.refresh()
+            gate.queue.advance_soon()
+        for gate in before.values():
+            gate.refresh()
+            gate.queue.close()
+
+    def backlog_reported(self, app: str, seconds: float) -> None:
+        gate = self.by_app.get(app)
+        if gate is not None:
+            gate.backlog_reported(seconds)
+
+    def take_counts(self) -> dict[str, QueueCounts]:
+        """Return the counts of the queues that were active since the last call."""
+        counts = {app: gate.queue.take_counts() for app, gate in self._due.items()}
+        self._due.clear()
+        return counts
