@@ -381,37 +381,53 @@ class ProxySupervisor(Service):
     def received(self, process: ProxyProcess, message: m.FromProxy) -> None:
         deps, number, known = self._deps, process.number, self._document.apps
         match message:
-            case m.AccessLines() | m.AppLogLine() | m.ServerHealth() | m.CacheUse() if (
-                message.app not in known
+            case (
+                m.AccessLines()
+                | m.AppLogLine()
+                | m.ServerHealth()
+                | m.CacheUse()
+                | m.QueueUse()
+                | m.BacklogFound()
+                | m.RedirectLoop()
             ):
-                pass  # deleted app; also keeps made-up names out of paths
+                if message.app in known:  # else deleted; also keeps made-up names out of paths
+                    self._received_about_app(process, message)
             case m.Counted():
                 apps = tuple(one for one in message.apps if not one.app or one.app in known)
                 deps.counts.add_counts(number, msgspec.structs.replace(message, apps=apps))
-            case m.AccessLines():
-                deps.counts.add_lines(message)
             case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
                 self._workers.record(number, message)
-            case m.QueueUse(app=app) if app in known:
-                deps.counts.add_queue(number, message)
             case m.Wake(app=app):
                 deps.wake(app)
-            case m.RedirectLoop(app=app, proxy=proxy) if app in known:
-                deps.looped(app, proxy)
-            case m.CacheUse():
-                self.caches.record(number, message)
             case m.Servers(status=status):
                 self.servers.record(number, status)
-            case m.ServerHealth(app=app, address=address, health=health):
-                self._sync.send(Update(ProxyState(health={(app, address): health})), but=process)
-            case m.AppLogLine():
-                self._remark(process, message)
             case m.Log():
                 self._log(number, message)
             case m.Sign(name=name):
                 process.send(m.Signed(name, deps.certificates.sign(name)))
             case m.Push(number=request, app=app, fields=fields, body=body):
                 process.send(m.Answered(request, *deps.push(app, fields, body)))
+            case _:
+                pass
+
+    def _received_about_app(self, process: ProxyProcess, message: m.FromProxy) -> None:
+        match message:
+            case m.AccessLines():
+                self._deps.counts.add_lines(message)
+            case m.QueueUse():
+                self._deps.counts.add_queue(process.number, message)
+            case m.BacklogFound(app=app, route=route, seconds=seconds):
+                for other in self._processes:
+                    if other is not process:
+                        other.send(m.HoldRequests(app, route, seconds))
+            case m.RedirectLoop(app=app, proxy=proxy):
+                self._deps.looped(app, proxy)
+            case m.CacheUse():
+                self.caches.record(process.number, message)
+            case m.ServerHealth(app=app, address=address, health=health):
+                self._sync.send(Update(ProxyState(health={(app, address): health})), but=process)
+            case m.AppLogLine():
+                self._remark(process, message)
             case _:
                 pass
 

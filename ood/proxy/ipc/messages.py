@@ -155,6 +155,14 @@ class RunHealthChecks(_Order, frozen=True):
     """Tells one proxy process to check the health of upstream servers on behalf of all."""
 
 
+class HoldRequests(_Order, frozen=True):
+    """Passes another proxy process's :class:`BacklogFound` on."""
+
+    app: str
+    route: str
+    seconds: float
+
+
 class Retire(_Order, frozen=True):
     """Tells a proxy process to stop accepting, and to exit after its last client has left.
 
@@ -305,6 +313,14 @@ class Counted(FromProxy, frozen=True):
 
     totals: ProxyTotals
     apps: tuple[AppCounts, ...] = ()
+
+
+class BacklogFound(FromProxy, frozen=True):
+    """Reports that a route's requests pile up in an app, and now take ``seconds``."""
+
+    app: str
+    route: str
+    seconds: float
 
 
 class QueueUse(FromProxy, frozen=True):

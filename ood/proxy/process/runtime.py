@@ -80,6 +80,7 @@ class ProxyRuntime:
         self._proxy = ReverseProxy(reactor, self._context, begin.open_files, begin.number)
         self._context.loops.report = lambda app, proxy: send(m.RedirectLoop(app, proxy))
         self._workers.on_backlog = self._context.gates.backlog_reported
+        self._context.gates.on_backlog = lambda *found: send(m.BacklogFound(*found))
         self._context.pushes = self._pushes
         self._caches = CacheReplicator(reactor, clock, begin.number, self._context.cache)
         self._cache_uses: dict[str, m.CacheUse] = {}
@@ -155,6 +156,8 @@ class ProxyRuntime:
     def _received(self, message: m.ToProxy, sock: socket.socket | None) -> None:
         if isinstance(message, Update):
             self._update(message, sock)
+        elif isinstance(message, m.HoldRequests):
+            self._context.gates.backlog_found(message.app, message.route, message.seconds)
         elif sock is None:
             self._handle(message)
         else:

@@ -55,7 +55,7 @@ class Turn:
         """Record that the client has left."""
         self._queue.counts.abandoned += self.is_waiting
         self._queue.stop_waiting(self)
-        self._queue.policy.abandon(self.ticket)
+        self._queue.policy.abandon(self.ticket, self._queue.clock.seconds())
 
 
 class AppQueue:
@@ -65,9 +65,9 @@ class AppQueue:
     :ivar counts: since the last report.
     """
 
-    def __init__(self, clock: IReactorTime, changed: Callable[[], None]) -> None:
+    def __init__(self, clock: IReactorTime, policy: Admission, changed: Callable[[], None]) -> None:
         self.clock = clock
-        self.policy = Admission()
+        self.policy = policy
         self.counts = QueueCounts()
         self._changed = changed
         self._routes = RouteTree()

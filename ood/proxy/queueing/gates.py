@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 from twisted.internet.interfaces import IReactorTime
 
 from ood.model.document import Document
 from ood.proxy.connections import ConnectionRegistry
+from ood.proxy.core.admission.policy import Admission
 from ood.proxy.core.heads import Request
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.queueing.app_queue import AppQueue, Turn
@@ -23,26 +25,27 @@ RECALL_SECONDS: Final = 2.0
 
 
 class Gate:
-    """Passes an app's requests to its queue: all while it has a limit, otherwise a sample.
-
-    :param due: the shared gates with something to report, which this one joins.
-    """
+    """Passes an app's requests to its queue: all while it has a limit, otherwise a sample."""
 
     def __init__(
-        self, app: str, clock: IReactorTime, live: ConnectionRegistry, due: dict[str, Gate]
+        self, app: str, clock: IReactorTime, live: ConnectionRegistry, gates: Gates
     ) -> None:
         self._app = app
         self._live = live
-        self._due = due
+        self._gates = gates
         self._spent_until = 0.0
         self._recalled_until = 0.0
         self.is_limited = False
-        self.queue = AppQueue(clock, self.refresh)
+        self.queue = AppQueue(clock, Admission(self._announce), self.refresh)
+
+    def _announce(self, route: str, seconds: float) -> None:
+        if self._gates.on_backlog is not None:
+            self._gates.on_backlog(self._app, route, seconds)
 
     def refresh(self) -> None:
         was_limited, self.is_limited = self.is_limited, self.queue.policy.limit > 0
         if was_limited or self.is_limited:
-            self._due[self._app] = self
+            self._gates.due[self._app] = self
 
     def wants(self, request: Request, address: str) -> bool:
         """Whether a request has to :meth:`enter`."""
@@ -86,13 +89,18 @@ class Gate:
 
 
 class Gates:
-    """The gates of the apps whose ``concurrency`` isn't ``off``."""
+    """The gates of the apps whose ``concurrency`` isn't ``off``.
+
+    :ivar due: those with something to report.
+    :ivar on_backlog: has :meth:`backlog_found` called in the other proxy processes.
+    """
 
     def __init__(self, clock: IReactorTime, live: ConnectionRegistry) -> None:
         self._clock = clock
         self._live = live
         self._settings: dict[str, int | str] = {}
-        self._due: dict[str, Gate] = {}
+        self.due: dict[str, Gate] = {}
+        self.on_backlog: Callable[[str, str, float], None] | None = None
         self._rank = 0
         self._processes = 1
         self.by_app: dict[str, Gate] = {}
@@ -115,11 +123,12 @@ class Gates:
         for name, setting in self._settings.items():
             if setting == "off":
                 continue
-            gate = before.pop(name, None) or Gate(name, self._clock, self._live, self._due)
+            gate = before.pop(name, None) or Gate(name, self._clock, self._live, self)
             self.by_app[name] = gate
-            gate.queue.policy.configure(
-                max(1, (setting + self._rank) // self._processes) if isinstance(setting, int) else 0
-            )
+            fixed = 0
+            if isinstance(setting, int):
+                fixed = max(1, (setting + self._rank) // self._processes)
+            gate.queue.policy.configure(fixed, self._processes)
             gate.refresh()
             gate.queue.advance_soon()
         for gate in before.values():
@@ -131,8 +140,14 @@ class Gates:
         if gate is not None:
             gate.backlog_reported(seconds)
 
+    def backlog_found(self, app: str, route: str, seconds: float) -> None:
+        gate = self.by_app.get(app)
+        if gate is not None:
+            gate.queue.policy.backlog_found(self._clock.seconds(), seconds, route)
+            gate.queue.advance_soon()
+
     def take_counts(self) -> dict[str, QueueCounts]:
         """Return the counts of the queues that were active since the last call."""
-        counts = {app: gate.queue.take_counts() for app, gate in self._due.items()}
-        self._due.clear()
+        counts = {app: gate.queue.take_counts() for app, gate in self.due.items()}
+        self.due.clear()
         return counts

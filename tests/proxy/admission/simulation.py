@@ -47,7 +47,9 @@ class Simulation:
     def __init__(self, seed: int, processes: int = 1) -> None:
         self.random = Random(seed)
         self.now = self.start = self.random.uniform(0, 1000)
-        self.proxies = [Admission() for _ in range(processes)]
+        self.proxies = [Admission(self._announce) for _ in range(processes)]
+        for proxy in self.proxies:
+            proxy.configure(0, processes)
         self._events: list[tuple[float, int, Done]] = []
         self._order = itertools.count()
         self._visits: dict[Ticket, Visit] = {}
@@ -108,7 +110,7 @@ class Simulation:
         def leave() -> None:
             if self._visits.pop(ticket, None):
                 visit.left = True
-                proxy.abandon(ticket)
+                proxy.abandon(ticket, self.now)
 
         self.after(patience, leave)
         if proxy.arrive(ticket):
@@ -122,6 +124,10 @@ class Simulation:
         for _ in range(int(rate * seconds)):
             self.after(self.random.uniform(0, seconds), lambda: visits.append(ask(len(visits))))
         return visits
+
+    def _announce(self, route: str, seconds: float) -> None:
+        for proxy in self.proxies:
+            proxy.backlog_found(self.now, seconds, route)
 
     def _send(self, proxy: Admission, ticket: Ticket) -> None:
         visit = self._visits[ticket]

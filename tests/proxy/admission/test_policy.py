@@ -166,7 +166,7 @@ class NoHarmTests(SynchronousTestCase):
 
     def test_long_polls_outlast_a_fixed_limit(self) -> None:
         run = Simulation(1)
-        run.proxies[0].configure(5)
+        run.proxies[0].configure(5, 1)
         polls = browse(run, run.delay(60), "/poll", rate=20)
         run.run(SECONDS + 2)
         self.assertLess(longest_wait(polls), FIXED_LEASE_SECONDS + 1)

@@ -50,18 +50,23 @@ class BacklogDetector:
         """Record a response; return whether there is a backlog."""
         crowd = len(self._open)
         front = islice(self._open, min(int(crowd * FRONT_SHARE) + 1, FRONT_MAX))
-        in_order = crowd >= CROWD and request in front
+        in_order = crowd > EVIDENCE and request in front
         position = self._open.pop(request, 0)
         if not position or (crowd >= CROWD and seconds < FAST_SECONDS and self.samples):
             return False
-        is_loaded = in_order and position >= GROWTH * self._usual_open
-        if is_loaded and self.is_late(seconds):
+        is_late = self.is_late(seconds)
+        if in_order and is_late and self._load_explains(position, seconds):
             self._evidence += 1
-            return self._evidence >= EVIDENCE
+            return self._evidence >= EVIDENCE and crowd >= CROWD
         self._evidence = 0
         is_rising = in_order and seconds > 1.1 * self.usual_seconds > 0
-        if not is_rising or (not is_loaded and self.is_late(seconds)):
+        if not is_rising or is_late:
             self.samples = min(self.samples + 1, MEMORY)
             self._usual_open += (position - self._usual_open) / self.samples
-            self.usual_seconds += (seconds - self.usual_seconds) / self.samples
+            self.usual_seconds += (seconds - self.usual_seconds) / (2 if is_late else self.samples)
         return False
+
+    def _load_explains(self, position: int, seconds: float) -> bool:
+        """A wait in line grows with the line, and no faster."""
+        growth = position / self._usual_open
+        return growth >= GROWTH and not self.is_late(seconds / growth)

@@ -18,6 +18,8 @@ COUNTS_MAX = 20_000
 """Clients that are counted, about 2 MB; with more, the counts are halved early."""
 OLDEST_EVERY = 5
 """One turn in this many goes to the longest wait, so that a busy client doesn't starve."""
+NEWEST_FIRST_SECONDS = 2.0
+"""Time after a lost request in which the newest go first: the oldest are about to be lost too."""
 
 
 class _Lane(NamedTuple):
@@ -38,6 +40,7 @@ class FairQueue:
         self._halve_at = 0.0
         self._bytes = 0
         self._turn = 0
+        self._newest_first_until = 0.0
 
     def __len__(self) -> int:
         return len(self._lane_of)
@@ -72,12 +75,20 @@ class FairQueue:
         """Return the oldest request of each priority."""
         return [next(iter(tickets)) for tickets in self._lanes.values()]
 
-    def choose(self, heads: list[Ticket]) -> Ticket:
-        """Give the next turn to one of ``heads``."""
+    def record_loss(self, now: float) -> None:
+        """Record that a request has taken too long for its client."""
+        self._newest_first_until = now + NEWEST_FIRST_SECONDS
+
+    def choose(self, heads: list[Ticket], now: float) -> Ticket:
+        """Give the next turn to a request with the priority of one of ``heads``."""
         self._turn += 1
         if self._turn % OLDEST_EVERY == 0:
-            return min(heads, key=lambda ticket: (ticket.is_crawler, ticket.since))
-        return min(heads, key=lambda ticket: self._rank(self._lane_of[ticket]))
+            head = min(heads, key=lambda ticket: (ticket.is_crawler, ticket.since))
+        else:
+            head = min(heads, key=lambda ticket: self._rank(self._lane_of[ticket]))
+        if now < self._newest_first_until:
+            return next(reversed(self._lanes[self._lane_of[head]]))
+        return head
 
     def excess(self) -> Ticket | None:
         """Return the request with the lowest priority if the queue is over its bounds."""

@@ -10,11 +10,11 @@ from __future__ import annotations
 import math
 
 LIMIT_MIN = 2
-"""One request for the app to work on, and one in transit."""
+"""One request for the app to work on, and one in transit, from all proxy processes together."""
 TARGET_FACTOR, TARGET_SECONDS = 1.6, 0.015
 """The target is this multiple of the baseline plus a margin, so the app never runs out of work."""
-BASELINE_SAMPLES_MIN, BASELINE_SAMPLES_MAX = 3, 16
-"""Responses for the first baseline, and over which later ones are averaged."""
+BASELINE_SAMPLES_MAX = 32
+"""Responses over which the baseline is averaged. Each probe halves the weight of earlier ones."""
 OUTLIER_TARGETS = 3
 """A probe's response counts as this many targets at most, so that a stall has little effect."""
 ROUND_SAMPLES = 8
@@ -34,12 +34,15 @@ PROBE_PERIOD_SECONDS_MIN, PROBE_PERIOD_TARGETS = 2.0, 16
 class AdaptiveLimit:
     """One proxy process's concurrency limit for an app, during one overload.
 
+    :param processes: the number of proxy processes.
     :ivar baseline: the response time at a low limit, in seconds.
     :ivar saturated: whether a higher limit was seen to slow the responses down.
     """
 
-    def __init__(self) -> None:
-        self.value = float(LIMIT_MIN)
+    def __init__(self, processes: int) -> None:
+        self._lowest = math.ceil(LIMIT_MIN / processes)
+        self._was_probe = False
+        self.value = float(self._lowest)
         self.baseline = 0.0
         self.saturated = False
         self._samples = 0
@@ -48,7 +51,7 @@ class AdaptiveLimit:
 
     @property
     def is_measured(self) -> bool:
-        return self._samples >= BASELINE_SAMPLES_MIN
+        return self._samples > self._lowest
 
     @property
     def target(self) -> float:
@@ -61,9 +64,9 @@ class AdaptiveLimit:
 
     def is_probing(self, now: float) -> bool:
         """Whether a request that is sent now measures the baseline."""
-        return self.value <= LIMIT_MIN or (
-            self.saturated and self._probe_seconds_left(now) > self.baseline / 2
-        )
+        if not self.saturated:
+            return self.value <= self._lowest
+        return self._probe_seconds_left(now) > self.baseline / 2
 
     def _probe_seconds_left(self, now: float) -> float:
         """Periods are powers of two on a shared clock, so all proxy processes probe together."""
@@ -73,12 +76,13 @@ class AdaptiveLimit:
 
     def record(self, seconds: float, concurrency: int, *, is_probe: bool) -> None:
         """Record a response to a request that was one of ``concurrency`` when it was sent."""
-        if is_probe:
-            if self.value > LIMIT_MIN:
-                seconds = min(seconds, OUTLIER_TARGETS * self.target)
+        is_lowest = self.value <= self._lowest
+        if is_probe or (is_lowest and seconds > OUTLIER_TARGETS * self.target):
+            sample = seconds if is_lowest else min(seconds, OUTLIER_TARGETS * self.target)
             self._samples = min(self._samples + 1, BASELINE_SAMPLES_MAX)
-            self.baseline += (seconds - self.baseline) / self._samples
-            if self.value > LIMIT_MIN:
+            self.baseline += (sample - self.baseline) / self._samples
+            self._was_probe = True
+            if not is_lowest:
                 return
         self._count += 1
         self._concurrency += concurrency
@@ -94,7 +98,9 @@ class AdaptiveLimit:
         ratio = self.target / mean
         wanted = self._concurrency / self._count * min(ratio, STEP_UP)
         lowest = self.value * (STEP_DOWN if ratio < 1 else 1)
-        self.value = max(wanted, lowest, LIMIT_MIN)
+        self.value = max(wanted, lowest, self._lowest)
+        if self._was_probe:
+            self._samples, self._was_probe = max(self._samples // 2, self._lowest + 1), False
         self.saturated |= ratio < SATURATED_RATIO
         self._count = self._concurrency = 0
         self._seconds = 0.0

@@ -7,6 +7,7 @@ harm. People are only limited once a backlog was observed, and only while that h
 from __future__ import annotations
 
 import math
+from collections.abc import Callable
 
 from ood.proxy.core.admission.backlog import FAST_SECONDS, MEMORY, BacklogDetector
 from ood.proxy.core.admission.fairqueue import FairQueue
@@ -21,8 +22,10 @@ CRAWLER_WAIT_SECONDS_MAX = 30.0
 """The same while the app's capacity is unknown, as during a cold start."""
 LEASE_SECONDS_MIN, LEASE_FACTOR = 1.0, 3
 """A request loses its place after this time, or this multiple of the response time if longer."""
+GUESSED_SECONDS_MAX = 5.0
+"""The longest response time that is assumed because requests remain unanswered."""
 FIXED_LEASE_SECONDS = 10.0
-"""The same with a fixed limit, which has to hold for slow pages too."""
+"""The lease with a fixed limit, which has to hold for slow pages too."""
 CALM_SECONDS = 2.0
 """A limit ends when nobody has waited for this long."""
 HELPS_SHARE = 0.8
@@ -49,7 +52,7 @@ class _Trial:
     def record(self, now: float, seconds: float) -> None:
         self._answers += 1
         self.seconds += (seconds - self.seconds) / min(self._answers + 1, MEMORY)
-        self.rate = self._answers / max(now - self._since, FAST_SECONDS)
+        self.rate = max(self.rate, self._answers / max(now - self._since, FAST_SECONDS))
 
 
 class Admission:
@@ -57,16 +60,20 @@ class Admission:
 
     Call :meth:`advance` after each event, and :meth:`tick` regularly while :attr:`limit` is set.
 
+    :param on_backlog: called with a route and its response time, for :meth:`backlog_found` in the
+        other proxy processes. A limit only helps if all have one.
     :ivar fixed: the configured limit; 0 to find one.
     :ivar holds_people: whether the automatic limit applies to all clients, not just to crawlers.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, on_backlog: Callable[[str, float], None]) -> None:
+        self._on_backlog = on_backlog
+        self._processes = 1
         self.fixed = 0
         self.holds_people = False
         self.queue = FairQueue()
         self._routes: dict[str, Route] = {}
-        self._other_routes = Route()
+        self._other_routes = Route("")
         self._detector = BacklogDetector()
         self._adaptive: AdaptiveLimit | None = None
         self._trial: _Trial | None = None
@@ -86,10 +93,11 @@ class Admission:
         is_saturated = self._adaptive is not None and self._adaptive.saturated
         return len(self.queue) > 0 and (self.fixed > 0 or is_saturated)
 
-    def configure(self, fixed: int) -> None:
+    def configure(self, fixed: int, processes: int) -> None:
+        self._processes = processes
         if fixed != self.fixed:
             self.fixed = fixed
-            self._adaptive = AdaptiveLimit() if self.queue and not fixed else None
+            self._adaptive = AdaptiveLimit(processes) if self.queue and not fixed else None
             if self.holds_people:
                 self._free_people()
 
@@ -100,7 +108,7 @@ class Admission:
             if unused is None:
                 return self._other_routes
             del self._routes[unused]
-        self._routes[name] = route = route or Route()
+        self._routes[name] = route = route or Route(name)
         return route
 
     # Events.
@@ -132,16 +140,27 @@ class Admission:
 
     def release(self, ticket: Ticket) -> None:
         """Forget a request for which the app does no more work."""
-        self.abandon(ticket)
+        self._forget(ticket)
         self._vacate(ticket)
 
-    def abandon(self, ticket: Ticket) -> None:
+    def abandon(self, ticket: Ticket, now: float) -> None:
         """Forget a request whose client has left. The app works on, so its place stays taken."""
+        if ticket in self._placed:
+            self._expect_longer(ticket, now - ticket.since)
+        if ticket in self._placed or ticket not in self._open:
+            self.queue.record_loss(now)
+        self._forget(ticket)
+
+    def _forget(self, ticket: Ticket) -> None:
         ticket.route.tickets -= 1
         if not self.queue.discard(ticket):
             del self._open[ticket]
             self._detector.discard(ticket)
             ticket.route.detector.discard(ticket)
+
+    def backlog_found(self, now: float, seconds: float, name: str) -> None:
+        """Handle a backlog that another proxy process has found on a route."""
+        self._mark_backlogged(self.route(name), now, seconds)
 
     def backlog_reported(self, now: float, seconds: float) -> None:
         """Handle a worker's backlog of handed-off requests, which now take ``seconds``."""
@@ -160,8 +179,10 @@ class Admission:
         lease = FIXED_LEASE_SECONDS if self.fixed else self._lease_seconds()
         for ticket in [*self._placed]:
             is_open = ticket in self._open
-            if now - ticket.since > (lease if is_open else self._seconds or lease):
-                ticket.route.overdue += is_open
+            if now - ticket.since > (lease if is_open else 2 * self._seconds or lease):
+                if is_open:
+                    ticket.route.overdue += 1
+                    self._expect_longer(ticket, lease)
                 self._vacate(ticket)
         if self.queue:
             self._waited_at = now
@@ -184,6 +205,7 @@ class Admission:
         expired = (head for head in heads if head.is_crawler and now - head.since > patience)
         if refused := self.queue.excess() or next(expired, None):
             self.release(refused)
+            self.queue.record_loss(now)
             return refused, False
         free = self._free_places(now)
         if free <= 0:
@@ -196,7 +218,7 @@ class Admission:
             ]
         if not heads:
             return None
-        ticket = self.queue.choose(heads)
+        ticket = self.queue.choose(heads, now)
         self.admit(ticket, now)
         return ticket, True
 
@@ -219,6 +241,11 @@ class Admission:
 
     def _lease_seconds(self) -> float:
         return max(LEASE_SECONDS_MIN, LEASE_FACTOR * self._seconds)
+
+    def _expect_longer(self, ticket: Ticket, seconds: float) -> None:
+        """Lengthen the leases, or a flood of very slow requests would leak through them."""
+        if ticket.is_crawler or ticket.route.backlogged:
+            self._seconds = max(self._seconds, min(seconds, GUESSED_SECONDS_MAX))
 
     def _send(self, ticket: Ticket, now: float) -> None:
         ticket.since = now
@@ -259,12 +286,18 @@ class Admission:
             route.unaffected = route.detector.samples >= MEMORY
         in_route = route.detector.answered(ticket, seconds)
         in_app = self._detector.answered(ticket, seconds) and not self.holds_people
-        if (in_route or in_app) and now >= self._retry_at and not route.backlogged:
-            route.backlogged = True
-            self._hold_people(now, seconds)
+        if (in_route or in_app) and self._mark_backlogged(route, now, seconds):
+            self._on_backlog(route.name, seconds)
+
+    def _mark_backlogged(self, route: Route, now: float, seconds: float) -> bool:
+        if self.fixed or route.backlogged or now < self._retry_at:
+            return False
+        route.backlogged = True
+        self._hold_people(now, seconds)
+        return True
 
     def _start_limit(self, now: float) -> None:
-        self._adaptive, self._waited_at = AdaptiveLimit(), now
+        self._adaptive, self._waited_at = AdaptiveLimit(self._processes), now
         for ticket in self._placed:
             ticket.concurrency = 0
 

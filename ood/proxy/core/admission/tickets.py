@@ -23,6 +23,7 @@ class Route:
     :ivar overdue: requests that lost their place because they stayed open.
     """
 
+    name: str
     detector: BacklogDetector = field(default_factory=BacklogDetector)
     tickets: int = 0
     places: int = 0
