@@ -32,7 +32,9 @@ const server = http.createServer(async (request, response) => {
 });
 server.on('upgrade', async (request, socket) => {
   socket.on('error', () => {});
-  socket.write('HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n');
+  socket.write(
+    'HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n'
+  );
   await gather(Number(request.url.split('/')[2]));
   socket.end('done');
 });

@@ -13,6 +13,8 @@ FAST_SECONDS = 0.01
 """Such a response has waited for nothing."""
 GROWTH = 1.25
 """Load only explains a late response if this many times the usual requests were open."""
+JUMP_FACTOR = 3
+"""A response this much slower, and not because of load, sets the usual time at once."""
 FRONT_SHARE, FRONT_MAX = 0.15, 64
 """A response is in order if its request was among this share, and number, of the oldest."""
 EVIDENCE = 4
@@ -63,6 +65,8 @@ class BacklogDetector:
         if not is_rising or is_late:
             self.samples = min(self.samples + 1, MEMORY)
             self._usual_open += (position - self._usual_open) / self.samples
+            if seconds > JUMP_FACTOR * self.usual_seconds:
+                self.usual_seconds = seconds
             self.usual_seconds += (seconds - self.usual_seconds) / (2 if is_late else self.samples)
         return False
 

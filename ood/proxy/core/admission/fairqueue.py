@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import OrderedDict
+from collections.abc import Callable
 from typing import NamedTuple
 
 from ood.proxy.core.admission.backlog import FAST_SECONDS
@@ -39,7 +40,7 @@ class FairQueue:
         self._counts: dict[str | Route, int] = {}
         self._halve_at = 0.0
         self._bytes = 0
-        self._turn = 0
+        self._turn = 1
         self._newest_first_until = 0.0
 
     def __len__(self) -> int:
@@ -49,13 +50,20 @@ class FairQueue:
     def has_people(self) -> bool:
         return any(not lane.is_crawler for lane in self._lanes)
 
-    def add(self, ticket: Ticket) -> None:
+    def count(self, ticket: Ticket) -> None:
+        """Count a request, whether it waits or not."""
         if ticket.since >= self._halve_at or len(self._counts) > COUNTS_MAX:
             self._halve_at = ticket.since + HALF_LIFE_SECONDS
             self._counts = {key: count // 2 for key, count in self._counts.items() if count > 1}
         for key in (ticket.client, ticket.route):
             self._counts[key] = self._counts.get(key, 0) + 1
-        lane = _Lane(ticket.is_crawler, 1 << self._counts[ticket.client].bit_length(), ticket.route)
+
+    def _lane_for(self, ticket: Ticket) -> _Lane:
+        demand = 1 << self._counts.get(ticket.client, 1).bit_length()
+        return _Lane(ticket.is_crawler, demand, ticket.route)
+
+    def add(self, ticket: Ticket) -> None:
+        lane = self._lane_for(ticket)
         self._lanes.setdefault(lane, OrderedDict())[ticket] = None
         self._lane_of[ticket] = lane
         self._bytes += ticket.size
@@ -71,6 +79,16 @@ class FairQueue:
             del self._lanes[lane]
         return True
 
+    def _demote(self, ticket: Ticket) -> bool:
+        """Lower the priority of a request if its client has since asked for more."""
+        lane = self._lane_for(ticket)
+        if ticket.is_crawler or lane.demand <= self._lane_of[ticket].demand:
+            return False
+        self.discard(ticket)
+        self.add(ticket)
+        self._lanes[lane].move_to_end(ticket, last=False)
+        return True
+
     def heads(self) -> list[Ticket]:
         """Return the oldest request of each priority."""
         return [next(iter(tickets)) for tickets in self._lanes.values()]
@@ -79,16 +97,20 @@ class FairQueue:
         """Record that a request has taken too long for its client."""
         self._newest_first_until = now + NEWEST_FIRST_SECONDS
 
-    def choose(self, heads: list[Ticket], now: float) -> Ticket:
-        """Give the next turn to a request with the priority of one of ``heads``."""
-        self._turn += 1
-        if self._turn % OLDEST_EVERY == 0:
-            head = min(heads, key=lambda ticket: (ticket.is_crawler, ticket.since))
-        else:
-            head = min(heads, key=lambda ticket: self._rank(self._lane_of[ticket]))
-        if now < self._newest_first_until:
-            return next(reversed(self._lanes[self._lane_of[head]]))
-        return head
+    def choose(self, now: float, may_go: Callable[[Ticket], bool]) -> Ticket | None:
+        """Give the next turn to a request whose route and kind of client ``may_go``."""
+        while heads := [*filter(may_go, self.heads())]:
+            if self._turn % OLDEST_EVERY == 0:
+                ticket = min(heads, key=lambda head: (head.is_crawler, head.since))
+            else:
+                ticket = min(heads, key=lambda head: self._rank(self._lane_of[head]))
+            if now < self._newest_first_until:
+                ticket = next(reversed(self._lanes[self._lane_of[ticket]]))
+                if self._demote(ticket):
+                    continue
+            self._turn += 1
+            return ticket
+        return None
 
     def excess(self) -> Ticket | None:
         """Return the request with the lowest priority if the queue is over its bounds."""

@@ -15,7 +15,7 @@ from ood.proxy.core.admission.limit import AdaptiveLimit
 from ood.proxy.core.admission.tickets import Route, Ticket
 
 CRAWLER_PLACES = 4
-"""Requests that crawlers may have open before the app's capacity is measured."""
+"""Requests that crawlers may have open, in all proxy processes, before there is a limit."""
 CRAWLER_WAIT_SECONDS = 2.0
 """A crawler's longest wait for an app that is fully used, unless a lease is longer."""
 CRAWLER_WAIT_SECONDS_MAX = 30.0
@@ -117,6 +117,7 @@ class Admission:
         """Return whether a request may be sent at once; otherwise it is queued."""
         now = ticket.since
         ticket.route.tickets += 1
+        self.queue.count(ticket)
         if not self._needs_place(ticket) or (not self.queue and self._free_places(now) > 0):
             self._send(ticket, now)
             return True
@@ -190,9 +191,9 @@ class Admission:
             self._people_waited_at = now
         if self.holds_people and now - self._people_waited_at > CALM_SECONDS:
             self._free_people()
-        is_calm = now - self._waited_at > CALM_SECONDS and len(self._placed) < CRAWLER_PLACES
+        is_calm = now - self._waited_at > CALM_SECONDS and len(self._placed) < self._first_places
         if is_calm and not self.holds_people:
-            self._adaptive, self.queue = None, FairQueue()
+            self._adaptive = None
 
     def advance(self, now: float) -> tuple[Ticket, bool] | None:
         """Return the next request to leave the queue, and whether it is sent or refused."""
@@ -208,17 +209,15 @@ class Admission:
             self.queue.record_loss(now)
             return refused, False
         free = self._free_places(now)
-        if free <= 0:
-            # One spare place lets another route pass, which the open requests may be calling.
-            has_spare = free == 0 and not self.fixed
-            heads = [
-                head
-                for head in heads
-                if not self._needs_place(head) or (has_spare and not head.route.places)
-            ]
-        if not heads:
+        # One spare place lets another route pass, which the open requests may be calling.
+        has_spare = free == 0 and not self.fixed
+
+        def may_go(head: Ticket) -> bool:
+            return free > 0 or not self._needs_place(head) or (has_spare and not head.route.places)
+
+        ticket = self.queue.choose(now, may_go)
+        if ticket is None:
             return None
-        ticket = self.queue.choose(heads, now)
         self.admit(ticket, now)
         return ticket, True
 
@@ -235,8 +234,12 @@ class Admission:
             return not ticket.route.lingers
         return self.holds_people and ticket.route.is_congested
 
+    @property
+    def _first_places(self) -> int:
+        return math.ceil(CRAWLER_PLACES / self._processes)
+
     def _free_places(self, now: float) -> int:
-        automatic = CRAWLER_PLACES if self._adaptive is None else self._adaptive.places(now)
+        automatic = self._first_places if self._adaptive is None else self._adaptive.places(now)
         return (self.fixed or automatic) - len(self._placed)
 
     def _lease_seconds(self) -> float:
