@@ -75,6 +75,7 @@ nav:
           - reference/domains.md
           - reference/https.md
           - reference/request-rules.md
+          - reference/overload.md
           - reference/static-files.md
           - reference/caching.md
           - reference/upstreams.md
