@@ -12,6 +12,7 @@ from ood.net.fdchannel import FdChannel
 from ood.procmon.jobs.timetable import is_due_between
 from ood.procmon.watchdog import CHECK_SECONDS, Watchdog
 from ood.system.resources import ResourceUsage
+from ood.traffic.queues import QueueCounts
 from tests.procmon.machine import FIRST_PID, ContainerTestCase
 
 NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()
@@ -83,6 +84,19 @@ class WatchdogTests(ContainerTestCase):
         self.looks(1)
         self.assertEqual(len(self.machine.nodes), 2)
         self.assertIn("hangs: no response for 20 s", self.logs.texts[-1])
+
+    def test_queued_requests_replace_a_worker_only_if_it_hangs(self) -> None:
+        self.converge(hang_timeout=20_000)
+        self.start()
+        sock = self.join()
+        self.watchdog.start()
+        self.context.traffic.of("app").queue.add(0, 0, QueueCounts(limit=1, queued=500))
+        for _ in range(10):
+            self.live(sock)
+            self.looks(1)
+        self.assertEqual(len(self.machine.nodes), 1)
+        self.looks(4)
+        self.assertEqual(len(self.machine.nodes), 2)
 
     def test_worker_that_never_sent_a_heartbeat_is_not_considered_hung(self) -> None:
         self.start()

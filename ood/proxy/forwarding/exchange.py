@@ -13,6 +13,7 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import forward, localreply
+from ood.proxy.core.admission.policy import Admission
 from ood.proxy.core.envelope import BODY_WANTED, declined_reply, head_with_envelope, is_declined
 from ood.proxy.core.framing import CHUNKED, new_body
 from ood.proxy.core.grammar import MalformedError
@@ -108,11 +109,24 @@ class Exchange(Handler):
         if gate is not None and gate.wants(self._request, self._routed.peer.address):
             self._turn = turn = gate.enter(self._routed)
             if turn is not None and turn.is_waiting:
+                if machine := self._machine_with_room(gate.queue.policy):
+                    turn.release()
+                    self._turn = None
+                    self._attempt(fresh=False, worker=machine)
+                    return
                 turn.decided, self._stats.queued = self._dequeued, True
                 seconds = self._routed.response_seconds
                 QueuedRequest(self._downstream, self, seconds, self._refuse).start()
                 return
         self._attempt(fresh=False)
+
+    def _machine_with_room(self, policy: Admission) -> Backend | None:
+        """Return the cluster member for a request that would wait for overloaded workers here."""
+        machines, routed = self._context.machines, self._routed
+        if machines is None or routed.passed_on or not (self._any_worker and policy.is_overloaded):
+            return None
+        machine = machines.choose(routed.app, ())
+        return machine if machine is not None and machine.busy < policy.limit else None
 
     def _dequeued(self, is_admitted: bool) -> None:
         if is_admitted:
@@ -126,12 +140,13 @@ class Exchange(Handler):
     def _refuse(self) -> None:
         self._fail(localreply.overloaded())
 
-    def _attempt(self, *, fresh: bool) -> None:
+    def _attempt(self, *, fresh: bool, worker: Backend | None = None) -> None:
         app = self._routed.app
         upstreams = self._context.upstreams
         upstream = self._downstream.bound(app) if upstreams.logins and not fresh else None
         if upstream is None:
-            worker = None if self._any_worker else self._required_worker()
+            if not self._any_worker:
+                worker = self._required_worker()
             if worker is not None and worker in self._tried:
                 self._fail(localreply.bad_upstream(app, self._failure))
                 return

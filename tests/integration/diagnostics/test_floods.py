@@ -6,6 +6,7 @@ import os
 import shutil
 from dataclasses import replace
 
+from ood.system.machine import cores
 from tests.integration.alerts.watched import WatchedTests
 from tests.support.apps import SOURCES
 from tests.support.crawler import BROWSER, GPTBOT, Clients
@@ -14,9 +15,23 @@ from tests.support.ood import wait_until
 
 APP = f"flood-{os.getpid()}"
 HOST = f"{APP}.localhost"
+HALF_BUSY = """
+setInterval(() => { for (const end = Date.now() + 60; Date.now() < end; ); }, 100);
+require('http').createServer((_, response) => setTimeout(() => response.end(), 100))
+  .listen(process.env.PORT);
+"""
 
 
 class FloodTests(WatchedTests):
+    def test_queue_adds_a_worker_to_a_half_busy_app(self) -> None:
+        if cores() < 2:
+            self.skipTest("ood runs at most one worker per CPU")
+        self.service.start()
+        self.service.add_script(APP, HALF_BUSY, "--instances", "1-2")
+        self.service.ood("config", "-a", APP, "-s", "concurrency", "2")
+        with Clients(self.service.https_port, HOST, "", 60, GPTBOT, "127.18").running():
+            wait_until(lambda: "requests waited" in self.service.ood("why", APP), "ood scales up")
+
     def test_update_fails_no_person_and_one_alert_offers_a_block(self) -> None:
         self.start()
         service = self.service
