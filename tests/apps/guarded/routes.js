@@ -1,7 +1,7 @@
 // Handlers that mark each answer with the right that a client needs to see it: mark(RIGHT).
 'use strict';
 
-const { SITE, RIGHT = 'anybody', BODY_LIMIT, GUARDED, OFFICE } = process.env;
+const { SITE, RIGHT = 'anybody', BODY_LIMIT, GUARDED, OFFICE, CACHE } = process.env;
 
 /** What apps send with personal pages, by the parameter `style`. None says that all may have them. */
 const STYLES = {
@@ -61,7 +61,7 @@ const PROTECTED = [
 /** Handlers by path prefix; the first match wins. */
 const ROUTES = [
   ...(GUARDED ? PROTECTED : []),
-  ['/assets', asset],
+  ...(CACHE ? [] : [['/assets', asset]]), // the setting `cache` takes `public` at its word
   ['/me', personal],
   ['/mine', personal],
   ['/address', byAddress({ 'Cache-Control': 'max-age=60', Vary: 'X-Forwarded-For' })],

@@ -239,6 +239,7 @@ def _options(site: Site, directory: Path) -> list[str]:
         "BODY_LIMIT": BODY_LIMIT,
         "OFFICE": OFFICE,
         "GUARDED": "1" if site.settings is BY_PATH else "",
+        "CACHE": site.settings.get("cache", ""),
     }
     words = [word for name, value in variables.items() for word in ("--env", f"{name}={value}")]
     return ["--cwd", str(directory / "app"), "--script", "server.js", *words]
