@@ -249,6 +249,7 @@ class BackupTests(BackupCase):
         os.waitid(os.P_PID, killed.pid, os.WEXITED | os.WNOWAIT)  # nobody has reaped it yet
         half = place / "data" / "ab" / f"{'ab' * 32}-tmp-1"
         half.write_text("half of a file")
+        await here.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
         await here.make(days=1)
         self.assertEqual(os.listdir(place / "locks"), [])
         self.assertFalse(half.exists())
