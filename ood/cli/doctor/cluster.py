@@ -45,16 +45,15 @@ def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
 
 
 def check_single_points(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Name the running apps that the loss of one member would stop."""
+    """Name the apps that the loss of one member would stop."""
     for machine in (member["name"] for member in facts.members if member["answers"]):
         apps = [
             risk["app"]
             for risk in facts.risks
             if risk["machine"] == machine and risk["outage"] == DOWN
-            if (app := facts.configured.get(risk["app"])) and app.running and not app.clone_of
         ]
         if apps:
-            text = f"losing {machine} would stop {', '.join(apps)}"
+            text = f"{', '.join(apps)} can't run without {machine}"
             yield CheckResult(WARN, "cluster", text, "to see the data at risk: ood cluster")
 
 

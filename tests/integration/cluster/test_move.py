@@ -71,12 +71,17 @@ class MoveTests(ClusterCase):
         has_databases = "password" in (machine.home / "databases.json").read_text()
         return not has_databases and not [*machine.home.rglob("*.order")]
 
-    def test_every_acknowledged_write_arrives_and_no_request_fails(self) -> None:
+    def test_move_loses_no_data(self) -> None:
+        orders = self.every_acknowledged_write_arrives_and_no_request_fails()
+        self.app_returns_to_its_data_if_both_members_fail_during_the_switch(orders + 1)
+        self.spread_app_is_gathered_unless_several_members_have_files(orders + 2)
+
+    def every_acknowledged_write_arrives_and_no_request_fails(self) -> int:
         one, two, three = self.one, self.two, self.three
         self.assertRegex(
             three.ood("cluster"), r"shop +server1 +is down +all data \(PostgreSQL, Redis, files\)"
         )
-        self.assertIn("losing server1 would stop shop", three.run("doctor").stdout)
+        self.assertIn("shop can't run without server1", three.run("doctor").stdout)
         change = ("config", "-a", "shop", "-s", "machines", "server2")
         self.assertIn("ood move shop server2", self.refused(three, *change))
         self.assertIn("not in this cluster", self.refused(three, "move", "shop", "server9"))
@@ -88,26 +93,28 @@ class MoveTests(ClusterCase):
         self.assertTrue(self.is_clean(three))
         for visitor in visitors:
             self.assertPleased(visitor)
-        counts = f",{1 + sum(len(visitor.texts) for visitor in visitors)}" * 3
+        orders = 1 + sum(len(visitor.texts) for visitor in visitors)
+        counts = f",{orders}" * 3
         self.assertEqual(self.ask(three), f"server2{counts}")
         two.ood("deploy", "shop", str(one.directory / "shop"))
         two.ood("move", "shop", "server1")
         self.assertEqual(self.ask(three), f"server1{counts}")
+        return orders
 
-    def test_spread_app_is_gathered_unless_several_members_have_files(self) -> None:
+    def spread_app_is_gathered_unless_several_members_have_files(self, orders: int) -> None:
         one, two, three = self.one, self.two, self.three
         one.ood("config", "-a", "shop", "--unset", "machines", "--overwrite")
         self.assertIn("ood move shop server1", two.run("doctor").stdout)
-        wait_until(lambda: self.ask(two) == "server2,1,1,0", "it runs on server2")
+        wait_until(lambda: self.ask(two).startswith("server2"), "it runs on server2")
         self.ask(two, "write.example")
         self.assertIn("can't merge", self.refused(one, "move", "shop", "server3"))
         one.ood("config", "-a", "shop", "-s", "machines", "server2", "--overwrite")
         self.assertIn("has earlier files", self.refused(one, "move", "shop", "server1"))
         one.ood("move", "shop", "server3")
-        self.assertEqual(self.ask(three), "server3,2,2,1")
+        self.assertEqual(self.ask(three), f"server3,{orders},{orders},1")
         self.assertTrue([*one.home.glob("apps/**/1.order")])
 
-    def test_app_returns_to_its_data_if_both_members_fail_during_the_switch(self) -> None:
+    def app_returns_to_its_data_if_both_members_fail_during_the_switch(self, orders: int) -> None:
         one, two, three = self.one, self.two, self.three
         self.ask(one, path="/hang-server2")
         move = three.popen("ood", "move", "shop", "server2", stderr=subprocess.DEVNULL)
@@ -123,10 +130,11 @@ class MoveTests(ClusterCase):
         self.machines.agree()
         self.machines.power_off("server2")
         wait_until(lambda: not config()["maintenance"], "the move is undone", 90)
-        self.assertEqual(self.ask(three, "write.example"), "server1,2,2,2")
+        self.assertEqual(self.ask(three, "write.example"), "server1" + f",{orders}" * 3)
         self.machines.power_on("server2")
         wait_until(lambda: self.is_clean(two), "the destination removes its copy", 90)
-        self.assertEqual(self.ask(two), "server1,2,2,2")
+        self.assertEqual(self.ask(two), "server1" + f",{orders}" * 3)
+        self.machines.agree()
 
 
 class OtherDataTests(ClusterCase):
