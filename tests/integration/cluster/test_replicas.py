@@ -129,7 +129,8 @@ class FileTests(ReplicaCase):
 
     async def test_standby_gets_changes_deletions_and_read_only_code(self):
         one, two = await self.begin()
-        for text in "abc":
+        inodes = set()
+        for text in "abcd":
             one.write("settings.json", text)
             one.write(f"uploads/{text}")
             await one.replica.flush()
@@ -138,6 +139,8 @@ class FileTests(ReplicaCase):
             self.assertEqual(two.path("node_modules/a/index.js").owner(), "root")
             self.assertEqual(two.path("uploads/first").owner(), USER)
             one.path(f"uploads/{text}").unlink()
+            inodes.add(two.path("server.js").stat().st_ino)
+        self.assertLessEqual(len(inodes), 2, "the code was copied again")
 
     async def test_update_does_not_copy_uploads_again(self, directory=""):
         one, two = await self.begin(directory=directory)

@@ -27,7 +27,6 @@ from ood.cluster.standby.replicas.mirror import (
     file_time_ns,
 )
 from ood.common.background import run_shielded, wait_shielded
-from ood.common.userfiles import is_read_only_release
 from ood.databases.clients import DatabaseError
 from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.model.document import App
@@ -205,7 +204,7 @@ class FileReplica:
             await rsync.receive(self._deps.reactor, sender, mirror.account, tree, arguments)
         except DatabaseError as error:
             is_partial = error.ended is not None and error.ended.status == rsync.PARTIAL
-            if not (is_partial and is_read_only_release((self._home / SPARE / tree).stat())):
+            if not (is_partial and mirror.is_read_only_spare(tree)):
                 raise
             return False
         return True

@@ -156,12 +156,16 @@ class Mirror:
         for tree in trees:
             if not (spare / tree).exists():
                 make_owned_directory(spare / tree, RELEASE_MODE, self.account)
+            elif self.is_read_only_spare(tree):  # rsync needs this mode, but can't set it
+                (spare / tree).chmod(userfiles.READ_ONLY_MODE | stat.S_IWUSR)
         return {tree: [*self._options(tree, app), f"{spare / tree}/"] for tree in trees}
+
+    def is_read_only_spare(self, tree: str) -> bool:
+        return (self.home / SPARE / tree).stat().st_uid == 0
 
     def _options(self, tree: str, app: App) -> Iterable[str]:
         yield f"--exclude=/{STAGING}"
-        is_read_only = userfiles.is_read_only_release((self.home / SPARE / tree).stat())
-        if is_read_only and not any(PACKAGES in path for path in app.shared):
+        if self.is_read_only_spare(tree) and not any(PACKAGES in path for path in app.shared):
             yield f"--exclude=/{PACKAGES}/"  # most of its files, and they can't have changed
         if (self.home / tree).exists():
             yield f"--link-dest={self.home / tree}"
@@ -186,6 +190,8 @@ class Mirror:
 
     def install(self, layout: Layout, changed: Records) -> None:
         """Make a complete copy the app's files."""
+        for tree in filter(self.is_read_only_spare, layout.trees()):
+            (self.home / SPARE / tree).chmod(userfiles.READ_ONLY_MODE)
         self._keep_unsynced(self.home / SPARE / tree for tree in layout.trees())
         with userfiles.open_directory(self.home) as handle:
             sync_disk(handle)

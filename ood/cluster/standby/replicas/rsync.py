@@ -24,6 +24,7 @@ OPTIONS = (
     "--recursive",
     "--links",
     "--perms",
+    "--chmod=Du+w",  # the top of a read-only release lacks that
     "--times",
     "--omit-dir-times",  # only root can set those of a read-only release
     "--omit-link-times",
