@@ -33,8 +33,11 @@ BODY_BYTES_MAX = 16 << 10
 INVALID_ARGUMENT = 3
 LEASE_BITS = 31
 """The random bits of a lease's ID; those above them are the standby's ID."""
-VERSION = {"etcdserver": "3.4.0", "etcdcluster": "3.4.0"}
-"""Makes Patroni use the paths below ``/v3``."""
+FIXED_REPLIES = {
+    "/version": {"etcdserver": "3.4.0", "etcdcluster": "3.4.0"},
+    "/v3/cluster/member/list": {"members": [{"clientURLs": [f"https://{LOOPBACK}"]}]},
+}
+"""The version selects the paths below ``/v3``. Patroni only checks that there are members."""
 
 
 class Leadership(Protocol):
@@ -91,7 +94,12 @@ class EtcdGateway(Resource):
         if self._port is None:
             load: Any = ssl.PrivateCertificate.loadPEM
             certificate, port = load(self._standby.pem), self._standby.gateway_port
-            options = certificate.options(certificate)
+            options = ssl.CertificateOptions(
+                privateKey=certificate.privateKey.original,
+                certificate=certificate.original,
+                trustRoot=certificate,
+                acceptableProtocols=[b"http/1.1"],
+            )
             try:
                 self._port = reactor.listenSSL(port, self._factory, options, interface=LOOPBACK)
             except CannotListenError:
@@ -114,9 +122,9 @@ class EtcdGateway(Resource):
 
     async def _respond(self, request: Any) -> None:
         path = request.path.decode(errors="replace")
-        reply: object = VERSION
+        reply: object = FIXED_REPLIES.get(path)
         try:
-            if path != "/version":
+            if reply is None:
                 message = self.parse(path, request.content.read(BODY_BYTES_MAX))
                 if isinstance(message, r.Watch):
                     await self._watch(request, message.create_request.start_revision)
