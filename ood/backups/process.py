@@ -148,7 +148,7 @@ class ResticRunner:
     def _ssh_login(self) -> tuple[str, ...]:
         if (copy := self._credentials) is None:
             return ()
-        hosts = f'UserKnownHostsFile="{copy / SSH_HOSTS}"'
+        hosts = f"UserKnownHostsFile=${{HOME}}/{SSH_HOSTS}"  # restic allows no double quotes
         return ("-F", str(copy / SSH_CONFIG), "-i", str(copy / SSH_KEY), "-o", hosts)
 
 
