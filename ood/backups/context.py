@@ -190,12 +190,12 @@ class BackupContext:
 
     async def may_delete(self) -> bool:
         """Whether this machine's repository allows deletions; if in doubt, old backups stay."""
+        append_only = True
         with log_on_error("can't tell whether the backup repository is append-only"):
             append_only = await self.repositories.is_append_only(self.repository)
             if append_only != self.record.record.append_only:
                 self.record.change(append_only=append_only)
-            return not append_only
-        return False
+        return not append_only
 
     def select(self, snapshots: Sequence[ResticSnapshot], order: RestoreOrder) -> RestoreSelection:
         now = self.wall().astimezone(find_time_zone(None))

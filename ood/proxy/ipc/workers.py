@@ -8,6 +8,7 @@ from operator import attrgetter
 from shlex import quote
 from typing import cast
 
+import msgspec
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
 from twisted.internet.task import deferLater
@@ -35,7 +36,7 @@ SETTLE_PAUSE_SECONDS = 0.01
 OnBacklog = Callable[[str, float], None]
 """Takes an app whose worker has a backlog, and its response time in seconds."""
 Send = Callable[[m.FromProxy], None]
-_KINDS = {**KINDS, "backlog": Backlog}
+_KINDS: dict[str, type[msgspec.Struct]] = {**KINDS, "backlog": Backlog}
 _load = attrgetter("channel.load")
 _pipes = attrgetter("pipes")
 

@@ -51,13 +51,17 @@ def limit_to(accounts: Mapping[str, A], grants: Collection[str]) -> dict[str, A]
     }
 
 
+def _fingerprints(accounts: Mapping[str, A]) -> dict[str, bytes]:
+    return {name: account.fingerprint for name, account in accounts.items()}
+
+
 def admit(local: Mapping[str, A], shared: AccountTable[A]) -> dict[str, A]:
     """Return the accounts of a joining server, without those that the cluster supersedes.
 
     A former member has copies of accounts that have been changed or removed since it left.
     """
-    known = {**shared.removed, **{name: it.fingerprint for name, it in shared.accounts.items()}}
-    fingerprints = {*known.values(), *shared.removed.values()}
+    known: dict[str, bytes] = shared.removed | _fingerprints(shared.accounts)
+    fingerprints: set[bytes] = {*known.values(), *shared.removed.values()}
     return {
         name: account
         for name, account in local.items()
@@ -97,7 +101,7 @@ def push(
     local: Mapping[str, A], clashes: Collection[str], shared: AccountTable[A]
 ) -> AccountTable[A]:
     """Return the cluster's table with a member's changes; ``local`` is the result of a pull."""
-    gone = {name: it.fingerprint for name, it in shared.accounts.items() if name not in local}
+    gone = {name: it for name, it in _fingerprints(shared.accounts).items() if name not in local}
     earlier = (item for item in shared.removed.items() if item[0] not in gone)
     return AccountTable(
         {name: (shared.accounts if name in clashes else local)[name] for name in local},
