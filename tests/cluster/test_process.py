@@ -132,7 +132,7 @@ class EtcdProcessTests(TestCase):
             log.write(b"x" * LOG_BYTES_MAX + b"x")
         self.etcd.identity.revoke([1, 2])
         self.etcd.process.maintain()
-        self.assertEqual(log_file.stat().st_size, 0)
+        self.assertNotRegex(log_file.read_bytes(), rb"xxx|\x00")  # etcd may have added a warning
         revoked = (self.etcd.directory / "revoked.crl").read_bytes()
         self.assertEqual((self.directory / "revoked.crl").read_bytes(), revoked)
         await self.value()

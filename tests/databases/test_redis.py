@@ -57,6 +57,8 @@ class RedisTests(TestCase):
     async def crash(self, engine, login):
         """Kill a server; return the file to which it has appended."""
         home = self.servers / str(login.port)
+        while (await engine.info(login))["aof_buffer_length"] != "0":
+            pass  # Redis postpones a write while an earlier one is being synced
         await engine.leave()
         await find_daemon(reactor, home).end(reactor, signal.SIGKILL)
         return max((home / DATA / AOF_DIRECTORY).glob("*.incr.aof"))

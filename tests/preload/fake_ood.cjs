@@ -98,6 +98,12 @@ class Member extends events.EventEmitter {
     return this.until((m) => m.messages.filter((message) => message.ood === kind)[nth - 1], `message ${kind}`);
   }
 
+  /** Wait until the process has read all earlier messages. */
+  async sync() {
+    this.tell({ ood: 'count' });
+    await this.message('taken', this.count('taken') + 1);
+  }
+
   count(kind) {
     return this.messages.filter((message) => message.ood === kind).length;
   }

@@ -63,7 +63,7 @@ test('the default app takes every host but foreign ones; changes count at once',
   assert.strictEqual(await ask('b.test'), 'back');
   assert.strictEqual(await ask('x.other.test'), 'back');
   member.tell({ ood: 'hosts', ...OURS, own: ['b.test'] });
-  await member.message('stats'); // all earlier messages have been read by now
+  await member.sync();
   assert.strictEqual(await ask('unknown.test'), 'back');
   assert.strictEqual(await ask('b.test'), '/');
 });
@@ -87,13 +87,13 @@ test('every request goes back where ood wants to see them, but on the pipes', as
   client.socket.write(get('/mine', 'a.test'));
   assert.strictEqual((await client.reader.answer()).body, '/mine');
   member.tell({ ood: 'hosts', ...ood.hosts, every: true });
-  await member.message('stats');
+  await member.sync();
   for (const host of ['a.test', 'b.test', 'a.test']) {
     client.socket.write(get('/mine', host));
     assert.strictEqual((await client.reader.answer()).body, 'back');
   }
   member.tell({ ood: 'hosts', ...ood.hosts });
-  await member.message('stats');
+  await member.sync();
   client.socket.write(get('/again', 'a.test'));
   assert.strictEqual((await client.reader.answer()).body, '/again');
 });
@@ -106,8 +106,7 @@ test('a connection stays only for requests with which ood would have handed it o
   const { port } = ood.front.address();
   const told = async (hosts, ...expected) => {
     member.tell({ ood: 'hosts', ...OURS, ...hosts });
-    member.tell({ ood: 'count' });
-    await member.message('taken', member.count('taken') + 1); // all earlier messages have been read by now
+    await member.sync();
     for (const url of ['/x', '/ood/x']) client.socket.write(get(url));
     assert.deepStrictEqual([(await client.reader.answer()).body, (await client.reader.answer()).body], expected, JSON.stringify(hosts));
   };
@@ -150,7 +149,7 @@ test('on a further port of the app hosts do not matter, on a public one they do'
   client.socket.write(get('/metrics', '127.0.0.1'));
   assert.strictEqual((await client.reader.answer()).body, '/metrics');
   member.tell({ ood: 'hosts', ...ood.hosts, public: [port] });
-  await member.message('stats');
+  await member.sync();
   client.socket.write(get('/metrics', '127.0.0.1'));
   assert.strictEqual((await client.reader.answer()).body, 'back');
 });

@@ -77,7 +77,7 @@ test('sessions that another process must have made are told', async (t) => {
   assert.strictEqual(await ask('/', own), undefined);
   await ask('/login', own);
   for (const other of ['x', 'y']) await ask('/', other);
-  await member.until(() => last(member) && last(member).sessions);
+  await member.until(() => last(member)?.sessions?.[1] >= 2);
   assert.deepStrictEqual(last(member).sessions, [1, 2]);
 });
 
@@ -112,7 +112,7 @@ test('each request is a line, if ood wants it', async (t) => {
   assert.strictEqual(url.length, 2051);
   assert.deepStrictEqual(rest.map((line) => [line[3], line[5]]), [['/200', 200], ['/503', 503]]);
   member.tell({ ood: 'hosts', ...OURS });
-  await member.message('stats', member.count('stats') + 1);
+  await member.sync();
   client.socket.write(get('/200', 'a.test'));
   await member.until(() => last(member).handed.status[1] === 3);
   assert.strictEqual(lines(member).length, 3);

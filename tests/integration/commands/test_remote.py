@@ -71,11 +71,11 @@ class RemoteTests(SynchronousTestCase):
         self.assertIn("online, 1 of 2 upstreams", report)
         self.assertIn(f"upstream {address} gets no requests", report)
         self.assertIn(address, self.service.run("status").stdout)
-        self.assertIn("gets no requests", self.service.ood("log", "api"))
+        wait_until(lambda: "gets no requests" in self.service.ood("log", "api"), "it is logged")
         assert isinstance(one.where, int)
         self.serve("one", one.where)
         wait_until(lambda: self.upstreams()[address]["state"] == "online", "it is back")
-        self.assertIn("gets requests again", self.service.ood("log", "api"))
+        wait_until(lambda: "gets requests again" in self.service.ood("log", "api"), "it is logged")
 
     def test_start_fails_without_an_upstream_and_recovers_later(self) -> None:
         """With no upstream listening, start fails with the reason; the app recovers later."""

@@ -75,6 +75,8 @@ class TrafficTests(SynchronousTestCase):
         self.assertRegex(shown, r"(?s)1 of them.*GET /pay/:id +2 +2 .*127.0.0.1 +8 .*bingbot +8 ")
 
     def test_handed_off_requests_are_counted_until_diagnostics_are_turned_off(self) -> None:
+        # Otherwise a crawler's connections aren't handed off.
+        self.service.ood("config", "-a", "shop", "-s", "concurrency", "off")
         self.assert_requests_are_counted()
         self.service.ood("config", "-a", "shop", "-s", "diagnostics", "false")
         self.send("/")

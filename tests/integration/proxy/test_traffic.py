@@ -75,7 +75,8 @@ class TrafficTests(SynchronousTestCase):
             client.ask("/x?a=%0a", headers=headers)
             client.ask("/boom")
         get(self.service.http_port, HOST, "/close", Connection="close")
-        handed, failed, piped = self.logged(3)
+        # The worker and the proxy process send their lines independently.
+        handed, failed, piped = sorted(self.logged(3), key=lambda line: line["via"])
         told = {key: handed[key] for key in ("method", "target", "protocol", "status", "bytes")}
         self.assertEqual(
             told,

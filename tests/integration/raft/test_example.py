@@ -54,6 +54,7 @@ class ExampleTests(ProcessCase):
         self.assertEqual(await self.ask("GET", ports["d"], "/kv/greeting"), (200, "hello\n"))
         left = await self.ask("DELETE", ports["d"], "/members/d")
         self.assertEqual(left, (200, "d is no member any more\n"))
+        await self.ask("GET", ports["a"], "/kv/greeting")  # a read waits until it has caught up
         status = json.loads((await self.ask("GET", ports["a"], "/status"))[1])
         self.assertEqual(sorted(status["status"]["configuration"][0]), ["a", "b", "c"])
         metrics = (await self.ask("GET", ports["a"], "/metrics"))[1]
