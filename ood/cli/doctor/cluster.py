@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from ood.cli.connection import responses
 from ood.cli.console.text import pluralize
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
+from ood.cli.status.problems import is_reported
 from ood.model.cluster.advice import merge_advice, move_command
 from ood.model.cluster.risks import DOWN
 
@@ -76,8 +77,10 @@ def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
 def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check each cluster member's reported faults, clock, ood version and certificate expiry."""
     for one in facts.members:
-        listed = one["name"] in facts.problem_subjects("cluster")
-        for text in () if listed else one.get("troubles", ()):
+        listed = [problem for problem in facts.problems if problem["subject"] == one["name"]]
+        for text in one.get("troubles", ()):
+            if is_reported(text, listed):
+                continue
             fix = f"on {one['name']}, see: journalctl -u ood -n 50"
             yield CheckResult(FAIL, "cluster", f"{one['name']}: {text}", fix)
         if "time" in one:
