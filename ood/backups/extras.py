@@ -59,6 +59,8 @@ class _LazyBackup:
         self._opened: tuple[BackupWriter, RepositoryContents] | None = None
 
     async def open(self) -> tuple[BackupWriter, RepositoryContents]:
+        if self.repository != self._context.repository:
+            raise BackupInterruptedError
         if self._opened is None:
             restic = await open_own_repository(self._context)
             earlier = (await restic.contents()).of(self._context.origin.id)
@@ -175,7 +177,22 @@ class ExtraBackups:
         }
 
     async def save_due(self, progress: StepReporter) -> None:
-        """Back up the apps that are due, and the settings if they have changed."""
+        """Back up the apps that are due, and the settings if they have changed.
+
+        This ends as soon as another operation waits; the remaining apps stay due.
+        """
+        context = self._context
+
+        def give_way() -> None:
+            # An interrupted initialization could leave the repository unusable.
+            if self._is_awaited() and context.repository in {OFF, context.record.record.place}:
+                raise BackupInterruptedError
+
+        with suppress(BackupInterruptedError):
+            work = self._save_due(progress)
+            await run_with_checks(context.clock, DEPLOYMENT_CHECK_SECONDS, give_way, work)
+
+    async def _save_due(self, progress: StepReporter) -> None:
         context, waits = self._context, self._waits()
         due = sorted((name for name in waits if waits[name] < PAUSE), key=waits.__getitem__)
         backup, failures, has_saved = _LazyBackup(context), FailureCollector(), False

@@ -223,6 +223,11 @@ class Backups(TaskService):
         return self._progress is not None
 
     @property
+    def is_available(self) -> bool:
+        """Whether :attr:`lock` can be had at once; an extra backup gives it up."""
+        return not self.is_busy or (self.is_saving_extras and not self.lock.waiting)
+
+    @property
     def is_saving_extras(self) -> bool:
         return self._extras.is_saving
 

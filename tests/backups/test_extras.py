@@ -82,6 +82,20 @@ class RealDataTests(AppBackupCase):
         await self.here.save_due(seconds=30)
         self.assertEqual(await listed(self.here), [["shop"]])
 
+    async def test_upload_ends_when_another_operation_needs_the_lock(self) -> None:
+        async def endless_upload(*_: object) -> None:
+            available.append(backups.is_available)
+            _ = backups.lock.run(lambda: None)
+            available.append(backups.is_available)
+            await Deferred()
+
+        self.start(backup_interval=FIVE_MINUTES)
+        backups, available = self.here.backups, list[bool]()
+        self.patch(backup_saver.BackupSaver, "_store_files", endless_upload)
+        await self.here.save_due(minutes=5)
+        self.assertEqual(available, [True, False])
+        self.assertFalse(backups.lock.locked)
+
     async def test_database_that_proves_nothing_counts_as_changed(self) -> None:
         self.start()
         self.patch(backup_saver, "SETTLED_SECONDS", 0)

@@ -124,7 +124,7 @@ class RenameService(TaskService):
                 f"{old} can't redirect to {new}: both names must be domains that the app serves"
             )
             raise ConflictError(reason, "leave out --redirect")
-        if self.journal.unfinished or self.backups.is_busy or self.is_cloning():
+        if self.journal.unfinished or not self.backups.is_available or self.is_cloning():
             reason = f"{old} can't be renamed during a backup, restore, clone or other rename"
             raise ConflictError(reason, "try again when that is done")
         if self.interruptions.has_migrated(old):
