@@ -72,7 +72,11 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
     elif order.place and not order.machine and not order.at:
         # Meanwhile, this machine may have saved the apps that did come back.
         order = msgspec.structs.replace(order, machine=earlier.machine)
-    found = context.select(await restic.snapshots(), order)
+    known = await restic.snapshots()
+    if earlier is not None and not order.at:
+        newest = earlier.newest or earlier.time
+        known = [saved for saved in known if not saved.is_extra or saved.time <= newest]
+    found = context.select(known, order)
     return _Restore(context, restic, order, found, earlier)
 
 
@@ -333,6 +337,7 @@ class _Restore:
             machine=self._found.machine.origin.host,
             done=tuple(self._done),
             attempts=self._attempts,
+            newest=self._found.machine.snapshots[0].time,
         )
         self._context.record.change(restore=unfinished)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import unittest
+from typing import Any
 
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
@@ -12,6 +13,7 @@ from twisted.internet.task import deferLater
 from ood.backups import service
 from ood.control.dependencies import with_app_values
 from ood.databases.service import Databases
+from ood.errors import OodError
 from ood.model.data.backups import FAILED, GOOD
 from ood.snapshots.saving.database_dumper import DatabaseDumper
 from ood.snapshots.service import backup_saver
@@ -49,6 +51,22 @@ class ExtraBackupTests(BackupCase):
         self.assertEqual(here.sites.read("shop"), {"orders": "2"})
         await here.make(days=2)
         self.assertEqual(await listed(here), [["blog", "shop"]] * 2)
+
+    async def test_repeated_restore_ignores_extra_backups_made_meanwhile(self) -> None:
+        async def load_except_shop(app: str, *arguments: Any, **options: Any) -> object:
+            if app == "shop":
+                raise OodError("can't load it")
+            return await load(app, *arguments, **options)
+
+        here = await self.with_apps()
+        (here.sites.directory / "shop/orders").write_text("damaged")
+        load = here.sites.load
+        patch = self.patch(here.sites, "load", load_except_shop)
+        self.assertEqual((await here.restore("blog", "shop")).sites, ("blog",))
+        patch.restore()
+        await here.save_due(minutes=5)
+        self.assertEqual((await here.restore("blog", "shop")).sites, ("shop",))
+        self.assertEqual(here.sites.read("shop"), {"orders": "1"})
 
     async def test_only_lasting_failures_at_a_chosen_interval_are_a_problem(self) -> None:
         here = await self.with_apps()

@@ -38,6 +38,8 @@ class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
     :ivar machine: the machine whose backups are being restored.
     :ivar done: the IDs of the restic snapshots that are already restored.
     :ivar attempts: for each attempt, the name of its snapshots of the replaced data.
+    :ivar newest: the time of that machine's newest backup then. Later extra backups have the data
+        that is being replaced, so a retry ignores them.
     """
 
     time: datetime
@@ -46,6 +48,7 @@ class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
     machine: str
     done: tuple[str, ...] = ()
     attempts: tuple[str, ...] = ()
+    newest: datetime | None = None
 
     def is_continued_by(self, repository: str, apps: tuple[str, ...], now: datetime) -> bool:
         same = (repository, set(apps)) == (self.place, set(self.sites))
