@@ -24,6 +24,8 @@ from ood.proxysupervisor.sync import ProxyStateSync, StateReceiver
 
 LOADS_SECONDS = 1.0
 """Interval at which proxy processes get the connection counts; workers report as often."""
+EXPECTED_SECONDS = 20.0
+"""Time a request waits for an app that changes servers: the switch, and then its start."""
 BACKLOG = 511
 """Listen backlog for a worker on Node's cluster channel."""
 
@@ -178,7 +180,8 @@ class WorkerSync:
         if pool is not None and app in known.sites:
             availability = _availability(pool)
             if app in self._expected:
-                availability = replace(availability, obstacle="")
+                seconds = max(availability.seconds, EXPECTED_SECONDS)
+                availability = replace(availability, obstacle="", seconds=seconds)
             if availability != known.availability.get(app):
                 changed.availability = {app: availability}
         elif app in known.availability:

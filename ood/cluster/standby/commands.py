@@ -40,6 +40,8 @@ START_SECONDS = 90.0
 """Time for both members to start or stop an instance that has no data yet."""
 SWITCH_SECONDS = 30.0
 """Time for the standby to take over; it usually needs three seconds."""
+CATCH_UP_SECONDS = 5.0
+"""Time for which a switch waits for a standby that is just behind, as after an update."""
 SHUTDOWN_SECONDS = 45.0
 """Time for a whole switch when ood stops; systemd allows 120 s for everything."""
 FLUSH_ATTEMPTS = 10
@@ -178,6 +180,7 @@ class StandbyCommands:
         return self._records.describe(copy.standby)
 
     async def _switch(self, copy: DataCopy) -> None:
+        await self._until(lambda: self._records.describe(copy.standby).in_sync, CATCH_UP_SECONDS)
         status = self._records.describe(copy.standby)
         if not status.in_sync:
             reason = f"the standby of {copy.app} is not in sync: {status.reason}"

@@ -39,6 +39,8 @@ PARAMETERS = {
     "wal_receiver_timeout": "10s",
     "wal_retrieve_retry_interval": "1s",
 }
+NOISY_LOGGERS = ("patroni.__main__", "urllib3")
+"""They have a line for every second, and for every retry."""
 ACCESS = (
     f"local all,replication {ADMINISTRATOR} peer",
     f"hostssl all,replication {ADMINISTRATOR} all cert",
@@ -80,7 +82,7 @@ def patroni_configuration(
         "namespace": namespace,
         "scope": standby.id,
         **(bootstrap if standby.pinned == me else {}),
-        "log": {"loggers": {"patroni.__main__": "WARNING"}},  # it has a line for every second
+        "log": {"loggers": dict.fromkeys(NOISY_LOGGERS, "ERROR")},
         "watchdog": {"mode": "off"},
         "etcd3": {
             "hosts": [f"{LOOPBACK}:{standby.gateway_port}"],

@@ -17,11 +17,11 @@ from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.standby.decisions import Removal, publish_removal
 from ood.cluster.standby.gateway import EtcdGateway
-from ood.cluster.standby.guard import kill_app
 from ood.cluster.standby.patroni import Patroni
 from ood.cluster.standby.replica import ReplicaContext
 from ood.cluster.standby.replicas import make_replicas
 from ood.cluster.standby.requests import Delete
+from ood.cluster.standby.watchdog import kill_app
 from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import Background, with_timeout
@@ -163,7 +163,7 @@ class DataCopy:
 
     def extend(self, expires: float) -> None:
         if self._is_only_copy and self.app not in self._records.by_app:
-            return  # the guard must spare the app when Patroni stops
+            return  # the watchdog must spare the app when Patroni stops
         if is_new := not self._has_lease:
             self._step_down()
         self.patroni.deadline = expires - MARGIN_SECONDS

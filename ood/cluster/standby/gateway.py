@@ -16,6 +16,7 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IReactorTime
 from twisted.protocols.policies import WrappingFactory
+from twisted.python.failure import Failure
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Site
 
@@ -78,7 +79,7 @@ class EtcdGateway(Resource):
         me: str,
         leadership: Leadership,
     ) -> None:
-        super().__init__()
+        super().__init__()  # type: ignore[no-untyped-call]
         self._client, self._clock, self._standby = client, clock, standby
         self._prefix, self._leader_key, self._me = prefix, prefix + b"leader", me.encode()
         self._leadership = leadership
@@ -117,7 +118,7 @@ class EtcdGateway(Resource):
         finished = request.notifyFinish()
         work = self._background.start(self._respond(request))
         finished.addErrback(lambda _: work.cancel())
-        _ = work.addErrback(lambda failure: failure.trap(CancelledError))
+        _ = work.addErrback(Failure.trap, CancelledError)
         return NOT_DONE_YET
 
     async def _respond(self, request: Any) -> None:

@@ -1,4 +1,4 @@
-"""One member's Patroni, with its guard and its PostgreSQL instance."""
+"""One member's Patroni, with its watchdog and its PostgreSQL instance."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from contextlib import suppress
 import msgspec
 
 from ood.cluster.features.dependencies import FeatureDependencies
-from ood.cluster.standby import guard
+from ood.cluster.standby import watchdog
 from ood.cluster.standby.configuration import CERTIFICATE, client_options, patroni_configuration
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.daemons import find_daemon
@@ -48,8 +48,15 @@ class Patroni:
         self._directory = directory = self._registry.servers / standby.instance
         self._configuration, self._deadline = directory / PATRONI_FILE, directory / "deadline"
         self.log = directory / LOG
-        guarded = (str(self._deadline), standby.user, ADMINISTRATOR, PROGRAM)
-        command = (sys.executable, "-I", "-m", guard.__name__, *guarded, str(self._configuration))
+        watched = (str(self._deadline), standby.user, ADMINISTRATOR, PROGRAM)
+        command = (
+            sys.executable,
+            "-I",
+            "-m",
+            watchdog.__name__,
+            *watched,
+            str(self._configuration),
+        )
         self.process = ServerProcess(
             deps.reactor, deps.clock, directory, lambda: command, title="Patroni"
         )
@@ -64,7 +71,7 @@ class Patroni:
 
     @property
     def deadline(self) -> float:
-        """When the guard kills this leader, on the monotonic clock; 0 if it doesn't lead."""
+        """When the watchdog kills this leader, on the monotonic clock; 0 if it doesn't lead."""
         with suppress(OSError):
             return self._deadline.stat().st_mtime
         return 0

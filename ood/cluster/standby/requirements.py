@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import platform
+import shlex
 import shutil
 from collections.abc import Collection, Iterator
-from shlex import join, quote
+from shlex import quote
 
 import msgspec
 from twisted.internet.threads import deferToThread
@@ -149,4 +150,4 @@ def _install(packages: list[str], me: str) -> None:
         run_program((*apt, "update"))
         if run_program((*apt, *install, *PATIENT)).returncode:
             reason = f"can't install {', '.join(packages)} on {me}"
-            raise ConflictError(reason, f"run there: sudo apt-get {join(install)}")
+            raise ConflictError(reason, f"run there: sudo apt-get {shlex.join(install)}")

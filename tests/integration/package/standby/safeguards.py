@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from functools import partial
 
 from tests.integration.package.standby.scenario import CURL, PATIENCE_SECONDS, VISITOR, Scenario
 from tests.integration.package.standby.visitors import APP
@@ -29,12 +28,14 @@ def freeze_patroni(scenario: Scenario) -> None:
 def _fence(scenario: Scenario, event: str, signal: str) -> None:
     host = scenario.leader
 
+    def fail() -> None:
+        host.run(f"{PSQL} -c 'SELECT 1'; kill -STOP {OOD}; kill -{signal} {PATRONI}")
+        scenario.standby.wait_for(f"{PSQL} -c 'SELECT pg_is_in_recovery()' | grep -x f")
+
     def repair() -> None:
         assert host.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "there are two primaries"
         host.run(f"kill -CONT {OOD}")
 
-    host.run(f"{PSQL} -c 'SELECT 1'")
-    fail = partial(host.run, f"kill -STOP {OOD}; kill -{signal} {PATRONI}")
     scenario.survive(event, host, fail, repair)
 
 

@@ -2,10 +2,10 @@
 
 ::
 
-    python -m ood.cluster.standby.guard FILE APP_USER USER COMMAND...
+    python -m ood.cluster.standby.watchdog FILE APP_USER USER COMMAND...
 
 FILE's modification time is the deadline on the monotonic clock, or 0 unless this member leads.
-When it passes, or Patroni exits, the guard kills PostgreSQL and the app's processes, and exits.
+When it passes, or Patroni exits, the watchdog kills PostgreSQL and the app's processes, and exits.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from ood.cluster.locks.fence import POLL_SECONDS, kill_all, session_processes
 
 PR_SET_PDEATHSIG, PR_SET_CHILD_SUBREAPER = 1, 36
 STOP_SECONDS = 40
-"""Time for Patroni to stop PostgreSQL; less than ood allows the guard itself."""
+"""Time for Patroni to stop PostgreSQL; less than ood allows the watchdog itself."""
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 

@@ -1,4 +1,4 @@
-"""The guard leaves no PostgreSQL behind that could still accept writes."""
+"""The watchdog leaves no PostgreSQL behind that could still accept writes."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.standby import guard
+from ood.cluster.standby import watchdog
 
 PATRONI = "(setsid sleep 60 &); echo $$; exec sleep 60"
 """Like Patroni, it starts a detached server. The output closes only when both have ended."""
 
 
-class GuardTests(SynchronousTestCase):
+class WatchdogTests(SynchronousTestCase):
     if os.geteuid():
         skip = "only root can change users"
 
@@ -26,18 +26,18 @@ class GuardTests(SynchronousTestCase):
         self.deadline.touch()
         os.utime(self.deadline, (0, time.monotonic() + 60))
         arguments = (str(self.deadline), "no-such-user", "nobody", "/bin/sh", "-c", PATRONI)
-        self.guard = subprocess.Popen(
-            [sys.executable, "-m", guard.__name__, *arguments],
+        self.watchdog = subprocess.Popen(
+            [sys.executable, "-m", watchdog.__name__, *arguments],
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             start_new_session=True,
             text=True,
         )
-        self.addCleanup(self.guard.kill)
-        self.patroni = int(self.guard.stdout.readline())
+        self.addCleanup(self.watchdog.kill)
+        self.patroni = int(self.watchdog.stdout.readline())
 
     def assert_all_ended(self, reason: str) -> None:
-        self.assertIn(reason, self.guard.communicate(timeout=30)[0])
+        self.assertIn(reason, self.watchdog.communicate(timeout=30)[0])
         self.assertEqual(self.deadline.stat().st_mtime, 0)
 
     def test_server_ends_when_only_patroni_dies(self) -> None:
