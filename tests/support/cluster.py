@@ -84,9 +84,17 @@ class SharedValues:
         self._set(values)
         return succeed(None)
 
-    def swap(self, key: str, old: bytes | None, new: bytes) -> Deferred[bool]:
+    def swap(
+        self,
+        key: str,
+        old: bytes | None,
+        new: bytes | None,
+        more: Mapping[str, bytes] | None = None,
+    ) -> Deferred[bool]:
         matches = self.values.get(key) == old
-        return self.put({key: new} if matches else {}).addCallback(lambda _: matches)
+        return self.put({**(more or {}), key: new} if matches else {}).addCallback(
+            lambda _: matches
+        )
 
     def announce(self, key: str, value: bytes) -> Callable[[], None]:
         self._set({key: value})

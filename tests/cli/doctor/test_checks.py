@@ -551,6 +551,13 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "on server2, see",
     ),
     (
+        cluster.check_single_points,
+        {**a_cluster({}, {}), "risks": ({"app": "shop", "machine": "server2", "outage": "down"},)},
+        WARN,
+        "shop can't run without server2",
+        "ood cluster",
+    ),
+    (
         cluster.check_local_data,
         {**a_cluster({}, {}), "document": WRITING},
         WARN,
