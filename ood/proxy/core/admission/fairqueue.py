@@ -104,12 +104,13 @@ class FairQueue:
                 ticket = min(heads, key=lambda head: (head.is_crawler, head.since))
             else:
                 ticket = min(heads, key=lambda head: self._rank(self._lane_of[head]))
+            newest = next(reversed(self._lanes[self._lane_of[ticket]]))
+            is_contested = newest.client != ticket.client  # a lone batch keeps its order
             if now < self._newest_first_until:
-                ticket = next(reversed(self._lanes[self._lane_of[ticket]]))
-                if self._demote(ticket):
-                    continue
-            self._turn += 1
-            return ticket
+                ticket = newest
+            if not (is_contested and self._demote(ticket)):
+                self._turn += 1
+                return ticket
         return None
 
     def excess(self) -> Ticket | None:
