@@ -18,8 +18,9 @@ const JUMP_FACTOR = 3;
 const OVERDUE_MILLISECONDS = 110;
 /** It has a backlog if it then sends responses for this long without catching up. */
 const BLOCKED_MILLISECONDS = 80;
-/** Calls of `sample` over which the usual number of open requests is averaged. */
-const USUAL_SAMPLES = 100;
+/** Calls of `sample` over which the usual number of open requests rises, and falls. */
+const RISE_SAMPLES = 100;
+const FALL_SAMPLES = 5;
 /** For cheaper requests, the way through a proxy process would cost more than the queue saves. */
 const REQUEST_MILLISECONDS_MIN = 1;
 /** Time for which connections are handed back; ood pauses its hand-offs for twice as long. */
@@ -56,6 +57,8 @@ class Backlog {
   latestMs = 0;
   checkedAt = 0;
   returnUntil = 0;
+  /** Connections that were busy until after that time. Left here, they would keep the backlog up. */
+  stragglers = new WeakSet();
   sweepSoon = afterTurn(() => this.sweep());
 
   /**
@@ -73,14 +76,15 @@ class Backlog {
     this.sampledAt = now;
     this.sampledRequests = counts.requests;
     this.blocked.count = 0;
-    this.usualOpen += (inFlight - this.usualOpen) / USUAL_SAMPLES;
+    const change = inFlight - this.usualOpen;
+    this.usualOpen += change / (change > 0 ? RISE_SAMPLES : FALL_SAMPLES);
     this.crowd = CROWD + this.usualOpen + 3 * Math.sqrt(this.usualOpen);
     if (inFlight < this.crowd) this.latestMs = this.group.count = this.group.ms = 0;
   }
 
-  /** Note a connection that has arrived, or is about to be idle. */
+  /** Note a connection that has arrived. */
   connectionReady() {
-    if (this.returnUntil !== 0) this.sweepSoon();
+    if (this.sampledAt < this.returnUntil) this.sweepSoon();
   }
 
   /**
@@ -90,7 +94,10 @@ class Backlog {
    * @param {number} now
    */
   answered(response, socket, began, now) {
-    this.connectionReady();
+    if (began < this.returnUntil) {
+      this.stragglers.add(socket);
+      this.sweepSoon();
+    }
     const elapsed = now - this.sampledAt;
     const isCrowded = now - began > LATE_MILLISECONDS && this.requests.inFlight >= this.crowd;
     if (!isCrowded && elapsed < OVERDUE_MILLISECONDS) return;
@@ -172,13 +179,11 @@ class Backlog {
 
   /** @param {Socket} [except] */
   sweep(except) {
-    if (performance.now() > this.returnUntil) {
-      this.returnUntil = 0;
-      return;
-    }
+    const returnsAll = performance.now() < this.returnUntil;
     const { servers, hosts } = this.requests;
     const unread = [...httpSockets(servers.open)].filter((socket) => socket.bytesRead === 0);
     for (const socket of [...unread, ...httpSockets(servers.open, 'idle')]) {
+      if (!returnsAll && !this.stragglers.has(socket)) continue;
       if (socket === except || !isQuiet(socket) || !this.handBack.movable(socket)) continue;
       if (!hosts.isExtraPort(socket) && !this.handBack.send(socket, this.sweepSoon)) return;
     }
