@@ -11,7 +11,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.cluster.features.dependencies import ClusterContext
 from ood.cluster.standby.replica import ReplicaContext
-from ood.cluster.standby.replicas import link, mirror
+from ood.cluster.standby.replicas import mirror
 from ood.cluster.standby.replicas.files import FileReplica
 from ood.cluster.standby.replicas.redis import RedisReplica
 from ood.common.userfiles import acting_as
