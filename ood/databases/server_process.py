@@ -7,8 +7,8 @@ import pwd
 import shutil
 import signal
 import socket
-from collections.abc import Awaitable, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from pwd import struct_passwd
 from typing import Any
@@ -90,11 +90,12 @@ class ServerProcess:
         self._stop = stop
         self._process: RunningProcess | None = None
         self._background = Background()
+        self._holds = 0
         self._problem = ""
 
     def start(self) -> None:
         """Adopt a running server, or start one, unless that has been done."""
-        if not len(self._background):
+        if not (len(self._background) or self._holds):
             self._background.run(f"running {self._directory.name}", self._run())
 
     async def ready(self, responds: Callable[[], Awaitable[bool]], *, stays: bool = True) -> None:
@@ -131,6 +132,17 @@ class ServerProcess:
                     "{server} keeps running, because it hasn't saved its data; is the disk full?",
                     server=self._directory,
                 )
+
+    @asynccontextmanager
+    async def stopped(self) -> AsyncIterator[None]:
+        """Stop the server for a block. Callers of :meth:`ready` wait, instead of starting it."""
+        self._holds += 1
+        try:
+            await self.end()
+            yield
+        finally:
+            self._holds -= 1
+            self.start()
 
     async def _run(self) -> None:
         pause = FIRST_PAUSE_SECONDS

@@ -361,13 +361,14 @@ class RedisEngine:
         """Restart an app's server with the staged dump."""
         server_directory = self._server_directory(login)
         if (server_directory / STAGED).exists():
-            await self._server(login).end()  # it saves its data first
-            if await self._responds(login):
-                raise DatabaseError(
-                    f"ood has lost track of the Redis on port {login.port}, and can't restart it",
-                    "stop that process",
-                )
-            files.commit_staged(server_directory, keep_old=keep_old)
+            async with self._server(login).stopped():  # it saves its data first
+                if await self._responds(login):
+                    raise DatabaseError(
+                        f"ood has lost track of the Redis on port {login.port}, and can't "
+                        "restart it",
+                        "stop that process",
+                    )
+                files.commit_staged(server_directory, keep_old=keep_old)
         await self.check(login)
         return files.last_replaced(server_directory) if keep_old else ""
 
