@@ -95,6 +95,8 @@ class AdaptiveLimit:
         mean = self._seconds / self._count
         if mean < self.baseline / 2:  # it was measured during a stall
             self.baseline = mean
+        elif mean < self.baseline and not self.saturated:  # the start of a flood is turbulent
+            self.baseline = (self.baseline + mean) / 2
         ratio = self.target / mean
         wanted = self._concurrency / self._count * min(ratio, STEP_UP)
         lowest = self.value * (STEP_DOWN if ratio < 1 else 1)

@@ -79,6 +79,7 @@ class Admission:
         self._trial: _Trial | None = None
         self._open: dict[Ticket, None] = {}
         self._placed: set[Ticket] = set()
+        self._spare: Ticket | None = None
         self._seconds = 0.0  # recent response time of the requests with a place
         self._waited_at = self._people_waited_at = self._retry_at = -math.inf
 
@@ -210,7 +211,8 @@ class Admission:
             return refused, False
         free = self._free_places(now)
         # One spare place lets another route pass, which the open requests may be calling.
-        has_spare = free == 0 and not self.fixed
+        is_draining = free < 0 and self._trial is not None
+        has_spare = not (self.fixed or is_draining or self._spare in self._placed)
 
         def may_go(head: Ticket) -> bool:
             return free > 0 or not self._needs_place(head) or (has_spare and not head.route.places)
@@ -219,6 +221,8 @@ class Admission:
         if ticket is None:
             return None
         self.admit(ticket, now)
+        if free <= 0 and ticket in self._placed:
+            self._spare = ticket
         return ticket, True
 
     def admit(self, ticket: Ticket, now: float) -> None:
