@@ -31,6 +31,8 @@ RECOVERY_SECONDS = 180.0
 """The period whose requests must show the recovery."""
 EXPLAINS_SECONDS = 60.0
 """Time for which a rollback explains an app's symptoms; longer, it would hide new ones."""
+ROLLBACK_SECONDS = 300.0
+"""Time for which the alert waits for the outcome of a rollback, so that there is only one."""
 ROLLBACK_REPORTED = timedelta(days=1)
 """Time for which a rollback stays a problem, so that it is seen although the errors are over."""
 
@@ -130,20 +132,22 @@ class ReleaseMonitor(BackgroundService):
 
     def troubles(self) -> Iterator[Trouble]:
         for name, finding in self._current():
+            age = self._deps.clock.seconds() - self._reported_at[name]
+            is_pending = finding.rollback == "running" and age < ROLLBACK_SECONDS
             yield Trouble(
                 kind=KIND,
                 subject=finding.app,
                 cause=f"{finding.app}: {finding.verdict().summary}",
                 command=f"ood why {quote(finding.app)}",
                 apps=tuple(dict.fromkeys((finding.app, name))),
-                relation=self._relation(name, finding),
+                relation=TroubleRelation.CAUSE if is_pending else self._relation(finding, age),
+                is_reported_elsewhere=is_pending,
             )
 
-    def _relation(self, name: str, finding: Finding) -> TroubleRelation:
+    def _relation(self, finding: Finding, age: float) -> TroubleRelation:
         """Choose the relation with which other sources' reports of the errors send no alert."""
         if finding.rollback == "done":
-            is_fresh = self._deps.clock.seconds() - self._reported_at[name] < EXPLAINS_SECONDS
-            return TroubleRelation.CAUSE if is_fresh else TroubleRelation.NONE
+            return TroubleRelation.CAUSE if age < EXPLAINS_SECONDS else TroubleRelation.NONE
         regression = finding.regression
         is_failing = regression.symptom == "errors" or is_mostly_unserved(regression.after)
         return TroubleRelation.SYMPTOM if is_failing else TroubleRelation.NONE

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import threading
 from contextlib import closing
@@ -54,7 +55,8 @@ class SlownessTests(SynchronousTestCase):
 
     def test_each_slow_route_gets_its_own_cause_until_diagnostics_are_turned_off(self) -> None:
         causes = {"rankProducts", "HTTP"}
-        wait_until(lambda: causes <= set(self.why().split()), "both causes are named", 90)
+        with contextlib.suppress(AssertionError):  # the checks below show what is missing
+            wait_until(lambda: causes <= set(self.why().split()), "both causes are named", 90)
         shown = self.why()
         self.assertRegex(shown, r"GET /search .*delays all.*\n.*rankProducts +server.js:2")
         self.assertRegex(shown, r"GET /price .*\n.*HTTP calls to 127.0.0.1:\d+ +server.js:9")
