@@ -16,8 +16,8 @@ from tests.support.ood import RunningOod, wait_until
 
 SERVER = """const http = require('http');
 function rankProducts() {
-  const end = Date.now() + 600;
-  while (Date.now() < end) for (let i = 0; i < 1e6; i++);
+  const start = process.cpuUsage();
+  while (process.cpuUsage(start).user < 600000) for (let i = 0; i < 1e6; i++);
 }
 const rates = http.createServer((_, response) => setTimeout(() => response.end(), 1500));
 http.createServer(async (request, response) => {
@@ -37,7 +37,9 @@ class SlownessTests(SynchronousTestCase):
         self.addCleanup(self.service.close)
         self.service.start()
         self.service.add_script("shop", SERVER)
-        for path in ("/", "/search", "/price", "/poll"):
+
+    def begin_visits(self, *paths: str) -> None:
+        for path in paths:
             done = threading.Event()
             visitor = threading.Thread(target=self.visit, args=(path, done))
             visitor.start()
@@ -53,11 +55,16 @@ class SlownessTests(SynchronousTestCase):
     def why(self) -> str:
         return self.service.run("why", "shop").stdout
 
+    def explanation(self, cause: str) -> str:
+        with contextlib.suppress(AssertionError):  # the caller's checks show what is missing
+            wait_until(lambda: cause in self.why(), f"{cause} is named", 90)
+        return self.why()
+
     def test_each_slow_route_gets_its_own_cause_until_diagnostics_are_turned_off(self) -> None:
-        causes = {"rankProducts", "HTTP"}
-        with contextlib.suppress(AssertionError):  # the checks below show what is missing
-            wait_until(lambda: causes <= set(self.why().split()), "both causes are named", 90)
-        shown = self.why()
+        self.begin_visits("/", "/price", "/poll")
+        shown = self.explanation("HTTP")
+        self.begin_visits("/search")  # on a busy machine, it would delay /price more than its call
+        shown += self.explanation("rankProducts")
         self.assertRegex(shown, r"GET /search .*delays all.*\n.*rankProducts +server.js:2")
         self.assertRegex(shown, r"GET /price .*\n.*HTTP calls to 127.0.0.1:\d+ +server.js:9")
         self.assertNotRegex(shown, "GET / |/poll|secret")
