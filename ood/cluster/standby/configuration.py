@@ -39,8 +39,8 @@ PARAMETERS = {
     "wal_receiver_timeout": "10s",
     "wal_retrieve_retry_interval": "1s",
 }
-NOISY_LOGGERS = ("patroni.__main__", "urllib3")
-"""They have a line for every second, and for every retry."""
+LOGGING = {"level": "WARNING", "loggers": {"patroni.postgresql": "INFO", "urllib3": "ERROR"}}
+"""By default, Patroni logs a line for every second, and several for every retry."""
 ACCESS = (
     f"local all,replication {ADMINISTRATOR} peer",
     f"hostssl all,replication {ADMINISTRATOR} all cert",
@@ -82,7 +82,7 @@ def patroni_configuration(
         "namespace": namespace,
         "scope": standby.id,
         **(bootstrap if standby.pinned == me else {}),
-        "log": {"loggers": dict.fromkeys(NOISY_LOGGERS, "ERROR")},
+        "log": LOGGING,
         "watchdog": {"mode": "off"},
         "etcd3": {
             "hosts": [f"{LOOPBACK}:{standby.gateway_port}"],

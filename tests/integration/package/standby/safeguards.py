@@ -72,11 +72,11 @@ def recreate_cluster(scenario: Scenario) -> None:
     scenario.voter.cut_power()
     leader.cut_power()
     stale.boot()
-    stale.run(f"ood cluster leave --force --yes; ood cluster create --address {stale.address}")
+    stale.run(f"ood cluster leave --force; ood cluster create --address {stale.address}")
     stale.wait_for("ood standby | grep recreated")
     leader.boot()
     (join,) = re.findall(r"ood cluster join .*--token \S+", stale.run("ood cluster invite"))
-    leader.run(f"ood cluster leave --force --yes; {join} --address {leader.address} --apps keep")
+    leader.run(f"ood cluster leave --force; {join} --address {leader.address} --apps keep")
     for host in (stale, leader):
         assert host.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "a copy was started unasked"
     leader.run(f"ood standby remove {APP} --force --yes; ood start {APP}")
