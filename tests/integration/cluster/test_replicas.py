@@ -186,13 +186,13 @@ class FileTests(ReplicaCase):
         await self.fails(UnavailableError, one.replica.flush())
         self.assertEqual(two.uploads(), {"first"})
 
-    async def test_file_that_the_app_cannot_read_leaves_the_previous_copy(self):
+    async def test_file_that_the_app_cannot_read_is_reported_and_holds_up_no_other(self):
         one, two = await self.begin()
         one.path("uploads/secret").touch(0o600)
-        one.path("uploads/first").unlink()
+        one.write("uploads/second")
         await self.fails(OodError, one.replica.flush())
         self.assertIn("uploads/secret", one.replica.lag())
-        self.assertEqual(two.uploads(), {"first"})
+        self.assertEqual(two.uploads(), {"first", "second"})
 
     async def test_takeover_finishes_a_copy_that_was_half_in_place(self):
         one, two = await self.begin()
@@ -242,6 +242,17 @@ class RedisTests(ReplicaCase):
         await self.elect(two, one)
         (dump,) = one.unsynced()
         self.assertIn(b"precious", dump.read_bytes())
+
+    async def test_queue_that_drains_while_the_standby_is_away_is_no_loss(self):
+        one, two = await self.begin()
+        await self.elect(one, two)
+        await two.replica.close()
+        await self.fails(OodError, one.replica.flush())
+        await one.redis("DEL state")
+        two.replica = RedisReplica(two.context, two.databases.stored("shop")[0])
+        await two.replica.follow()
+        await self.catch_up(one.replica)
+        self.assertEqual(two.unsynced(), [])
 
     async def test_keys_are_saved_if_the_leader_restarts_without_its_own(self):
         one, two = await self.begin()

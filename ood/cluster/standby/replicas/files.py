@@ -55,6 +55,7 @@ class FileReplica:
         self._context, self._deps, self._name = context, context.deps, context.app
         self._home = context.deps.home.apps / context.app
         self._state_file = context.directory / "files.json"
+        self._read_error = ""
         self._link = ReplicaLink(
             context,
             "files",
@@ -152,7 +153,10 @@ class FileReplica:
         mirror = self._mirror
         began_ns = file_time_ns()
         layout = await _in_thread(mirror.layout, self._app.release)
+        self._read_error = ""
         await self._link.ask("sync", layout)
+        if self._read_error:  # the standby has got the other files
+            raise ConflictError(self._read_error)
         await _in_thread(mirror.save, MirrorState(releases=layout.releases, synced_ns=began_ns))
         if (self._home / SPARE).exists():
             # Removing links gives files new ctimes, by which they would count as unsynced.
@@ -165,8 +169,11 @@ class FileReplica:
         async def send() -> None:
             with rsync.relayed_socket(reactor) as (connection, end):
                 self._link.serve(request, end)
-                with suppress(DatabaseError):  # the standby reports it
+                try:
                     await rsync.send(reactor, connection, account, self._home)
+                except DatabaseError as error:
+                    if rsync.has_skipped_files(error):
+                        self._read_error = error.stderr.splitlines()[0]
 
         self._link.work.run(f"sending the files of {self._name}", send())
 
@@ -203,8 +210,7 @@ class FileReplica:
             sender = await self._link.connect()
             await rsync.receive(self._deps.reactor, sender, mirror.account, tree, arguments)
         except DatabaseError as error:
-            is_partial = error.ended is not None and error.ended.status == rsync.PARTIAL
-            if not (is_partial and mirror.is_read_only_spare(tree)):
+            if not (rsync.has_skipped_files(error) and mirror.is_read_only_spare(tree)):
                 raise
             return False
         return True

@@ -127,6 +127,8 @@ class Mirror:
         def existing(names: Iterable[str]) -> list[str]:
             return sorted(name for name in names if (self.home / "releases" / name).is_dir())
 
+        for tree in Layout((current,)).trees():
+            (self.home / tree).stat()  # the copy of a missing tree would be an empty one
         with lock_parked_files(self.home):
             pending = records.read_pending_switch(self.home)
             releases = (current, *existing(pending.releases.keys() - {current}))

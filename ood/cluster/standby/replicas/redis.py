@@ -6,6 +6,7 @@ through ood, which first saves the keys if the leader's may be worse.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Annotated, cast
 
 import msgspec
@@ -47,11 +48,18 @@ class _Position(msgspec.Struct, frozen=True):
 class _Source(msgspec.Struct, frozen=True):
     """The leader's Redis, as a replica has to know it before it connects.
 
-    :ivar is_suspect: whether it is empty, or was out of date when it took over.
+    :ivar is_suspect: whether it has restarted and is empty, or was out of date when it took over.
     """
 
     run_id: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]+$")]
     is_suspect: bool
+
+
+def _position(info: Mapping[str, str]) -> _Position | None:
+    """Return how far a server has got; None for a replica without a link."""
+    if info.get("master_link_status") == "down":
+        return None
+    return _Position(info["master_replid"], int(info["master_repl_offset"]))
 
 
 def managed_login(context: ReplicaContext) -> Login | None:
@@ -71,6 +79,7 @@ class RedisReplica:
         self._context, self._deps, self._login = context, context.deps, login
         self._engine = cast("RedisEngine", context.deps.databases.engine(RedisEngine.name))
         self._stale = context.directory / "redis-stale"  # exists while the peer may have more
+        self._trusted = context.directory / "redis-run"  # the last process with all the keys
         self._fresh_until = 0.0
         self._tunnel: DatabaseTunnelPort | None = None
         self._served: set[RelayEnd] = set()
@@ -143,25 +152,28 @@ class RedisReplica:
         is_fresh = self._deps.clock.seconds() < self._fresh_until
         await self._engine.replicate(self._login, None)
         if is_fresh:
-            self._stale.unlink(missing_ok=True)
+            self._trust(await self._engine.info(self._login))
 
-    async def _position(self) -> _Position | None:
-        """Return how far this member's server has got; None for a replica without a link."""
-        info = await self._engine.info(self._login)
-        if info.get("master_link_status") == "down":
-            return None
-        return _Position(info["master_replid"], int(info["master_repl_offset"]))
+    def _trust(self, info: Mapping[str, str]) -> None:
+        if not self._is_trusted(info):
+            replace_file(self._trusted, info["run_id"].encode())
+        self._stale.unlink(missing_ok=True)
+
+    def _is_trusted(self, info: Mapping[str, str]) -> bool:
+        return self._trusted.exists() and self._trusted.read_text() == info["run_id"]
 
     # -- on the leader
 
     async def _send(self) -> None:
-        await self._link.ask("sync", await self._position())
-        self._stale.unlink(missing_ok=True)
+        info = await self._engine.info(self._login)
+        await self._link.ask("sync", _position(info))
+        self._trust(info)
 
     async def _source(self, _request: WebRequest) -> object:
-        is_suspect = self._stale.exists() or not await self._engine.counts(self._login)
-        run_id = (await self._engine.info(self._login))["run_id"]
-        return _Source(run_id, is_suspect)
+        is_empty = not await self._engine.counts(self._login)
+        info = await self._engine.info(self._login)
+        is_suspect = self._stale.exists() or (is_empty and not self._is_trusted(info))
+        return _Source(info["run_id"], is_suspect)
 
     async def _stream(self, request: WebRequest) -> None:
         for earlier in tuple(self._served):
@@ -191,7 +203,7 @@ class RedisReplica:
         wanted, clock = msgspec.convert(json_body(request), _Position), self._deps.clock
         deadline = clock.seconds() + SYNC_SECONDS
         while clock.seconds() < deadline:
-            reached = await self._position()
+            reached = _position(await self._engine.info(self._login))
             if reached is None or reached.stream != wanted.stream:
                 break
             if reached.offset >= wanted.offset:

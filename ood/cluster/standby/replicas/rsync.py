@@ -54,6 +54,11 @@ def relayed_socket(reactor: Any) -> Iterator[tuple[int, RelayEnd]]:
         yield theirs.fileno(), end
 
 
+def has_skipped_files(error: DatabaseError) -> bool:
+    """Whether this end of a copy failed on some files; the other one prints only a summary."""
+    return error.ended is not None and error.ended.status == PARTIAL and len(error.ended.lines) > 1
+
+
 async def send(reactor: Any, connection: int, account: SystemUser, home: Path) -> None:
     """Let the rsync at the other end of a socket read what ``account`` can, from ``home``."""
     program = ClientProgram(arguments=("bash", "--norc", "-c", SENDER, str(home)))
@@ -64,7 +69,7 @@ async def send(reactor: Any, connection: int, account: SystemUser, home: Path) -
 async def receive(
     reactor: Any, sender: RelayEnd, account: SystemUser, source: str, arguments: Sequence[str]
 ) -> None:
-    """Copy a directory from :func:`send`.
+    """Copy a directory from :func:`send`, which itself reports the files that it can't read.
 
     :param arguments: further options, and the target.
     :raises DatabaseError: rsync failed.
@@ -78,7 +83,8 @@ async def receive(
                 ClientProgram(arguments=command), user=getpwuid(account.uid), pass_fds=(connection,)
             )
     except DatabaseError as error:
-        if error.ended is None or error.ended.status != VANISHED:
+        has_finished = error.ended is not None and error.ended.status in {PARTIAL, VANISHED}
+        if not has_finished or has_skipped_files(error):
             raise
     finally:
         sender.abort()
