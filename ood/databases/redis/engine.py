@@ -224,12 +224,9 @@ class RedisEngine:
 
     async def _reconfigure(self, login: Login) -> None:
         """Restart an app's server, which saves its data first: it takes no CONFIG command."""
-        await self._server(login).end()
-        try:
+        async with self._server(login).stopped():
             self._prepare_start(login)  # the old configuration says which file has the data
             self._configure(login)
-        finally:
-            self._server(login).start()
         await self._ready(login)
 
     async def drop(self, login: Login) -> None:

@@ -176,8 +176,6 @@ class RedisReplica:
         return _Source(info["run_id"], is_suspect)
 
     async def _stream(self, request: WebRequest) -> None:
-        for earlier in tuple(self._served):
-            earlier.abort()
         server = PausedRelayEnd(self._served)
         endpoint = TCP4ClientEndpoint(self._deps.reactor, self._login.host, self._login.port)
         try:

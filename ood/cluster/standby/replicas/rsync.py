@@ -18,6 +18,8 @@ from ood.system.accounts import SystemUser
 
 PARTIAL, VANISHED = 23, 24
 """rsync's exit statuses if it couldn't copy some files, and if some were deleted meanwhile."""
+SUMMARY = "rsync error:"
+"""Begins the line that only explains the exit status."""
 SILENT_SECONDS = 60
 """Time without a sign of the other rsync after which a copy is given up."""
 OPTIONS = (
@@ -55,8 +57,10 @@ def relayed_socket(reactor: Any) -> Iterator[tuple[int, RelayEnd]]:
 
 
 def has_skipped_files(error: DatabaseError) -> bool:
-    """Whether this end of a copy failed on some files; the other one prints only a summary."""
-    return error.ended is not None and error.ended.status == PARTIAL and len(error.ended.lines) > 1
+    """Whether this end of a copy failed on some files; both ends get the same exit status."""
+    if error.ended is None or error.ended.status != PARTIAL:
+        return False
+    return not all(line.startswith(SUMMARY) for line in error.ended.lines)
 
 
 async def send(reactor: Any, connection: int, account: SystemUser, home: Path) -> None:
