@@ -21,8 +21,8 @@ from ood.net.relay import RelayEnd
 
 LAG_SECONDS_MAX = 30.0
 """Age of the standby's copy up to which it is in sync."""
-SYNC_SECONDS = 10.0
-"""Pause between syncs, which leaves each of them as much time within that age."""
+SYNC_SECONDS = 8.0
+"""Pause between syncs. That age also has to cover the 17 s that a cut-off leader keeps running."""
 RETRY_SECONDS = 2.0
 """Pause while the standby isn't available, which costs little to find out."""
 
