@@ -10,6 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from msgspec.structs import replace
 from twisted.application.service import IService, MultiService
 from twisted.internet.defer import Deferred, succeed
 from twisted.logger import Logger
@@ -160,6 +161,7 @@ def make_service(subsystems: Subsystems) -> OodService:
         subsystems.public,
     ):
         subsystem.setServiceParent(service)  # type: ignore[no-untyped-call]
+    _hold_replicated_apps(subsystems)
     if subsystems.cluster is not None:
         _connect(subsystems, subsystems.cluster, service, first, diagnostics)
     subsystems.in_place = InPlaceUpgrade(
@@ -198,6 +200,15 @@ def make_service(subsystems: Subsystems) -> OodService:
         subsystems.notifier.startService
     )  # it stops after the other subsystems
     return service
+
+
+def _hold_replicated_apps(subsystems: Subsystems) -> None:
+    """Keep apps with a standby stopped, unless a working cluster takes over that decision."""
+    databases = subsystems.runtime.databases
+    if held := {*filter(databases.has_standby, databases.names())}:
+        subsystems.state.apps.adapt(
+            lambda name, app: replace(app, running=False) if name in held else app
+        )
 
 
 def _converge(subsystems: Subsystems, document: Document) -> None:

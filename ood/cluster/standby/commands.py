@@ -251,18 +251,15 @@ class StandbyCommands:
     async def choose(self, app: str) -> None:
         """Remove a standby without its leader, and keep this member's copy."""
         standby, copy = self._standby(app), self.copies.by_app.get(app)
-        if copy is None or standby.login is None:  # there is nothing to keep here
+        if copy is None or standby.login is None or not copy.patroni.has_data():
             for name in (standby.addresses.keys() & self._members.answering) - {self._members.me}:
-                reason = f"{self._members.me} has no copy of {app}"
+                reason = f"{self._members.me} has no complete copy of {app}"
                 raise ConflictError(reason, f"repeat the command on {name}")
             keeper = self._records.describe(standby).leader
             await publish_removal(self._records, standby, Removal(keeper, forced=True))
         elif copy.leads:
             await self.remove(app)
         else:
-            if not copy.patroni.has_data():
-                reason = f"the copy of {app} on {self._members.me} is incomplete"
-                raise ConflictError(reason, "repeat the command on another member")
             async with self._locked(app):
                 await publish_removal(self._records, standby, Removal(copy.me, forced=True))
                 await self._await_removal(copy)

@@ -354,7 +354,7 @@ class DataCopy:
             for login in databases.stored(self.app):
                 if login.external:
                     continue
-                if removal.forced:
+                if removal.forced and (login.instance != instance or self.patroni.has_data()):
                     name = databases.set_aside(self.app, login.engine)
                     self.log.warn("a database of {app} is kept as {name}", app=self.app, name=name)
                 else:

@@ -64,6 +64,24 @@ def interrupt_adding(scenario: Scenario) -> None:
             host.wait_for(f"! ls -d {INSTANCE}")
 
 
+def choose_stale_copy(scenario: Scenario) -> None:
+    """A standby that has missed a commit takes over only on command; the newer copy is kept."""
+    leader, stale = scenario.leader, scenario.standby
+    stale.run("systemctl stop ood")
+    leader.run(f"{CURL} {VISITOR} -d '' localhost/orders/abandoned")
+    leader.cut_power()
+    stale.run("systemctl start ood")
+    stale.wait_for("ood problems | grep 'choose a copy'")
+    assert stale.run(f"{PSQL} -c 'SELECT pg_is_in_recovery()'").endswith("t\n")
+    stale.wait_for(f"ood standby remove {APP} --force --yes")
+    scenario.leader, scenario.standby = stale, leader
+    assert not [write for write in scenario.missing() if write.store == "orders"]
+    leader.boot()
+    dump = f"ood database | grep former.{APP}; {PSQL} shop_example -c 'TABLE orders'"
+    leader.wait_for(f"{dump} | grep abandoned")
+    leader.wait_for(f"{CURL} {VISITOR} localhost/orders")
+
+
 def recreate_cluster(scenario: Scenario) -> None:
     """A stale standby that starts first in a new cluster must not lead. This ends the cluster."""
     leader, stale = scenario.leader, scenario.standby
