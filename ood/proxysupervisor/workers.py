@@ -24,7 +24,7 @@ from ood.proxysupervisor.sync import ProxyStateSync, StateReceiver
 
 LOADS_SECONDS = 1.0
 """Interval at which proxy processes get the connection counts; workers report as often."""
-EXPECTED_SECONDS = 20.0
+EXPECTED_SECONDS = 30.0
 """Time a request waits for an app that changes servers: the switch, and then its start."""
 BACKLOG = 511
 """Listen backlog for a worker on Node's cluster channel."""

@@ -202,13 +202,13 @@ class StandbyCommands:
         lease = await client.grant(int(SWITCH_SECONDS))
         key = records.patroni_key(standby, "failover").key
         reply = await client.txn([], [m.put(key, order, lease)])
-        await records.values.mirror.wait_for_revision(reply.header.revision)
 
         def has_moved() -> bool:
             return self._deps.store.document.app(copy.app).machines == (copy.peer,)
 
         def is_declined() -> bool:
-            return copy.leads and records.patroni_key(standby, "failover").value != order
+            cleared = records.patroni_key(standby, "failover").mod_revision
+            return copy.leads and cleared > reply.header.revision
 
         await self._until(lambda: has_moved() or is_declined(), SWITCH_SECONDS)
         if not has_moved():

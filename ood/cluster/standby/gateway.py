@@ -24,7 +24,7 @@ from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.gateway import UNAVAILABLE, EtcdRefusedError, NoAnswerError
 from ood.cluster.standby import requests as r
-from ood.common.background import Background
+from ood.common.background import Background, run_shielded
 from ood.errors import ConflictError, OodError
 from ood.model.cluster.standbys import Standby
 from ood.net.connect import LOOPBACK
@@ -175,9 +175,10 @@ class EtcdGateway(Resource):
         if isinstance(message, r.Range):
             return await self._client.forward(path, message, idempotent=True)
         async with self._lock:  # a confirmation must not overtake a resignation
+            # Patroni may hang up before the client has found out that an endpoint is dead.
             if isinstance(message, r.Grant | r.KeepAlive):
-                return await self._renew(path, message)
-            return await self._write(path, message)
+                return await run_shielded(self._renew(path, message))
+            return await run_shielded(self._write(path, message))
 
     async def _renew(self, path: str, message: r.Grant | r.KeepAlive) -> dict[str, Any]:
         began, is_new = self._clock.seconds(), isinstance(message, r.Grant)
@@ -219,7 +220,10 @@ class EtcdGateway(Resource):
         return found[0] if found else m.KeyValue(self._leader_key)
 
     async def _confirm(self) -> None:
-        leader = await self._read_leader()
+        try:
+            leader = await self._read_leader()
+        except OodError:  # the previous deadline stays
+            return
         if leader.value != self._me:
             self._leadership.resign()
         elif leader.lease == self._lease:

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import os
 import random
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integration.package.standby import installation
+from tests.integration.package.standby import installation, safeguards
 from tests.integration.package.standby.scenario import Scenario, report
 from tests.support import debian, hosts
 from tests.support.apps import require_node
@@ -23,24 +25,48 @@ LEADER_SHARE = 0.6
 """Share of the failures that are aimed at the leader; the others hit any host."""
 
 
+@contextmanager
+def shop_on_three_hosts() -> Iterator[Scenario]:
+    package, node = built_package(), require_node(22)
+    with TemporaryDirectory(prefix="ood-standby-", dir="/var/tmp") as directory:
+        image = Path(directory, "image")
+        installation.build_image(image, node)
+        with hosts.booted(image, Path(directory, "hosts"), 3) as members:
+            installation.form_cluster(members, package)
+            installation.deploy_shop(members[0])
+            scenario = Scenario(members)
+            try:
+                yield scenario
+            except AssertionError as error:
+                raise AssertionError(f"{error}\n{scenario.logs()}") from error
+
+
+class SafeguardTests(SynchronousTestCase):
+    skip = debian.lacks() or None
+
+    def test_no_row_is_lost_when_patroni_or_its_keys_are(self) -> None:
+        with shop_on_three_hosts() as scenario:
+            scenario.add_standby()
+            safeguards.kill_patroni(scenario)
+            safeguards.freeze_patroni(scenario)
+            safeguards.outrun_standby(scenario)
+            safeguards.recreate_cluster(scenario)
+
+    def test_unfinished_or_stale_standby_never_takes_over_unasked(self) -> None:
+        with shop_on_three_hosts() as scenario:
+            safeguards.interrupt_adding(scenario)
+            scenario.add_standby()
+            safeguards.choose_stale_copy(scenario)
+
+
 class FailoverTests(SynchronousTestCase):
     skip = debian.lacks() or None
 
     def test_acknowledged_orders_survive_failures_and_maintenance(self) -> None:
-        package, node = built_package(), require_node(22)
         seed = int(os.environ.get("OOD_STANDBY_SEED") or random.randrange(10**6))
         report(f"OOD_STANDBY_SEED={seed}")
-        with TemporaryDirectory(prefix="ood-standby-", dir="/var/tmp") as directory:
-            image = Path(directory, "image")
-            installation.build_image(image, node)
-            with hosts.booted(image, Path(directory, "hosts"), 3) as members:
-                installation.form_cluster(members, package)
-                installation.deploy_shop(members[0])
-                scenario = Scenario(members)
-                try:
-                    self.play(scenario, random.Random(seed))
-                except AssertionError as error:
-                    raise AssertionError(f"seed {seed}: {error}\n{scenario.logs()}") from error
+        with shop_on_three_hosts() as scenario:
+            self.play(scenario, random.Random(seed))
 
     def play(self, scenario: Scenario, chance: random.Random) -> None:
         scenario.add_standby()

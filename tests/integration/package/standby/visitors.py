@@ -19,7 +19,8 @@ STORES = ("orders", "sessions", "uploads")
 """They are in PostgreSQL, Redis and files."""
 PAUSE_SECONDS = 0.05
 """Time between requests, whether or not the earlier ones were answered."""
-TIMEOUT_SECONDS = 15
+TIMEOUT_SECONDS = 35
+"""Longer than ood lets a request wait for the app."""
 
 
 @dataclass(eq=False)
