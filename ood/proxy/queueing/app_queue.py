@@ -93,7 +93,9 @@ class AppQueue:
         if not policy.arrive(ticket):
             turn.is_waiting = True
             self._waiting[ticket] = turn
-            self.advance_soon()
+            # Most of a flood just joins the line, which the next response or tick advances.
+            if self._timer is None or not ticket.route.places or policy.queue.excess():
+                self.advance_soon()
         if self._timer is not None:
             _count(self.counts.crawlers if crawler else self.counts.addresses, client)
             _count(self.counts.routes, route)
