@@ -101,9 +101,12 @@ def push(
     local: Mapping[str, A], clashes: Collection[str], shared: AccountTable[A]
 ) -> AccountTable[A]:
     """Return the cluster's table with a member's changes; ``local`` is the result of a pull."""
-    gone = {name: it for name, it in _fingerprints(shared.accounts).items() if name not in local}
-    earlier = (item for item in shared.removed.items() if item[0] not in gone)
+    removed: dict[str, bytes] = dict(shared.removed)
+    for name in shared.accounts:
+        if name not in local:
+            removed.pop(name, None)  # so that it becomes the newest
+            removed[name] = shared.accounts[name].fingerprint
     return AccountTable(
         {name: (shared.accounts if name in clashes else local)[name] for name in local},
-        dict([*earlier, *gone.items()][-REMOVALS_KEPT:]),
+        dict([*removed.items()][-REMOVALS_KEPT:]),
     )
