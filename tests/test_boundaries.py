@@ -79,7 +79,7 @@ STARTERS: Mapping[str, str] = {
     "ood/cli/server/install.py": "systemd's programs, for who types the command",
     "ood/cli/move/transfer.py": "tar and ssh, for who types the command",
     "ood/cluster/features/moves/transfer.py": "tar, in directories that only root may enter",
-    "ood/cluster/standby/watchdog.py": "Patroni, as its user; it is itself one of ood's daemons",
+    "ood/cluster/features/standby/watchdog.py": "Patroni, as its user; it is itself a daemon",
     "ood/cli/connection/ssh.py": "ssh, for who types the command",
     "ood/cli/accounts/web.py": "a browser, for who types the command",
     "ood/common/bootstrap.py": "ood itself",

@@ -24,7 +24,7 @@ from ood.model.document import Document
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 if TYPE_CHECKING:
-    from ood.cluster.standby.commands import StandbyCommands
+    from ood.cluster.features.standby.commands import StandbyCommands
 
 ALERT_SECONDS = 20.0
 """Time out of sync before an alert; after a planned switch, catching up takes half of it."""
@@ -83,9 +83,9 @@ class Standbys(BackgroundService):
     @property
     def _commands(self) -> StandbyCommands:
         if self._loaded is None:
-            from ood.cluster.standby.commands import StandbyCommands  # noqa: PLC0415 - few servers need it
+            from ood.cluster.features.standby import commands  # noqa: PLC0415 - few servers need it
 
-            self._loaded = StandbyCommands(self._cluster, self._deps, self._records)
+            self._loaded = commands.StandbyCommands(self._cluster, self._deps, self._records)
             self._records.holds = self._loaded.copies.holds
         return self._loaded
 

@@ -14,9 +14,9 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.gateway import EtcdRefusedError
+from ood.cluster.features.standby.decisions import Removal, publish, publish_removal
+from ood.cluster.features.standby.gateway import EtcdGateway
 from ood.cluster.features.standbys import check_change
-from ood.cluster.standby.decisions import Removal, publish, publish_removal
-from ood.cluster.standby.gateway import EtcdGateway
 from ood.cluster.store.replicated import ReplicatedStore
 from ood.cluster.store.standbys import STANDBYS, LagReport, StandbyRecords
 from ood.errors import ConflictError
@@ -86,7 +86,7 @@ class IsolationTests(SynchronousTestCase):
         imports = "sys, ood.cluster.features.subsystem, ood.plugins.ood_databases"
         script = f"import {imports}; print(*sys.modules)"
         modules = subprocess.check_output([sys.executable, "-c", script], text=True).split()
-        self.assertNotIn("ood.cluster.standby", modules)
+        self.assertNotIn("ood.cluster.features.standby", modules)
         self.assertNotIn("ood.databases.postgres.standby_server", modules)
 
 

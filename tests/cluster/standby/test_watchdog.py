@@ -11,7 +11,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.standby import watchdog
+from ood.cluster.features.standby import watchdog
 
 PATRONI = "(setsid sleep 60 &); echo $$; exec sleep 60"
 """Like Patroni, it starts a detached server. The output closes only when both have ended."""

@@ -10,10 +10,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from ood.cluster.features.dependencies import ClusterContext
-from ood.cluster.standby.replica import ReplicaContext
-from ood.cluster.standby.replicas import mirror
-from ood.cluster.standby.replicas.files import FileReplica
-from ood.cluster.standby.replicas.redis import RedisReplica
+from ood.cluster.features.standby.replica import ReplicaContext
+from ood.cluster.features.standby.replicas import mirror
+from ood.cluster.features.standby.replicas.files import FileReplica
+from ood.cluster.features.standby.replicas.redis import RedisReplica
 from ood.common.userfiles import acting_as
 from ood.databases.service import Databases
 from ood.deploy.releases.files import ReleaseFiles

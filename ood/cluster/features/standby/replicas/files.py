@@ -13,10 +13,10 @@ from twisted.internet.threads import deferToThread
 from ood.api.requests import json_body
 from ood.api.responses import WebRequest
 from ood.api.router import Route
-from ood.cluster.standby.replica import ReplicaContext
-from ood.cluster.standby.replicas import rsync
-from ood.cluster.standby.replicas.link import ReplicaLink
-from ood.cluster.standby.replicas.mirror import (
+from ood.cluster.features.standby.replica import ReplicaContext
+from ood.cluster.features.standby.replicas import rsync
+from ood.cluster.features.standby.replicas.link import ReplicaLink
+from ood.cluster.features.standby.replicas.mirror import (
     DATA,
     SPARE,
     UNSYNCED,
@@ -49,7 +49,7 @@ async def _in_thread(work: Callable[..., T], *arguments: object) -> T:
 
 
 class FileReplica:
-    """The :class:`~ood.cluster.standby.replica.Replica` of an app's files."""
+    """The :class:`~ood.cluster.features.standby.replica.Replica` of an app's files."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context, self._deps, self._name = context, context.deps, context.app

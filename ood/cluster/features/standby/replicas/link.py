@@ -12,9 +12,9 @@ from twisted.internet.task import deferLater
 
 from ood.api.responses import WebRequest
 from ood.api.router import Handler, Route, Router
+from ood.cluster.features.standby.replica import ReplicaContext
 from ood.cluster.membership.client import WORK_SECONDS_MAX, accept_upgrade
 from ood.cluster.membership.members import cancel_if_gone
-from ood.cluster.standby.replica import ReplicaContext
 from ood.common.background import Background
 from ood.errors import OodError, UnavailableError
 from ood.net.relay import RelayEnd

@@ -8,7 +8,7 @@ import msgspec
 from twisted.logger import Logger
 
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.standby.data_copy import RECORD_FILE, CopyRecord, DataCopy
+from ood.cluster.features.standby.data_copy import RECORD_FILE, CopyRecord, DataCopy
 from ood.cluster.store.standbys import StandbyRecords
 from ood.model.cluster.standbys import STANDBYS_DIRECTORY
 

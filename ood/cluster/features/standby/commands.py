@@ -19,13 +19,13 @@ from twisted.logger import Logger
 
 from ood.cluster.etcd import messages as m
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.standby import requirements
+from ood.cluster.features.standby.configuration import make_pem
+from ood.cluster.features.standby.data_copy import DataCopy
+from ood.cluster.features.standby.decisions import Removal, publish, publish_removal
+from ood.cluster.features.standby.local_copies import LocalCopies
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import cancel_if_gone
-from ood.cluster.standby import requirements
-from ood.cluster.standby.configuration import make_pem
-from ood.cluster.standby.data_copy import DataCopy
-from ood.cluster.standby.decisions import Removal, publish, publish_removal
-from ood.cluster.standby.local_copies import LocalCopies
 from ood.cluster.store.standbys import StandbyRecords
 from ood.common.background import deferred, with_timeout
 from ood.common.clock import Condition

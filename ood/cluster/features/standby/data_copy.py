@@ -15,13 +15,13 @@ from twisted.logger import Logger
 
 from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.standby.decisions import Removal, publish_removal
-from ood.cluster.standby.gateway import EtcdGateway
-from ood.cluster.standby.patroni import Patroni
-from ood.cluster.standby.replica import ReplicaContext
-from ood.cluster.standby.replicas import make_replicas
-from ood.cluster.standby.requests import Delete
-from ood.cluster.standby.watchdog import kill_app
+from ood.cluster.features.standby.decisions import Removal, publish_removal
+from ood.cluster.features.standby.gateway import EtcdGateway
+from ood.cluster.features.standby.patroni import Patroni
+from ood.cluster.features.standby.replica import ReplicaContext
+from ood.cluster.features.standby.replicas import make_replicas
+from ood.cluster.features.standby.requests import Delete
+from ood.cluster.features.standby.watchdog import kill_app
 from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import Background, with_timeout

@@ -23,7 +23,7 @@ from twisted.web.server import NOT_DONE_YET, Site
 from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.gateway import UNAVAILABLE, EtcdRefusedError, NoAnswerError
-from ood.cluster.standby import requests as r
+from ood.cluster.features.standby import requests as r
 from ood.common.background import Background, run_shielded
 from ood.errors import ConflictError, OodError
 from ood.model.cluster.standbys import Standby

@@ -14,7 +14,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.cluster.features.databases import is_on_loopback
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.standby.patroni import PROGRAM
+from ood.cluster.features.standby.patroni import PROGRAM
 from ood.common.apt import PATIENT, QUIET
 from ood.common.programs import run_program
 from ood.common.system import OUTSIDE_UNIT, SYSTEM_PATH

@@ -20,9 +20,9 @@ from ood.api.requests import json_body
 from ood.api.responses import WebRequest
 from ood.api.router import Route
 from ood.cluster.features.databases import DatabaseTunnelPort
-from ood.cluster.standby.replica import ReplicaContext
-from ood.cluster.standby.replicas.link import LAG_SECONDS_MAX, SYNC_SECONDS, ReplicaLink
-from ood.cluster.standby.replicas.mirror import unsynced_directory
+from ood.cluster.features.standby.replica import ReplicaContext
+from ood.cluster.features.standby.replicas.link import LAG_SECONDS_MAX, SYNC_SECONDS, ReplicaLink
+from ood.cluster.features.standby.replicas.mirror import unsynced_directory
 from ood.common.atomic import replace_file
 from ood.databases.redis.engine import RedisEngine
 from ood.errors import UnavailableError
@@ -73,7 +73,7 @@ def managed_login(context: ReplicaContext) -> Login | None:
 
 
 class RedisReplica:
-    """The :class:`~ood.cluster.standby.replica.Replica` of an app's Redis."""
+    """The :class:`~ood.cluster.features.standby.replica.Replica` of an app's Redis."""
 
     def __init__(self, context: ReplicaContext, login: Login) -> None:
         self._context, self._deps, self._login = context, context.deps, login

@@ -10,8 +10,12 @@ from contextlib import suppress
 import msgspec
 
 from ood.cluster.features.dependencies import FeatureDependencies
-from ood.cluster.standby import watchdog
-from ood.cluster.standby.configuration import CERTIFICATE, client_options, patroni_configuration
+from ood.cluster.features.standby import watchdog
+from ood.cluster.features.standby.configuration import (
+    CERTIFICATE,
+    client_options,
+    patroni_configuration,
+)
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.daemons import find_daemon
 from ood.databases.clients import CONNECT_SECONDS, ClientRunner

@@ -2,7 +2,7 @@
 
 ::
 
-    python -m ood.cluster.standby.watchdog FILE APP_USER USER COMMAND...
+    python -m ood.cluster.features.standby.watchdog FILE APP_USER USER COMMAND...
 
 FILE's modification time is the deadline on the monotonic clock, or 0 unless this member leads.
 When it passes, or Patroni exits, the watchdog kills PostgreSQL and the app's processes, and exits.

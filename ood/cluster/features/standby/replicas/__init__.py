@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ood.cluster.standby.replica import Replica, ReplicaContext
-from ood.cluster.standby.replicas.files import FileReplica
-from ood.cluster.standby.replicas.redis import RedisReplica, managed_login
+from ood.cluster.features.standby.replica import Replica, ReplicaContext
+from ood.cluster.features.standby.replicas.files import FileReplica
+from ood.cluster.features.standby.replicas.redis import RedisReplica, managed_login
 
 
 def make_replicas(context: ReplicaContext) -> Sequence[Replica]:
