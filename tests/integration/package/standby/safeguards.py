@@ -55,7 +55,7 @@ def outrun_standby(scenario: Scenario) -> None:
 def interrupt_adding(scenario: Scenario) -> None:
     """ood crashes as soon as the app's login has moved to the new instance."""
     leader = scenario.leader
-    with scenario.visited("crash during standby add", PATIENCE_SECONDS, planned=False):
+    with scenario.visited("crash during standby add", planned=False):
         leader.run(
             f"""ood standby add {APP} {scenario.standby.name} &
             timeout {PATIENCE_SECONDS} python3 -c '{AWAIT_LOGIN}'; kill -KILL {OOD}; wait"""

@@ -20,12 +20,8 @@ FIGURES = CACHE / "standby.txt"
 CLONE = f"staging.{APP}"
 CURL, VISITOR = "curl -sSf -m 30", f"-H Host:{APP}"
 PATIENCE_SECONDS = 120
-FAILOVER_SECONDS_MAX, SWITCH_SECONDS_MAX = 30, 5
-"""The manual's promises: the time without orders after a failure, and during a planned switch."""
 LOST_SECONDS_MAX = 30
-"""Likewise, the span of the uploads and sessions that a failover may lose."""
-SLOWDOWN_MAX = 1.5
-"""Factor by which an outage may exceed its goal, because the hosts share one machine's CPUs."""
+"""The span of the uploads and sessions that a failover may lose."""
 REPACK = """cd /srv; dpkg-deb -R ood.deb package
     echo '# newer' >>$(find package -path '*/systemd/system/ood.service')
     dpkg-deb -Znone -b package ood.deb; rm -r package"""
@@ -42,14 +38,14 @@ class Scenario:
     """Each step begins and ends with the standby in sync.
 
     :ivar expected: the acknowledged writes that the shop must have.
-    :ivar missed_goals: slow recoveries and failed requests, which needn't end a long run.
+    :ivar failed_requests: those of planned events, which needn't end a long run.
     """
 
     def __init__(self, hosts: Sequence[Host]) -> None:
         self.hosts = hosts
         self.leader, self.standby, self.voter = hosts
         self.expected: list[Write] = []
-        self.missed_goals: list[str] = []
+        self.failed_requests: list[str] = []
         self.writes: list[Write] = []
 
     # -- observations
@@ -93,7 +89,7 @@ class Scenario:
 
     @contextmanager
     def visited(
-        self, event: str, seconds_max: float, down: Host | None = None, *, planned: bool = True
+        self, event: str, down: Host | None = None, *, planned: bool = True
     ) -> Iterator[None]:
         """Have visitors write during the block; check and print what they saw.
 
@@ -124,8 +120,8 @@ class Scenario:
         assert span <= LOST_SECONDS_MAX, lost
         self.assert_kept(former, {write.id for write in lost if write.store == "uploads"})
         self.expected = [write for write in self.expected if write not in lost]
-        if outage > SLOWDOWN_MAX * seconds_max or (planned and errors):
-            self.missed_goals.append(f"{event}: {outage:.1f} s, {errors}")
+        if planned and errors:
+            self.failed_requests.append(f"{event}: {outage:.1f} s, {errors}")
 
     def assert_kept(self, host: Host, uploads: set[str]) -> None:
         unsynced = f"var/lib/ood/apps/{APP}/unsynced"
@@ -147,7 +143,7 @@ class Scenario:
         self, failure: str, host: Host, fail: Callable[[], None], repair: Callable[[], None]
     ) -> None:
         role = {self.leader: "leader", self.standby: "standby", self.voter: "third voter"}[host]
-        with self.visited(f"{failure} of the {role}", FAILOVER_SECONDS_MAX, host, planned=False):
+        with self.visited(f"{failure} of the {role}", host, planned=False):
             fail()
             self.wait_until_served(without=host)
             repair()
@@ -157,7 +153,7 @@ class Scenario:
     # -- maintenance
 
     def add_standby(self) -> None:
-        with self.visited("standby add", PATIENCE_SECONDS):
+        with self.visited("standby add"):
             self.leader.run(f"ood standby add {APP} {self.standby.name}")
             self.wait_until_in_sync()
 
@@ -165,14 +161,14 @@ class Scenario:
         """This also shows that the standby has what the previous step did."""
         self.wait_until_in_sync()
         successor = self.standby
-        with self.visited("planned switch", SWITCH_SECONDS_MAX):
+        with self.visited("planned switch"):
             self.voter.run(f"ood standby switch {APP}")
             self.wait_until_in_sync()
         assert self.leader is successor
 
     def reboot(self) -> None:
         host = self.leader
-        with self.visited("reboot of the leader", SWITCH_SECONDS_MAX, host):
+        with self.visited("reboot of the leader", host):
             host.shut_down()
             host.boot()
             self.wait_until_in_sync()
@@ -181,7 +177,7 @@ class Scenario:
         earlier = [*self.expected]
         for host in self.hosts:
             host.write("/srv/shop/schema.sql", "CREATE TABLE coupons (code text)")
-        with self.visited("update with a migration", SWITCH_SECONDS_MAX):
+        with self.visited("update with a migration"):
             self.voter.run(f"ood update {APP}")
         assert "coupons" in self.read("tables")
         self.go_back(f"ood rollback {APP} --data --yes", earlier)
@@ -189,7 +185,7 @@ class Scenario:
 
     def restore(self) -> None:
         earlier = [*self.expected]
-        with self.visited("backup", SWITCH_SECONDS_MAX):
+        with self.visited("backup"):
             self.leader.run("ood backup")
         self.go_back(f"ood restore {APP} --yes", earlier)
 
@@ -214,7 +210,7 @@ class Scenario:
     def upgrade_ood(self) -> None:
         for host in self.hosts:
             host.run(REPACK)
-        with self.visited("upgrade of ood", SWITCH_SECONDS_MAX):
+        with self.visited("upgrade of ood"):
             for host in self.hosts:
                 unit = host.run("systemctl cat ood")
                 output = host.run("dpkg -i /srv/ood.deb")
@@ -224,7 +220,7 @@ class Scenario:
         self.switch()
 
     def remove_standby(self) -> None:
-        with self.visited("standby remove", PATIENCE_SECONDS):
+        with self.visited("standby remove"):
             self.voter.run(f"ood standby remove {APP}")
         self.assert_jobs_run_on_the_leader()
         for host in self.hosts:

@@ -80,4 +80,4 @@ class FailoverTests(SynchronousTestCase):
         scenario.restore()
         scenario.upgrade_ood()
         scenario.remove_standby()
-        self.assertEqual(scenario.missed_goals, [])
+        self.assertEqual(scenario.failed_requests, [])
