@@ -39,7 +39,7 @@ GROUPS = {
     ),
     "standby": Group("integration.package.standby", jobs=1),
     "vm": Group("integration.package.test_small_server", jobs=2),
-    "package": Group("integration.package", jobs=2),
+    "package": Group("integration.package test_packaging.BuildTests", jobs=2),
     "projects": Group(
         """integration.projects integration.security.test_audit.*ManagerTests
         deploy.test_releases.PackageTests""",
@@ -55,7 +55,8 @@ GROUPS = {
         integration.databases databases.test_dump_output.*ServerTests
         databases.test_clone_servers databases.test_sessions.*ServerTests"""
     ),
-    "deployments": Group("integration.clones integration.deployments deploy.test_reuse"),
+    "deployments": Group("""integration.clones integration.deployments deploy.test_reuse
+        deploy.test_releases.MakingTests"""),
     "backups": Group(
         """integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site
         compat.test_cloned_site compat.test_clone_move backups.test_extras.*.test_every_change*"""
