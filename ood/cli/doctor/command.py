@@ -42,6 +42,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
     service.check_notify,
     service.check_backups,
     service.check_database_connections,
+    service.check_redis,
     exposure.check_exposure,
     sandbox.check_sandbox,
     apps.check_stickiness,

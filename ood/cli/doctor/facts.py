@@ -151,6 +151,7 @@ class MachineFacts:
     :ivar backups: the state of the backups, from the service; may be empty.
     :ivar gaps: the data that the backups omit.
     :ivar connections: the apps' connections to shared database servers.
+    :ivar has_old_redis: whether a Redis that an earlier ood started has no append-only file.
     :ivar sandbox: the active sandbox protections, from the service.
     :ivar forwarder: the mail server that obeys ``.forward`` in users' homes; may be empty.
     :ivar ssh_users: the users whose accounts allow logins, if there is an SSH server.
@@ -195,6 +196,7 @@ class MachineFacts:
     backups: responses.BackupStatus | None = None
     gaps: tuple[responses.Gap, ...] = ()
     connections: tuple[responses.Connections, ...] = ()
+    has_old_redis: bool = False
     sandbox: SandboxStatus | None = None
     forwarder: str = ""
     ssh_users: frozenset[str] = frozenset()

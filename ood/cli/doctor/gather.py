@@ -12,6 +12,7 @@ import subprocess
 import threading
 import time
 from collections.abc import Iterable, Mapping
+from glob import glob
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -35,6 +36,7 @@ from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import (
     ADDRESS_FILE,
     APPS_DIRECTORY,
+    DATABASES_DIRECTORY,
     DOCUMENT_FILE,
     LOGS_DIRECTORY,
     MEMBER_FILE,
@@ -112,6 +114,7 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         certificates=tuple(answers.get("certificates", ())),
         backups=answers.get("backups"),
         connections=tuple(answers.get("connections", ())),
+        has_old_redis=has_old_redis(home),
         sandbox=msgspec.convert(answers.get("confinement"), SandboxStatus | None),
         forwarder=_forwarder(),
         ssh_users=_ssh_users(),
@@ -137,6 +140,13 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         synchronised=_synchronised(),
         unit=service_unit(),
     )
+
+
+def has_old_redis(home: Path) -> bool:
+    """Whether a Redis has no append-only file; it gets that setting when it starts."""
+    paths = glob("redis*/*/redis.conf", root_dir=home / DATABASES_DIRECTORY)
+    texts = (_read(str(home / DATABASES_DIRECTORY / path)) for path in paths)
+    return any(text and "appendonly yes" not in text for text in texts)
 
 
 def _user_name(number: int) -> str:

@@ -58,6 +58,13 @@ def check_service(facts: MachineFacts) -> Iterator[CheckResult]:
         )
 
 
+def check_redis(facts: MachineFacts) -> Iterator[CheckResult]:
+    """Warn about a Redis that has kept running since before ood used the append-only file."""
+    if facts.has_old_redis:
+        text = "until Redis restarts, a power failure can lose 5 minutes of its changes"
+        yield CheckResult(WARN, "database", text, _restart(facts))
+
+
 def _install(facts: MachineFacts) -> str:
     """Return ``sudo ood install`` for a disabled unit; unlike systemctl, it checks the ports."""
     unit = facts.unit

@@ -126,6 +126,7 @@ DISK_FULL = {
 }
 CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     # check, what differs from a healthy machine, level, part of the text, part of the fix
+    (service.check_redis, {"has_old_redis": True}, WARN, "5 minutes", "restart"),
     (machine.check_node, {"node": None}, OK, "ood downloads", ""),
     (
         machine.check_node,
