@@ -308,9 +308,12 @@ class ProxySupervisor(Service):
         """Return the programs that can take requests, each with the number of its workers."""
         return self._workers.available()
 
-    def expect_workers(self, apps: set[str]) -> None:
-        """Have these apps' requests wait for a worker on any machine, even if none starts here."""
-        self._workers.expect(apps)
+    def expect_workers(self, apps: set[str], cause: str) -> None:
+        """Have these apps' requests wait for a worker on any machine, even if none starts here.
+
+        :param cause: the apps replace those that were last given for it.
+        """
+        self._workers.expect(apps, cause)
 
     def on_available(self, changed: Callable[[], None]) -> None:
         """Call ``changed`` when :meth:`available` may be different."""

@@ -115,7 +115,7 @@ class WorkerSync:
         self._changed: dict[str, None] = {}
         self._soon: IDelayedCall | None = None
         self._timer = PeriodicCall(clock, LOADS_SECONDS, self._send_loads)
-        self._expected: set[str] = set()
+        self._expected: dict[str, set[str]] = {}
         self._channels = itertools.count(1)
         self.available_changed: Callable[[], None] = lambda: None
 
@@ -138,11 +138,11 @@ class WorkerSync:
         if self._soon is None:
             self._soon = self._clock.callLater(0, self.send)
 
-    def expect(self, apps: set[str]) -> None:
-        """Set the apps whose requests wait despite any obstacle."""
-        for app in apps ^ self._expected:
+    def expect(self, apps: set[str], cause: str) -> None:
+        """Set the apps whose requests wait despite any obstacle, for one of several causes."""
+        for app in apps ^ self._expected.get(cause, set()):
             self.changed(app)
-        self._expected = apps
+        self._expected[cause] = apps
 
     def send(self) -> None:
         if self._soon is not None and self._soon.active():
@@ -179,7 +179,7 @@ class WorkerSync:
         removed: dict[str, tuple[Key, ...]] = {"workers": gone, "loads": gone}
         if pool is not None and app in known.sites:
             availability = _availability(pool)
-            if app in self._expected:
+            if any(app in apps for apps in self._expected.values()):
                 seconds = max(availability.seconds, EXPECTED_SECONDS)
                 availability = replace(availability, obstacle="", seconds=seconds)
             if availability != known.availability.get(app):

@@ -123,7 +123,8 @@ class Standbys(BackgroundService):
         """Have requests wait while an app is on its way from one member to the other."""
         apps = {name: document.apps.get(name) for name in self._records.by_app}
         self._deps.proxies.expect_workers(
-            {name for name, app in apps.items() if app and (app.running or app.maintenance)}
+            {name for name, app in apps.items() if app and (app.running or app.maintenance)},
+            "standbys",
         )
 
     @property

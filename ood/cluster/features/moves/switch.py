@@ -5,23 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-import msgspec
 from msgspec.structs import asdict, replace
-from twisted.internet.task import deferLater
 
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.moves.records import TOPIC, MoveJournal, RunSettings, leftover_on
-from ood.cluster.features.visitors import MACHINE_STATES
 from ood.errors import ConflictError, OodError
 from ood.model.document import App, Document
 from ood.model.http.rules import HOLD_MS_MAX, Maintenance
-from ood.proxy.ipc.state import MachineState
 
 MOVING = Maintenance("This site is moving to another server.", HOLD_MS_MAX)
 """Holds an app's requests. While the app has it, its move can be undone without a loss."""
-ANNOUNCE_SECONDS = 3.0
-"""Time for a machine to announce an app's workers; a sleeping app has none."""
-POLL_SECONDS = 0.05
 
 
 class AppSwitch:
@@ -29,7 +22,7 @@ class AppSwitch:
 
     def __init__(self, cluster: ClusterContext, deps: FeatureDependencies) -> None:
         self._members, self._shared = cluster.members, cluster.shared
-        self._store, self._clock = deps.store, deps.clock
+        self._store = deps.store
         self._machines = deps.controller.machines
 
     async def pause(self, journal: MoveJournal) -> None:
@@ -44,9 +37,7 @@ class AppSwitch:
                 name, replace(now.app(name), maintenance=MOVING, maintenance_allow=())
             )
         )
-        for machine in self._machines.others():  # or it would forward requests to a stopped app
-            with suppress(OodError):
-                await self._members.ask(machine, "POST", f"/cluster/{TOPIC}/{name}/catch-up", {})
+        await self._inform_others(name)  # or they would forward requests to a stopped app
         await self._change_held(name, running=False, run_tasks=False)
 
     async def start_trial(self, journal: MoveJournal) -> None:
@@ -64,9 +55,8 @@ class AppSwitch:
         """Give a held app its previous settings, on the machines that it has now."""
         name, before = journal.name, journal.move.before
         assert before is not None, "it was paused"
+        await self._inform_others(name)  # so that they expect its workers
         app = self._store.document.app(name)
-        if app.running and app.serves_http:
-            await self._wait_for_announcement(name, app)
         if not await self._change_held(name, **asdict(replace(before, machines=app.machines))):
             raise ConflictError(f"another server has ended the move of {name}", "try again")
 
@@ -108,12 +98,8 @@ class AppSwitch:
         await self._store.update(change)
         return is_held
 
-    async def _wait_for_announcement(self, name: str, app: App) -> None:
-        """Wait until the other machines know where to forward the requests that they hold."""
-        deadline = self._clock.seconds() + ANNOUNCE_SECONDS
-        while self._clock.seconds() < deadline:
-            for key, state in (await self._shared.read(MACHINE_STATES)).items():
-                runs = not app.machines or key.removeprefix(MACHINE_STATES) in app.machines
-                if runs and name in msgspec.msgpack.decode(state, type=MachineState).apps:
-                    return
-            await deferLater(self._clock, POLL_SECONDS)
+    async def _inform_others(self, name: str) -> None:
+        """Wait until the other machines that respond have the present document."""
+        for machine in self._machines.others():
+            with suppress(OodError):
+                await self._members.ask(machine, "POST", f"/cluster/{TOPIC}/{name}/catch-up", {})
