@@ -13,6 +13,8 @@ from tests.support.http import Client
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
 
+MOVE_SECONDS = 400
+"""Timeout for a move that sets up MariaDB and several MongoDB servers on a busy machine."""
 SERVER = """
 const fs = require('fs'), { execFileSync } = require('child_process'), { env } = process
 const host = require('os').hostname()
@@ -96,7 +98,7 @@ class MoveTests(ClusterCase):
         orders = 1 + sum(len(visitor.texts) for visitor in visitors)
         counts = f",{orders}" * 3
         self.assertEqual(self.ask(three), f"server2{counts}")
-        two.ood("deploy", "shop", str(one.directory / "shop"))
+        two.ood("deploy", "shop", str(one.directory / "shop"), "--no-snapshot")  # it would stay
         two.ood("move", "shop", "server1")
         self.assertEqual(self.ask(three), f"server1{counts}")
         return orders
@@ -159,7 +161,8 @@ class OtherDataTests(ClusterCase):
         dump.write_text("CREATE TABLE pages (text text);\nINSERT INTO pages VALUES ('kept');\n")
         one.ood("database", "load", "wiki", str(dump), "--engine", "mariadb", "--yes")
         one.ood("start", "wiki")
-        one.ood("move", "wiki", "server2")
+        done = one.run("move", "wiki", "server2", seconds=MOVE_SECONDS)
+        self.assertEqual(done.returncode, 0, done.stderr + one.log() + two.log())
         hosts = [found["machine"] for found in one.json("database")["databases"]]
         self.assertEqual(hosts, ["server2", "server2"])
         self.assertIn("'kept'", two.ood("database", "dump", "wiki", "--engine", "mariadb"))
