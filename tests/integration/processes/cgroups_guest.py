@@ -44,7 +44,8 @@ def delegate() -> None:
 
 
 def children() -> list[int]:
-    return [one.pid for one in psutil.process_iter(["cmdline"]) if CHILD in one.info["cmdline"]]
+    processes = psutil.process_iter(["cmdline"], ad_value=())  # a zombie has no command line
+    return [one.pid for one in processes if CHILD in one.info["cmdline"]]
 
 
 def groups() -> list[str]:
