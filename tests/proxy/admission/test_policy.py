@@ -50,6 +50,14 @@ class FloodTests(SynchronousTestCase):
             self.assertTrue(any(visit.refused for visit in crawler))
             self.assertFalse(any(proxy.limit for proxy in run.proxies))
 
+    def test_slow_crawler_is_limited_if_it_overloads_the_app(self) -> None:
+        run = Simulation(0, 2)
+        page = run.pool(1, 0.3, 0.2)
+        run.stream(2 / 0.3, 60, lambda _: run.ask(page, "Bot", "/", 5))
+        people = run.stream(0.5, 60, lambda number: run.ask(page, f"p{number}", "/", 5))
+        run.run(66)
+        self.assertLess(max(visit.seconds for visit in people), 5)
+
     def test_people_pass_a_crawler_that_poses_as_browsers(self) -> None:
         for seed, app in enumerate((LOOP, POOL)):
             run = Simulation(seed, 2)
@@ -136,6 +144,18 @@ class NoHarmTests(SynchronousTestCase):
         run.run(SECONDS + 1)
         self.assertFalse(any(visit.refused for visit in crawler))
         self.assertLess(longest_wait(crawler[-30:]), 0.1)
+
+    def test_polite_crawler_does_not_wait_for_a_page_that_is_merely_slow(self) -> None:
+        run = Simulation(1, 2)
+        crawler = run.stream(2, 60, lambda _: run.ask(run.delay(3, 0.1), "Bot"))
+        run.run(70)
+        self.assertEqual(longest_wait(crawler), 0)
+
+    def test_varying_response_times_are_not_taken_for_overload(self) -> None:
+        run = Simulation(4, 2)
+        crawler = run.stream(30, 10, lambda _: run.ask(run.delay(0.3, 0.8), "Bot"))
+        run.run(20)
+        self.assertFalse(any(visit.refused for visit in crawler))
 
     def test_office_behind_one_address_never_waits(self) -> None:
         run = Simulation(1)

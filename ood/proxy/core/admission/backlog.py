@@ -48,6 +48,15 @@ class BacklogDetector:
     def is_late(self, seconds: float) -> bool:
         return self.samples > 0 and seconds > LATE_FACTOR * self.usual_seconds + LATE_SECONDS
 
+    def is_slowed_by_load(self, request: object, seconds: float) -> bool:
+        """Whether one response hints at a backlog: it is late, and overtook no other."""
+        is_oldest = next(iter(self._open), None) is request
+        return (
+            is_oldest
+            and self.is_late(seconds)
+            and self._load_explains(self._open[request], seconds)
+        )
+
     def answered(self, request: object, seconds: float) -> bool:
         """Record a response; return whether there is a backlog."""
         crowd = len(self._open)

@@ -23,6 +23,8 @@ STEP_DOWN, STEP_UP = 0.8, 2.0
 """Bounds of one change. A few slow responses must not leave the app idle."""
 SATURATED_RATIO = 1.15
 """The app is fully used once the target is no further than this above its response time."""
+STANDARD_ERRORS = 3
+"""A slowdown within this many standard errors may be chance, and doesn't stop the limit."""
 PROBE_LIMIT_SHARE = 0.45
 """Less than the inverse of ``TARGET_FACTOR``, so that a probe lowers too high a baseline."""
 PROBE_TIME_SHARE = 0.125
@@ -47,7 +49,8 @@ class AdaptiveLimit:
         self.saturated = False
         self._samples = 0
         self._count = self._concurrency = 0
-        self._seconds = 0.0
+        self._seconds = self._previous = self._spread = 0.0
+        self._responses = 0
 
     @property
     def is_measured(self) -> bool:
@@ -76,6 +79,7 @@ class AdaptiveLimit:
 
     def record(self, seconds: float, concurrency: int, *, is_probe: bool) -> None:
         """Record a response to a request that was one of ``concurrency`` when it was sent."""
+        self._record_spread(seconds)
         is_lowest = self.value <= self._lowest
         if is_probe or (is_lowest and seconds > OUTLIER_TARGETS * self.target):
             sample = seconds if is_lowest else min(seconds, OUTLIER_TARGETS * self.target)
@@ -91,13 +95,22 @@ class AdaptiveLimit:
         if self.is_measured and self._count >= enough and self._seconds > 0:
             self._adjust()
 
+    def _record_spread(self, seconds: float) -> None:
+        """Average the relative difference between neighbours, which a trend hardly affects."""
+        if self._previous > 0:
+            self._responses = min(self._responses + 1, BASELINE_SAMPLES_MAX)
+            difference = 2 * abs(seconds - self._previous) / (seconds + self._previous)
+            self._spread += (difference - self._spread) / self._responses
+        self._previous = seconds
+
     def _adjust(self) -> None:
         mean = self._seconds / self._count
         if mean < self.baseline / 2:  # it was measured during a stall
             self.baseline = mean
         elif mean < self.baseline and not self.saturated:  # the start of a flood is turbulent
             self.baseline = (self.baseline + mean) / 2
-        ratio = self.target / mean
+        error = self._spread * math.sqrt(1 / self._samples + 1 / self._count)
+        ratio = self.target / mean * max(1, math.exp(STANDARD_ERRORS * error) / TARGET_FACTOR)
         wanted = self._concurrency / self._count * min(ratio, STEP_UP)
         lowest = self.value * (STEP_DOWN if ratio < 1 else 1)
         self.value = max(wanted, lowest, self._lowest)

@@ -1,7 +1,8 @@
 """Admission control for one app in one proxy process.
 
-Crawlers are limited as soon as they have a few requests open, because a short wait does them no
-harm. People are only limited once a backlog was observed, and only while that helps.
+Fast crawlers are limited as soon as they have a few requests open, because their backlog would be
+long by the time it shows. All others are only limited once a backlog was observed, and only while
+that helps.
 """
 
 from __future__ import annotations
@@ -15,7 +16,11 @@ from ood.proxy.core.admission.limit import AdaptiveLimit
 from ood.proxy.core.admission.tickets import Route, Ticket
 
 CRAWLER_PLACES = 4
-"""Requests that crawlers may have open, in all proxy processes, before there is a limit."""
+"""Requests that fast crawlers may have open, in all proxy processes, before there is a limit."""
+CRAWLER_RATE, CRAWLER_BURST_SECONDS = 5, 1.0
+"""Crawlers are fast once they are this far ahead of these requests a second, in a proxy process."""
+CRAWLER_EVIDENCE = 2
+"""Slower crawlers are limited once this many requests in a row were given up, or slowed by load."""
 CRAWLER_WAIT_SECONDS = 2.0
 """A crawler's longest wait for an app that is fully used, unless a lease is longer."""
 CRAWLER_WAIT_SECONDS_MAX = 30.0
@@ -78,6 +83,8 @@ class Admission:
         self._adaptive: AdaptiveLimit | None = None
         self._trial: _Trial | None = None
         self._open: dict[Ticket, None] = {}
+        self._open_crawlers = self._slowed = 0
+        self._paced_until = 0.0  # when the crawlers' requests would end at CRAWLER_RATE
         self._placed: set[Ticket] = set()
         self._spare: Ticket | None = None
         self._seconds = 0.0  # recent response time of the requests with a place
@@ -119,11 +126,14 @@ class Admission:
         now = ticket.since
         ticket.route.tickets += 1
         self.queue.count(ticket)
+        if ticket.is_crawler:
+            paced = max(self._paced_until, now) + 1 / CRAWLER_RATE
+            self._paced_until = min(paced, now + 2 * CRAWLER_BURST_SECONDS)
+            if not self.limit and self._are_crawlers_rushing(now):
+                self._start_limit(now)
         if not self._needs_place(ticket) or (not self.queue and self._free_places(now) > 0):
             self._send(ticket, now)
             return True
-        if not self.limit:
-            self._start_limit(now)
         self.queue.add(ticket)
         return False
 
@@ -147,6 +157,8 @@ class Admission:
 
     def abandon(self, ticket: Ticket, now: float) -> None:
         """Forget a request whose client has left. The app works on, so its place stays taken."""
+        if ticket.is_crawler and not self.limit:
+            self._slowed += 1
         if ticket in self._placed:
             self._expect_longer(ticket, now - ticket.since)
         if ticket in self._placed or ticket not in self._open:
@@ -157,6 +169,7 @@ class Admission:
         ticket.route.tickets -= 1
         if not self.queue.discard(ticket):
             del self._open[ticket]
+            self._open_crawlers -= ticket.is_crawler
             self._detector.discard(ticket)
             ticket.route.detector.discard(ticket)
 
@@ -192,7 +205,7 @@ class Admission:
             self._people_waited_at = now
         if self.holds_people and now - self._people_waited_at > CALM_SECONDS:
             self._free_people()
-        is_calm = now - self._waited_at > CALM_SECONDS and len(self._placed) < self._first_places
+        is_calm = now - self._waited_at > CALM_SECONDS and not self._are_crawlers_rushing(now)
         if is_calm and not self.holds_people:
             self._adaptive = None
 
@@ -233,17 +246,19 @@ class Admission:
 
     def _needs_place(self, ticket: Ticket) -> bool:
         if ticket.is_crawler:
-            return True
+            return self.limit > 0
         if self.fixed:
             return not ticket.route.lingers
         return self.holds_people and ticket.route.is_congested
 
-    @property
-    def _first_places(self) -> int:
-        return math.ceil(CRAWLER_PLACES / self._processes)
+    def _are_crawlers_rushing(self, now: float) -> bool:
+        is_fast = self._paced_until - now > CRAWLER_BURST_SECONDS
+        return (
+            is_fast or self._slowed >= CRAWLER_EVIDENCE
+        ) and self._open_crawlers * self._processes >= CRAWLER_PLACES
 
     def _free_places(self, now: float) -> int:
-        automatic = self._first_places if self._adaptive is None else self._adaptive.places(now)
+        automatic = 0 if self._adaptive is None else self._adaptive.places(now)
         return (self.fixed or automatic) - len(self._placed)
 
     def _lease_seconds(self) -> float:
@@ -257,6 +272,7 @@ class Admission:
     def _send(self, ticket: Ticket, now: float) -> None:
         ticket.since = now
         self._open[ticket] = None
+        self._open_crawlers += ticket.is_crawler
         if not self._needs_place(ticket):
             self._detector.add(ticket)
             ticket.route.detector.add(ticket)
@@ -284,13 +300,16 @@ class Admission:
 
     def _detect(self, ticket: Ticket, now: float) -> None:
         route, seconds = ticket.route, now - ticket.since
-        if ticket.is_crawler:  # it was overdue, so leases may be too short
+        if ticket.is_crawler and self.limit:  # it was overdue, so leases may be too short
             self._seconds += (seconds - self._seconds) / MEMORY
             return
         if route.detector.is_late(seconds) and route.detector.is_late(route.seconds):
             route.unaffected = False
         elif not self.holds_people:
             route.unaffected = route.detector.samples >= MEMORY
+        if ticket.is_crawler:
+            is_slowed = self._detector.is_slowed_by_load(ticket, seconds)
+            self._slowed = self._slowed + 1 if is_slowed else 0
         in_route = route.detector.answered(ticket, seconds)
         in_app = self._detector.answered(ticket, seconds) and not self.holds_people
         if (in_route or in_app) and self._mark_backlogged(route, now, seconds):
@@ -305,6 +324,9 @@ class Admission:
 
     def _start_limit(self, now: float) -> None:
         self._adaptive, self._waited_at = AdaptiveLimit(self._processes), now
+        self._slowed = 0
+        for ticket in filter(self._needs_place, self._open):
+            self._place(ticket)
         for ticket in self._placed:
             ticket.concurrency = 0
 
@@ -314,8 +336,6 @@ class Admission:
                 route.timely = route.overdue = 0
         self.holds_people, self._people_waited_at, self._seconds = True, now, seconds
         self._trial = _Trial(now - seconds, seconds)
-        for ticket in filter(self._needs_place, self._open):
-            self._place(ticket)
         self._start_limit(now)
 
     def _free_people(self) -> None:
