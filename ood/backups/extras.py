@@ -109,6 +109,8 @@ class ExtraBackups:
 
         The default promises only nightly backups: a repository may be offline by day.
         """
+        if self.last_attempt is None:
+            return {}
         return {
             name: attempts.error
             for name in self._scheduled_apps()

@@ -39,6 +39,7 @@ from ood.interfaces.data import IAppArchives
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import (
     OFF,
+    TROUBLES,
     AppBackup,
     BackupSet,
     BackupStatus,
@@ -231,7 +232,8 @@ class Backups(TaskService):
     def is_saving_extras(self) -> bool:
         return self._extras.is_saving
 
-    def status(self) -> BackupStatus:
+    def status(self, *, brief: bool = False) -> BackupStatus:
+        """Return the state of the backups; if ``brief``, the apps' only in case of trouble."""
         record, repository, installed = (
             self._record_with_extras(),
             self._context.repository,
@@ -250,8 +252,10 @@ class Backups(TaskService):
         if is_new and not error:
             record = replace(record, good=None, checked=None, since=record.good or record.since)
             record = replace(record, saved={})
+        state = plan.backup_state(record, repository, self._context.wall(), installed=installed)
+        has_apps = not brief or state in TROUBLES
         return BackupStatus(
-            state=plan.backup_state(record, repository, self._context.wall(), installed=installed),
+            state=state,
             place=repository,
             same_machine=repository != OFF and not is_remote_repository(repository),
             append_only=record.append_only and repository == record.place,
@@ -264,7 +268,7 @@ class Backups(TaskService):
             error=error,
             hint=hint,
             gaps=self._recorded_gaps(),
-            apps=self._app_states(record, installed=installed),
+            apps=self._app_states(record, installed=installed) if has_apps else {},
             only_read=record.only_read,
             excluded=tuple(
                 name

@@ -70,7 +70,7 @@ def _add_known(subsystems: Subsystems) -> None:
     problems.add("the service's settings", lambda: state_sources.setting_troubles(unusable()))
     problems.add(
         "the backups",
-        lambda: state_sources.backup_troubles(subsystems.backups.status(), has_database),
+        lambda: state_sources.backup_troubles(subsystems.backups.status(brief=True), has_database),
     )
     problems.add(
         "the balancer", lambda: state_sources.balancer_troubles(subsystems.network.balancer.down())

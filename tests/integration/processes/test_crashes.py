@@ -27,6 +27,8 @@ class DeathTests(WorkersTestCase):
     async def test_kill_under_load(self) -> None:
         """Killing one worker fails no request on the other worker's connections."""
         await self.run_app(instances=2)
+        while len({one["pid"] for one in await self.answers()}) < 2:
+            pass  # until the proxy knows both workers
         clients = [await in_thread(Client, self.edge.port) for _ in range(8)]
         pids = [json.loads(await in_thread(client.get))["pid"] for client in clients]
         victim = pids[0]
