@@ -104,7 +104,7 @@ class FloodMonitor:
         people = {0: "No person was", 1: "1 person was"}.get(
             flood.people_affected, f"{flood.people_affected:,} people were"
         )
-        yield f"{people} refused or kept waiting for over a second"
+        yield f"{people} refused or queued for over a second"
         yield f"ood refused {flood.refused:,} requests, and clients gave up on {flood.abandoned:,}"
 
     def _queue_state(self, app: str, flood: Flood) -> Iterator[str]:
