@@ -102,7 +102,8 @@ class AppTests(ApiCase):
                 "move_to_member",
                 "continue_move",
             }
-            if "{app}" not in operation.path or new_here:
+            needs_cluster = "/standby" in operation.path
+            if "{app}" not in operation.path or new_here or needs_cluster:
                 continue
             bodies = {
                 "deploy_app": {},

@@ -32,7 +32,7 @@ class CompletionTests(CliCase):
         return [line.partition(",")[2] for line in out.read().splitlines() if line]
 
     def test_command_names_are_completed(self) -> None:
-        self.assertEqual(self.complete("ood sta", 1), ["start", "status"])
+        self.assertEqual(self.complete("ood sta", 1), ["start", "status", "standby"])
 
     def test_app_names_are_completed(self) -> None:
         """App names are completed as arguments and after ``--app``."""
