@@ -76,7 +76,12 @@ class DeclarationTests(TestCase):
     def test_no_program_changes_its_user_by_itself(self):
         self.assertEqual(
             {*modules_matching(rb"os\.set(e|re|res)?uid\(")},
-            {"ood.system.programs.user", "ood.system.process", "ood.proxy.process.privileges"},
+            {
+                "ood.system.programs.user",
+                "ood.system.process",
+                "ood.proxy.process.privileges",
+                "ood.cluster.features.standby.watchdog",  # starts Patroni, and stays root itself
+            },
         )
 
 

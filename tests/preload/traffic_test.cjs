@@ -114,7 +114,7 @@ test('each request is a line, if ood wants it', async (t) => {
   member.tell({ ood: 'hosts', ...OURS });
   await member.sync();
   client.socket.write(get('/200', 'a.test'));
-  await member.until(() => last(member).handed.status[1] === 3);
+  await member.until(() => last(member)?.handed.status[1] === 3);
   assert.strictEqual(lines(member).length, 3);
 });
 

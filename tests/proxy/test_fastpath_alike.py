@@ -155,6 +155,7 @@ class AlikeTests(BriefCase):
         self.assertEqual(found[1], found[0], (request, answer))
 
     async def test_both_paths_treat_every_request_alike(self) -> None:
+        self.proxy.context.gates.stop()  # requests that the queue observes take the general path
         for request in REQUESTS:
             await self.compare(request, [OK])
         self.assertEqual(22, self.short)

@@ -57,7 +57,7 @@ def write_configuration(directory: Path, text: str, user: struct_passwd | None) 
 def prepare_start(directory: Path, user: struct_passwd | None) -> None:
     """Put a stopped server's data into its append-only file. After a crash, this resumes."""
     data, dump = directory / DATA, directory / NEXT
-    configuration = (directory / CONFIGURATION).read_text()
+    configuration = (directory / CONFIGURATION).read_text("utf-8")
     if APPEND_ONLY not in configuration.splitlines():  # an earlier ood kept only the snapshot
         with suppress(FileExistsError, FileNotFoundError):
             os.link(data / DATA_FILE, dump, follow_symlinks=False)

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 from functools import cache, lru_cache
 from importlib.util import find_spec
+from io import BytesIO
 from ipaddress import IPv4Address, IPv6Network, ip_address
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
@@ -20,6 +21,7 @@ CLIENT_TAGS = frozenset(("http-library", "browser-automation"))
 """The list includes curl, okhttp and the like, which are the ordinary clients of an API."""
 AI_TAG = "ai-crawler"
 
+_PACKAGE = find_spec("crawleruseragents")
 _LITERAL = re.compile(r"(?:[^\\\[(|^$*+?{]|\\\W)+")
 _EITHER_CASE = re.compile(r"\[(\w)\|?\1\]")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.!-]{0,39}")
@@ -95,9 +97,11 @@ def open_crawler_list() -> BinaryIO:
 
     Importing the package would keep megabytes of examples and descriptions in memory.
     """
-    package = find_spec("crawleruseragents")
-    assert package is not None and package.origin is not None
-    return Path(package.origin).with_name("crawler-user-agents.json").open("rb")
+    assert _PACKAGE is not None and _PACKAGE.origin is not None
+    try:
+        return Path(_PACKAGE.origin).with_name("crawler-user-agents.json").open("rb")
+    except FileNotFoundError:  # a proxy process must also start while ood is being replaced
+        return BytesIO(b"[]")
 
 
 @cache

@@ -76,7 +76,7 @@ class AccountReplica(Generic[A]):
             self._save(SyncState(AccountTable({}, self.state.base.removed)))
         self._has_joined = (directory / JOINED_FILE).exists()
         if self._has_joined and self.state.base is None and read():
-            write(limit_to(read(), (directory / JOINED_FILE).read_text().split()))
+            write(limit_to(read(), (directory / JOINED_FILE).read_text("utf-8").split()))
 
     async def sync(self) -> None:
         """Exchange changes with the cluster. Calls must not overlap.

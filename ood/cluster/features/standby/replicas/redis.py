@@ -160,7 +160,7 @@ class RedisReplica:
         self._stale.unlink(missing_ok=True)
 
     def _is_trusted(self, info: Mapping[str, str]) -> bool:
-        return self._trusted.exists() and self._trusted.read_text() == info["run_id"]
+        return self._trusted.exists() and self._trusted.read_text("utf-8") == info["run_id"]
 
     # -- on the leader
 
