@@ -6,6 +6,7 @@ import msgspec
 
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
+from ood.model.deployment.updates import UpdateStatus
 from ood.model.monitoring.problems import Problem
 from ood.model.remarks import NOT_READY, not_ready_text
 from ood.model.security.findings import SecurityFinding
@@ -292,6 +293,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar parts: its components.
     :ivar node: the version of Node that it gets, or ``system`` if unknown; only for programs.
     :ivar standby: the state of its standby, if it has one.
+    :ivar update: what it follows, and any newer version; null unless it comes from git or npm.
     :ivar clone_of: the app that it is a clone of; empty if it is none.
     :ivar preview_of: the app that it is a preview of; empty if it is none.
     :ivar preview_branch: the branch that a preview shows.
@@ -335,6 +337,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     parts: tuple[str, ...] = ()
     node: str = ""
     standby: StandbyStatus | None = None
+    update: UpdateStatus | None = None
     clone_of: str = ""
     preview_of: str = ""
     preview_branch: str = ""

@@ -49,6 +49,7 @@ if TYPE_CHECKING:
         parts: NotRequired[list[str]]
         node: NotRequired[str]
         standby: NotRequired[StandbyStatus | None]
+        update: NotRequired[UpdateStatus | None]
         cloneOf: NotRequired[str]
         previewOf: NotRequired[str]
         previewBranch: NotRequired[str]
@@ -139,6 +140,18 @@ if TYPE_CHECKING:
         inSync: bool
         reason: str
         needsChoice: bool
+
+    class UpdateStatus(TypedDict):
+        ref: str
+        pinned: bool
+        current: str
+        newer: str
+        newerRef: str
+        command: str
+        checked: str
+        error: str
+        nextUpdate: str
+        skipped: str
 
     class Replaced(TypedDict):
         copy: str
