@@ -164,6 +164,10 @@ class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     ejected: bool = False
 
 
+RECENT_RUNS_MAX = 10
+"""Runs of a job to keep: over a week of a daily one, yet few enough to send with each status."""
+
+
 class JobRun(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A completed run of a job.
 
@@ -172,12 +176,15 @@ class JobRun(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar outcome: ``succeeded``, ``failed``, ``stopped`` by a user, or ``ended``: unknown, because
         ood was killed and restarted meanwhile.
     :ivar reason: why it failed, for people.
+    :ivar log_until: its lines in the app's log are from ``started`` until before this time, and a
+        cron job's begin with ``[cron.NAME]``. Empty if an earlier ood recorded the run.
     """
 
     started: str
     duration_ms: int
     outcome: str
     reason: str = ""
+    log_until: str = ""
 
 
 class JobStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -186,11 +193,13 @@ class JobStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar schedule: its cron expression; empty if it only runs on demand.
     :ivar next_run: RFC 3339 in the time zone of its schedule; None if nothing is planned.
     :ivar last_run: the last completed run.
+    :ivar recent_runs: the last ten completed runs, newest first.
     """
 
     schedule: str = ""
     next_run: str | None = None
     last_run: JobRun | None = None
+    recent_runs: tuple[JobRun, ...] = ()
 
 
 class TaskStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -104,12 +104,14 @@ if TYPE_CHECKING:
         schedule: str
         nextRun: str | None
         lastRun: JobRun | None
+        recentRuns: NotRequired[list[JobRun]]
 
     class JobRun(TypedDict):
         started: str
         durationMs: int
         outcome: str
         reason: str
+        logUntil: NotRequired[str]
 
     class TaskStatus(TypedDict):
         name: str

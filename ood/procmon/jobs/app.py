@@ -20,7 +20,7 @@ from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
-from ood.model.status import AppStatus, JobRun, JobStatus
+from ood.model.status import RECENT_RUNS_MAX, AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.ending import Ending
@@ -125,8 +125,8 @@ class JobApp(BaseApp, WorkerOwner):
         run, self._run, self._queued, self._ordered = self._run, None, False, False
         if run is not None:
             seconds = self.context.clock.seconds() - run.started
-            self._record_run("stopped", seconds)
-            self.log(f"the run was stopped after {describe_seconds(seconds)}, before it finished")
+            text = f"the run was stopped after {describe_seconds(seconds)}, before it finished"
+            self._record_run("stopped", self._ago(seconds), seconds, text)
             run.stop(drain=False)
         self.changed()
 
@@ -258,27 +258,39 @@ class JobApp(BaseApp, WorkerOwner):
     def failed(self, worker: Worker, death: WorkerDeath) -> None:  # noqa: ARG002 - there is just one
         """Handle the end of a run, which succeeded if its exit status is 0."""
         self._run = None
+        seconds = death.uptime_seconds
         if death.code is None and death.signal is None:
-            self._record_run("ended", death.uptime_seconds)
-            self.log(f"the run {death.reason}: ood was killed and restarted in the meantime")
+            text = f"the run {death.reason}: ood was killed and restarted in the meantime"
+            self._record_run("ended", self._ago(seconds), seconds, text)
         elif death.code == 0:
-            self._record_run("succeeded", death.uptime_seconds)
-            self.log(f"the run succeeded after {describe_seconds(death.uptime_seconds)}")
+            text = f"the run succeeded after {describe_seconds(seconds)}"
+            self._record_run("succeeded", self._ago(seconds), seconds, text)
         else:
             self._failed(death)
 
     def _failed(self, death: WorkerDeath) -> None:
+        began = self._ago(death.uptime_seconds)
         self.record_death(death)
         self.failure = error = self.error_for(death, was_online=True)
-        self.log(error.message)
-        self._record_run("failed", death.uptime_seconds, death.reason)
+        self._record_run("failed", began, death.uptime_seconds, error.message, death.reason)
 
-    def _record_run(self, outcome: str, seconds: float, reason: str = "") -> None:
-        """Record the result of a run."""
-        began = to_rfc3339(self._wall() - timedelta(seconds=seconds))
-        duration_ms = round(seconds * 1000)
-        run = JobRun(started=began, duration_ms=duration_ms, outcome=outcome, reason=reason)
-        self._record.change(last=run)
+    def _ago(self, seconds: float) -> datetime:
+        return self._wall() - timedelta(seconds=seconds)
+
+    def _record_run(
+        self, outcome: str, began: datetime, seconds: float, text: str, reason: str = ""
+    ) -> None:
+        """Record the result of a run, and end its log with ``text``."""
+        self.log(text)
+        run = JobRun(
+            started=to_rfc3339(began),
+            duration_ms=round(seconds * 1000),
+            outcome=outcome,
+            reason=reason,
+            log_until=to_rfc3339(self._wall() + timedelta(milliseconds=1)),
+        )
+        recent = (run, *self._record.record.recent)[:RECENT_RUNS_MAX]
+        self._record.change(last=run, recent=recent)
 
     def changed(self) -> None:
         if not self._launcher.workers:
@@ -310,6 +322,7 @@ class JobApp(BaseApp, WorkerOwner):
                 schedule=self.settings.schedule or "",
                 next_run=None if next_run is None else next_run.isoformat(timespec="seconds"),
                 last_run=self._record.record.last,
+                recent_runs=self._record.record.recent,
             ),
         )
 

@@ -44,13 +44,15 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     :ivar schedule: the last cron expression and time zone.
     :ivar since: the last check; runs that became due later have to be started.
-    :ivar last: the last finished run.
+    :ivar last: the last finished run, unless another machine has a later one.
+    :ivar recent: the last finished runs on this machine, newest first.
     :ivar owed: whether a run is due, but waits for the cluster.
     """
 
     schedule: str | None = None
     since: datetime | None = None
     last: JobRun | None = None
+    recent: tuple[JobRun, ...] = ()
     owed: bool = False
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from ood.model.remarks import HELD, advice_code, reason_code
+from ood.model.status import RECENT_RUNS_MAX
 from ood.procmon.status import WORST_FIRST
 
 Plain: TypeAlias = dict[str, Any]
@@ -164,8 +165,13 @@ def _upstreams(lists: Sequence[Sequence[Plain]]) -> list[Plain]:
 
 
 def _latest_job(jobs: Sequence[Plain]) -> Plain | None:
-    """Return the job's state on the machine with the latest run."""
-    return max(jobs, key=lambda job: (job["lastRun"] or {}).get("started", ""), default=None)
+    """Return the job's state on the machine with the latest run, and the runs on all machines."""
+    if not jobs:
+        return None
+    latest = max(jobs, key=lambda job: (job["lastRun"] or {}).get("started", ""))
+    runs = [run for job in jobs for run in job.get("recentRuns", ())]  # an older ood has none
+    runs.sort(key=lambda run: run["started"], reverse=True)
+    return {**latest, "recentRuns": runs[:RECENT_RUNS_MAX]}
 
 
 def merge_deaths(reports: Mapping[str, Plain]) -> Plain:
