@@ -63,8 +63,8 @@ export const stop = (name) => runAction(name, "Stopping", "stopped", post(name, 
 export const restart = (name) => runAction(name, "Restarting", "restarted", post(name, "restart"));
 export const scale = (name, instances) =>
   runAction(name, "Scaling", "scaled", post(name, "scale", { instances }));
-export const rollback = (name, release) =>
-  runAction(name, "Rolling back", switchedTo(release), () => postWithSteps(name, "Rolling back", "rollback", { release }));
+export const rollback = (name, release, label) =>
+  runAction(name, "Rolling back", switchedTo(label), () => postWithSteps(name, "Rolling back", "rollback", { release }));
 
 export function restoreSnapshot(name, snapshot) {
   const done = snapshot.partial ? `has its earlier ${snapshot.filesOnly ? "files" : "database"}` : switchedTo(`${snapshot.release || "cwd"} with its earlier data`);

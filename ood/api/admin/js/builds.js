@@ -22,10 +22,10 @@ export function applyMessages(job, values) {
     if (value.note) job.notes.push(value.note);
     else if (value.plan) job.notes.push(...changeLines(value.plan));
     else if (value.state) {
-      job.ended = value.state === "question" ? "failed" : value.state;
-      const { hint, details, remedies } = value.state === "question" ? { hint: "Add it again and answer the question" } : value;
+      job.ended = value.state;
+      const { hint, details, remedies } = value;
       if (value.reason) job.failure = { message: value.reason, hint, details, remedies };
-    } else if (value.error) Object.assign(job, { failure: value.error, ended: value.error.code === "cancelled" ? "cancelled" : "failed" });
+    } else if (value.error) Object.assign(job, { failure: value.error, ended: ["cancelled", "question"].includes(value.error.code) ? value.error.code : "failed" });
     else if (value.result) Object.assign(job, { ended: "succeeded", result: value.result });
     else if (value.app) Object.assign(job, { ended: "succeeded", app: value.app, notStarted: value.notStarted?.error });
     else {
@@ -65,13 +65,14 @@ async function resume(app, job) {
 }
 
 /** Start a build and follow it to its end. Throws if the request is refused. */
-export async function begin(app, url, body) {
+export async function begin(app, url, body, onStart) {
   const job = newJob();
   try {
     await streamJson("POST", `${url}?detached=true`, body, undefined, (values) => {
       jobs.set(app, job);
       actions.work.set(app, "Deploying");
       applyMessages(job, values);
+      onStart();
     });
   } catch (problem) {
     if (jobs.get(app) !== job) throw problem;
@@ -108,14 +109,14 @@ async function dismiss(app) {
 }
 
 /** A build's record doesn't know whether the app works, so its best state is "built". */
-const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"],
-  asking: ["waiting", "waiting for your answer"] };
+const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"] };
 
 /** Return what a job's app lacks of its database, if anything. */
 export const unreadiness = (job) => job.app?.codedTrouble?.find(({ code }) => code === "not_ready")?.text;
 
 /** Return the badge's state and label for a job; `now` is the app's latest status. */
 export function outcome(job, now) {
+  if (job.ended === "question") return ["waiting", rights.isAdmin ? "waiting for your answer" : "waiting for an administrator"];
   if (job.ended !== "succeeded") return BADGES[job.ended] ?? ["errored", job.ended];
   if (job.notStarted || actions.isCrashed(now)) return ["errored", "built, but the app doesn't work"];
   if (!job.app) return BADGES.succeeded;
@@ -175,7 +176,7 @@ export function jobBody() {
       const allLines = [job.lost ? `… ${job.lost} earlier lines` : null, ...job.lines, ...rest];
       text(output, stripAnsi(allLines.filter((entry_) => entry_ !== null).join("\n")));
       if (atBottom) output.scrollTop = output.scrollHeight;
-      show(failure, job.failure && job.ended !== "asking");
+      show(failure, job.failure && job.ended !== "question");
       text(failure, explanation(job.failure ?? {}));
     },
   };
@@ -212,7 +213,12 @@ export function jobView(app) {
   };
 }
 
-/** Stands in for the page of an app whose first build is running or has failed. */
+const PENDING_TEXTS = {
+  running: "The build is running, and continues if you leave this page.",
+  question: "The build has a question. Add the app again to answer it.",
+};
+
+/** Stands in for the page of an app whose first build hasn't succeeded yet. */
 export function pendingAppView(app) {
   const job = jobView(app);
   const dismissButton = button("Dismiss", async () => {
@@ -225,8 +231,8 @@ export function pendingAppView(app) {
   return {
     node: h("div.stack", h("div.named", h("p.crumb", h("a", { href: "#/" }, "Apps")), h("h1", { tabindex: "-1" }, app)), message, job.node, rowActions),
     draw() {
-      const running = builds.some((entry_) => entry_.app === app && entry_.state === "running");
-      text(message, running ? "The build is running, and continues if you leave this page." : "The build failed.");
+      const state = builds.find((build) => build.app === app)?.state, running = state === "running";
+      text(message, PENDING_TEXTS[state] ?? "The build failed.");
       job.draw();
       show(rowActions, !running);
     },

@@ -4,7 +4,6 @@ import { request, rights } from "./api.js";
 import { begin, outcome, unreadiness } from "./builds.js";
 import { h, text } from "./dom.js";
 import { bytes, percent } from "./format.js";
-import { redraw } from "./live.js";
 import { dialog, field, newId, textInput, toast } from "./ui.js";
 
 /** Show a question from the build; resolve with the answer, or null if there is none. */
@@ -16,7 +15,7 @@ export function askQuestion({ message, option, choices }) {
     const options = (choices ?? []).map((choice, at) => h("label.inline",
       h("input", { type: "radio", name: group, value: choice.value, checked: at === 0 }), h("span", label(choice))));
     const other = field("other", options.length ? "Something else" : "Answer", textInput());
-    const body = h("div.stack", h("p", message), options);
+    const body = h("div.stack", options.length ? { role: "radiogroup", "aria-labelledby": group } : {}, h("p", { id: group }, message), options);
     dialog({
       title: "One question", ok: "Continue", body, fields: isYesOrNo ? [] : [other],
       submit: async () => resolve(other.control.value.trim() || body.querySelector(":checked")?.value || null),
@@ -28,23 +27,17 @@ export function askQuestion({ message, option, choices }) {
  * Start a deployment with a POST to `path` and follow it to its end, starting over whenever it asks a question. Returns
  * the job; throws if the request is refused.
  */
-export async function deploy(name, path, params) {
+export async function deploy(name, path, params, onStart = () => {}) {
   for (;;) {
-    const job = await begin(name, path, params);
-    if (job.failure?.code !== "question" || !rights.isAdmin) {
+    const job = await begin(name, path, params, onStart);
+    if (job.ended !== "question" || !rights.isAdmin) {
       const [state, label] = outcome(job, job.app);
       const isBad = state === "errored";
       toast(`${name}: ${label === job.ended ? `deployment ${label}` : label}`, isBad ? "bad" : "ok", isBad ? (job.failure ?? job.notStarted)?.message ?? unreadiness(job) ?? "" : "");
       return job;
     }
-    job.ended = "asking";
-    redraw();
     const answer = await askQuestion(job.failure);
-    if (answer === null) {
-      job.ended = "cancelled";
-      redraw();
-      return job;
-    }
+    if (answer === null) return job;
     params = { ...params, answers: { ...params.answers, [job.failure.option]: answer } };
   }
 }

@@ -3,52 +3,53 @@
 import * as actions from "./actions.js";
 import { appPath, request, rights } from "./api.js";
 import { outcome, showOutput } from "./builds.js";
+import { deployDialog } from "./deploy-dialog.js";
 import { deploymentRows } from "./deployment-rows.js";
+import { escapeControls } from "./diagnoses.js";
 import { h, show, text } from "./dom.js";
-import { commitId, dateTime } from "./format.js";
+import { who } from "./events.js";
+import { commitId, dateTime, duration } from "./format.js";
 import { apps, builds as runningBuilds, redraw, reloadOn } from "./live.js";
-import { REPLACING, cautions, occasion, snapshotView, takeSnapshot } from "./snapshots.js";
-import { badge, button, checkField, customCell, dialog, empty, grid, showError } from "./ui.js";
+import { OWN_DIRECTORY, rollbackDialog } from "./rollback-dialog.js";
+import { snapshotView, takeSnapshot } from "./snapshots.js";
+import { badge, button, customCell, empty, grid, showError } from "./ui.js";
 import { isPending, verdictView } from "./verdict.js";
 
 /** No event announces the end of a dump in the background, or a verdict. */
 const IN_PROGRESS_RELOAD_MS = 2000, VERDICT_RELOAD_MS = 10_000;
 
-function confirmRollback(name, release, label, snapshots) {
-  const fitting = snapshots.filter((item) => item.kind !== "manual" && !item.partial && (item.release || "cwd") === release);
-  const snapshot = rights.isAdmin ? fitting.find((item) => item.previous) ?? fitting[0] : null;
-  const data = snapshot && checkField("data", "Also restore its data", false,
-    [`As of ${dateTime(snapshot.time)}, ${occasion(snapshot)}.`, REPLACING, ...cautions(snapshot)].join(" "));
-  dialog({
-    title: "Roll back?", ok: "Roll back", fields: data ? [data] : [],
-    body: h("p", `${name} switches to ${label} without interruption.`),
-    submit: async () => void (data?.control.checked ? actions.restoreSnapshot(name, snapshot) : actions.rollback(name, release)),
-  });
-}
-
 function description({ build, release }) {
   if (!build && !release) return "Snapshot only";
   const { source, commit, ref } = release ?? build;
-  const title = commit ? commit.message || "no message" : [ref, source].filter(Boolean).join(" of ") || "Update";
+  const title = commit ? [h("code", commitId(commit)), " ", h("b", escapeControls(commit.message) || "no message")] : [ref, source].filter(Boolean).join(" of ") || "Update";
   const id = release?.name ?? build.release;
-  const details = [commit && `${commit.author}, ${commitId(commit)} of ${source}`, id && `release ${id}`, build?.reason];
+  const details = [commit && escapeControls([commit.author, source].filter(Boolean).join(", ")), id && `release ${id}`];
   return [h("span", title), details.filter(Boolean).map((line) => h("small.reason", line))];
 }
 
-function stateBadge({ build, release }) {
+function deployedBy({ build }) {
+  const [name, channel] = build?.by ? who(build.by) : ["–"];
+  return [h("span", name), channel && h("small.channel", channel)];
+}
+
+function result({ build, release }) {
   if (!build && !release) return null;
   const state = badge("built");
   if (release?.current) state.set("online", "current");
   else if (build) state.set(...outcome({ ended: build.state }));
-  return state.node;
+  const [verdict, summary] = verdictView(build?.verdict) ?? [];
+  return [h("div.actions", state.node, verdict), summary, build?.reason && h("small.reason", build.reason)];
 }
+
+/** A build that asked a question has done nothing, and a later one has settled it. */
+const withoutSettledQuestions = (builds) => builds.filter(({ state }, at) => state !== "question" || at === 0);
 
 /** A cell that is never updated, because a row that changes gets a new key. */
 const fixedCell = (make) => customCell((row) => [make(row)]);
 const keyOf = ({ build, release, snapshot }) => JSON.stringify([build?.name, build?.state, build?.verdict, release?.name, release?.current, snapshot]);
 
-export async function deploymentList(name) {
-  let rows = [], snapshots = [], timer = 0, lastLoad = 0;
+export async function deploymentList(name, ...tools) {
+  let rows = [], timer = 0, lastLoad = 0;
   async function load() {
     lastLoad += 1;
     const id = lastLoad;
@@ -59,8 +60,8 @@ export async function deploymentList(name) {
         return {};
       })));
     if (id !== lastLoad || !releases) return;
-    snapshots = copies ?? [];
-    rows = deploymentRows(builds ?? [], releases, snapshots);
+    const snapshots = copies ?? [];
+    rows = deploymentRows(withoutSettledQuestions(builds ?? []), releases, snapshots);
     show(none, !rows.length);
     clearTimeout(timer);
     if (snapshots.some(({ inProgress }) => inProgress)) timer = setTimeout(load, IN_PROGRESS_RELOAD_MS);
@@ -68,24 +69,26 @@ export async function deploymentList(name) {
     redraw();
   }
   const buttons = ({ time, build, release }) => [
-    release && !release.current && button("Roll back", () => confirmRollback(name, release.name, release.name, snapshots),
+    release && !release.current && button("Roll back", () => rollbackDialog(name, release.name).catch(showError),
       { class: "btn develop", "aria-label": `Roll back to ${release.name}` }),
+    build?.state === "question" && button("Answer", () => deployDialog(name, build), { class: "btn changes" }),
     build && build.state !== "running" && button("Output", () => showOutput(name, build).catch(showError), { "aria-label": `Output of ${dateTime(time)}` }),
   ];
   const table = grid("Deployments", "deployments", [
     ["Deployment", "source", fixedCell(description)],
-    ["State", "", fixedCell(stateBadge)],
-    ["Verdict", "source", fixedCell(({ build }) => verdictView(build?.verdict))],
+    ["By", "", fixedCell(deployedBy)],
     ["Time", "", (row) => dateTime(row.time)],
+    ["Duration", "", ({ build }) => (build && build.state !== "running" ? duration(build.elapsedMs) : "–")],
+    ["Verdict", "source", fixedCell(result)],
     ["Snapshot", "whole", fixedCell(({ snapshot }) => snapshot && snapshotView(name, snapshot, load))],
     ["", "acts", fixedCell(buttons)],
   ], keyOf);
   const none = show(empty("No deployments yet: the app runs from its own directory."), false);
   // The app's own progress line is above the tabs, and usually out of sight from here.
   const doing = h("small");
-  const cwd = button("Run from its own directory", () => confirmRollback(name, "cwd", "its own directory", snapshots), { class: "btn changes" });
+  const cwd = button("Run from its own directory", () => rollbackDialog(name, OWN_DIRECTORY).catch(showError), { class: "btn changes" });
   const take = button("Take a snapshot", () => takeSnapshot(name).catch(showError), { class: "btn changes" });
-  const node = h("section.stack", h("div.heading", h("h2", "Deployments"), doing, h("div.actions", cwd, take)), table.node, none);
+  const node = h("section.stack", h("div.heading", h("h2", "Deployments"), doing, h("div.actions", cwd, tools, take)), table.node, none);
   const directory = rights.isAdmin && (await request("GET", appPath(name, "config"))).cwd;
   const revision = () => [apps.get(name)?.release, actions.work.has(name), runningBuilds.some(({ app }) => app === name)].join();
   let shownRevision = revision();

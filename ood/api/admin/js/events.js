@@ -14,7 +14,8 @@ const OUTCOMES = {
   failed: ["bad", "errored", "failed"], interrupted: ["warn", "warning", "interrupted"],
 };
 
-function who({ via, name }) {
+/** Return an actor's name and, if that doesn't say it, their channel. */
+export function who({ via, name }) {
   return { page: [name || "admin", "web interface"], command: [name, "command line"], api: name ? [name, "API token"] : ["API token"], push: ["git push"] }[via] ?? ["ood", "automatic"];
 }
 

@@ -5,10 +5,10 @@ import { deploymentRows } from './deployment-rows.js';
 import { diagnosisCard, escapeControls } from './diagnoses.js';
 import { errorTable, routeTable, tableSection } from './diagnostic-tables.js';
 import { h } from './dom.js';
-import { commitId, dateTime } from './format.js';
+import { dateTime } from './format.js';
 import { profileSections } from './profile.js';
 import { empty, factRows } from './ui.js';
-import { verdictView } from './verdict.js';
+import { commitText, verdictView } from './verdict.js';
 
 /** The API's responses, by the keys of SOURCES in that file. Those that failed are `missing`. */
 const report = JSON.parse(document.getElementById('data')?.textContent ?? '');
@@ -36,9 +36,6 @@ function reportedCharts() {
   const note = h('small', 'Dashed lines are deployments.');
   return [h('div.heading', h('h2', 'Traffic and resources'), note), h('div.charts', charts)];
 }
-
-/** @param {{ name: string, message: string }} [commit] */
-const commitText = (commit) => commit && `${commitId(commit)} ${escapeControls(commit.message)}`;
 
 function reportedVersions() {
   const { status, version, builds, releases } = report;

@@ -24,7 +24,7 @@ function content(name, snapshot) {
   return [snapshot.apps.includes(name) && (snapshot.release ? `release ${snapshot.release}` : "its own directory"), ...parts].filter(Boolean).join(", ");
 }
 
-const confirmRestore = (name, snapshot) => dialog({
+export const confirmRestore = (name, snapshot) => dialog({
   title: "Restore this snapshot?", ok: "Restore", tone: "danger",
   body: h("div", h("p", `${name} goes back to ${dateTime(snapshot.time)}, ${occasion(snapshot)}. ${REPLACING}`),
     cautions(snapshot).map((caution) => h("p", caution))),

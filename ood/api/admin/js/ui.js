@@ -238,11 +238,17 @@ export function showFaults(fields, faults) {
       first ??= at;
     }
   }
+  first?.control.closest("details")?.setAttribute("open", "");
   first?.control.focus();
   return unmatched;
 }
 
-/** Open a modal dialog. If `submit()` fails, it stays open and shows the error. Without `submit`, it only informs. */
+/**
+ * Open a modal dialog. If `submit()` fails, it stays open and shows the error. Without `submit`, it only informs. Fields
+ * follow the body, unless it contains them.
+ * @param {{ title: string, body?: any, fields?: any[], ok?: string, tone?: string, submit?: () => unknown,
+ *   allowed?: () => unknown, cancel?: string }} options
+ */
 export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", submit, allowed, cancel = submit ? "Cancel" : "Close" }) {
   const id = newId("dialog");
   const error = h("p.error", { role: "alert", hidden: true });
@@ -252,7 +258,7 @@ export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", 
       event.preventDefault();
       run();
     } },
-    h("h2", { id }, title), body, fields.map((item) => item.node), error,
+    h("h2", { id }, title), body, fields.map((item) => item.node).filter((item) => !body?.contains?.(item)), error,
     h("div.actions.end", button(cancel, () => node.close()), submit && okButton)));
   const updateButton = () => {
     okButton.disabled = allowed ? !allowed() : false;

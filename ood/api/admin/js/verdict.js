@@ -1,7 +1,8 @@
-// The result of watching a release, for the list of deployments and the report.
+// A release's commit and the result of watching it, for the list of deployments and the report.
 
 import { escapeControls } from './diagnoses.js';
 import { h } from './dom.js';
+import { commitId } from './format.js';
 import { badge } from './ui.js';
 
 const VERDICT_BADGES = {
@@ -14,6 +15,18 @@ const VERDICT_BADGES = {
 };
 
 /** @typedef {{ state: keyof typeof VERDICT_BADGES, summary: string, rollback: string }} Verdict */
+
+/**
+ * @typedef {{ name: string, message: string }} Commit
+ * @typedef {{ name: string, time: string, current: boolean, commit?: Commit }} Release
+ */
+
+/** @param {Commit} [commit] */
+export const commitText = (commit) =>
+  commit && `${commitId(commit)} ${escapeControls(commit.message)}`;
+
+/** @param {Release} release */
+export const releaseText = ({ name, commit }) => commitText(commit) ?? `release ${name}`;
 
 /** @param {Verdict | null} [verdict] */
 export const isPending = (verdict) =>

@@ -1,0 +1,168 @@
+// The Deploy dialog, which says what it will deploy.
+
+import { work } from './actions.js';
+import { appPath, request, rights } from './api.js';
+import { archive, deploy, sourceOf } from './deploying.js';
+import { h, text } from './dom.js';
+import { appLink } from './format.js';
+import { apps } from './live.js';
+import {
+  button,
+  checkField,
+  clearErrors,
+  dialog,
+  factRows,
+  field,
+  showError,
+  textInput,
+} from './ui.js';
+import { releaseText } from './verdict.js';
+
+/**
+ * @typedef {{ source?: string, ref?: string, build?: boolean, fresh?: boolean }} Order
+ * @typedef {{ ref: string, pinned: boolean, newer: string, newerRef: string }} Update
+ * @typedef {{ source?: string, ref?: string, cwd?: string }} Origin
+ */
+
+/** @param {string} ref */
+const shortRef = (ref) => (/^[0-9a-f]{40,}$/.test(ref) ? ref.slice(0, 7) : ref);
+
+/**
+ * Describes what an order deploys. As in the API, a new source doesn't inherit the app's ref.
+ * @param {Order} order
+ * @param {Origin} origin
+ * @param {Update} [update]
+ */
+function targetText({ source, ref }, origin, update) {
+  const from = source || origin.source || origin.cwd || "the app's own directory";
+  if (ref) return `${shortRef(ref)} of ${from}`;
+  if (source) return source;
+  if (!update) return `${origin.ref || 'the current contents'} of ${from}`;
+  if (update.pinned) return `${shortRef(update.ref)} of ${from}`;
+  return `the latest from ${update.ref || 'the default branch'} of ${from}`;
+}
+
+/**
+ * Resolves once the deployment has begun, and rejects if it is refused.
+ * @param {string} name
+ * @param {object} order
+ */
+export async function startDeployment(name, order) {
+  if (work.has(name)) throw new Error(`${name} is busy. Please wait until that has finished.`);
+  clearErrors();
+  let onStart = () => {};
+  const started = new Promise((resolve) => (onStart = () => resolve(null)));
+  const ended = deploy(name, appPath(name, 'deploy'), order, onStart);
+  await Promise.race([started, ended]);
+  ended.catch(showError);
+  location.hash = appLink(name, 'releases');
+}
+
+/**
+ * @param {string} name
+ * @param {Order} preset
+ */
+async function openDialog(name, preset) {
+  const [origin, { releases }] = await Promise.all(
+    ['config', 'releases'].map((part) => request('GET', appPath(name, part)))
+  );
+  const running = releases.find((/** @type {{ current: boolean }} */ { current }) => current);
+  /** @type {Update | undefined} */
+  const update = apps.get(name)?.update;
+  const isNpm = origin.source?.startsWith('npm:');
+  const ref = field(
+    'ref',
+    'Branch, tag or commit',
+    textInput(shortRef(update?.ref ?? '')),
+    'For git repositories. Later deployments follow it too; a commit or tag pins the app.'
+  );
+  const source = field(
+    'source',
+    'Source',
+    textInput("the app's current source"),
+    'A git URL, npm:NAME, or the path of a directory or archive on the server.'
+  );
+  const file = archive(source);
+  const build = checkField('build', "Run the package's build script", preset.build);
+  const fresh = checkField('fresh', 'Build without caches', preset.fresh);
+  const skip = checkField('snapshot', 'Skip the snapshot');
+  ref.control.value = preset.ref ?? '';
+  source.control.value = preset.source ?? '';
+  const options = rights.isAdmin ? [source, file, build, fresh, skip] : [file, build, fresh];
+  const isOpen = !update || isNpm || Boolean(preset.source || preset.build || preset.fresh);
+  const target = h('b.source');
+  const progress = h('span.summary', { role: 'status' });
+  const pin = h(
+    'p.warn',
+    `${name} is pinned to ${shortRef(update?.ref ?? '')}, so nothing newer is deployed.`,
+    !isNpm && ' To get new commits, enter a branch, or HEAD for the default one.'
+  );
+
+  function describe() {
+    const order = {
+      source: source.control.value.trim() || file.file?.name,
+      ref: ref.control.value.trim(),
+    };
+    text(target, targetText(order, origin, update));
+    pin.hidden = !update?.pinned || Boolean(order.source || order.ref);
+  }
+  function chooseNewer() {
+    ref.control.value = update?.newerRef;
+    describe();
+  }
+  const newer =
+    update?.newer &&
+    h(
+      'span.actions',
+      update.newer,
+      update.newerRef && button('Use this version', chooseNewer, { class: 'btn small' })
+    );
+  const body = h(
+    'div.stack',
+    { oninput: describe, onchange: describe, ondrop: describe },
+    h(
+      'dl.facts',
+      factRows({
+        'Current release': running && releaseText(running),
+        'Will deploy': target,
+        Available: newer,
+      })
+    ),
+    pin,
+    ref.node,
+    h(
+      'details',
+      { open: isOpen },
+      h('summary', 'Other source and options'),
+      h(
+        'div.stack',
+        options.map(({ node }) => node)
+      )
+    ),
+    progress
+  );
+  describe();
+  dialog({
+    title: `Deploy ${name}`,
+    ok: 'Deploy',
+    body,
+    fields: [ref, ...options],
+    submit: async () => {
+      const from = await sourceOf(source, file, progress);
+      if (!body.isConnected) return; // cancelled during the upload
+      await startDeployment(name, {
+        source: from || undefined,
+        ref: ref.control.value.trim() || undefined,
+        build: build.control.checked || undefined,
+        fresh: fresh.control.checked || undefined,
+        snapshot: skip.control.checked ? 'none' : undefined,
+      });
+    },
+  });
+}
+
+/**
+ * @param {string} name
+ * @param {Order} [preset] the initial values of the fields
+ */
+export const deployDialog = (name, preset = {}) => openDialog(name, preset).catch(showError);
