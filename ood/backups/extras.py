@@ -48,6 +48,11 @@ class _Attempts:
     failures: int = 0
     error: OodError | None = None
 
+    @property
+    def lacks_space(self) -> bool:
+        """Whether to leave the app to the nightly backup, which can make room."""
+        return isinstance(self.error, BackupSpaceError)
+
 
 class _LazyBackup:
     """One extra backup, which opens the repository only if something has changed."""
@@ -113,10 +118,10 @@ class ExtraBackups:
             return {}
         return {
             name: attempts.error
-            for name in self._scheduled_apps()
+            for name in self._intervals()
             if self._context.apps[name].backup_interval is not None
             and (attempts := self._attempts_of(name)).error is not None
-            and (attempts.failures > FAILURES_TOLERATED or self._lacks_space(name))
+            and (attempts.failures > FAILURES_TOLERATED or attempts.lacks_space)
         }
 
     def schedule(self) -> None:
@@ -159,23 +164,24 @@ class ExtraBackups:
             self._attempts[name] = _Attempts(saved, saved or self._context.wall())
         return self._attempts[name]
 
-    def _lacks_space(self, name: str) -> bool:
-        """Whether to leave an app to the nightly backup, which can make room."""
-        return isinstance(self._attempts_of(name).error, BackupSpaceError)
-
-    def _scheduled_apps(self) -> list[str]:
+    def _intervals(self) -> dict[str, timedelta]:
+        """Return the interval of each app that gets extra backups."""
         context = self._context
         if context.repository == OFF or context.is_out():
-            return []
-        return [name for name in context.local_apps if context.interval(name).length < NIGHTLY]
+            return {}
+        return {
+            name: length
+            for name in context.local_apps
+            if (length := context.interval(name).length) < NIGHTLY
+        }
 
     def _waits(self) -> dict[str, timedelta]:
         """Return the time until each app is due; setting the clock back doesn't add to it."""
         now = self._context.wall()
         return {
-            name: self._context.interval(name).length - abs(now - self._attempts_of(name).tried)
-            for name in self._scheduled_apps()
-            if not self._lacks_space(name)
+            name: interval - abs(now - attempts.tried)
+            for name, interval in self._intervals().items()
+            if not (attempts := self._attempts_of(name)).lacks_space
         }
 
     async def save_due(self, progress: StepReporter) -> None:
