@@ -7,7 +7,7 @@ metadata.
 
 from __future__ import annotations
 
-from urllib.parse import unquote
+from urllib.parse import quote, unquote
 
 from twisted.logger import Logger
 
@@ -24,10 +24,12 @@ from ood.api.types import (
     PREFIX,
     USER_HEADER,
 )
-from ood.model.monitoring.actions import API, COMMAND, PAGE, Actor
+from ood.model.monitoring.actions import API, CHANNELS, COMMAND, PAGE, Actor
 
 EVENTS_PATH = f"{PREFIX}/events".encode()
 """Read with EventSource, which can't send additional headers, so its key is in the query."""
+ACTOR_HEADER = "Ood-Actor"
+"""Names the sender of a request that a cluster member passes on; it grants nothing."""
 SAFE_METHODS = (b"GET", b"HEAD")
 PUBLIC_COOKIE = "__Host-ood"
 """With this prefix, browsers let no other host set the cookie, not even a sibling subdomain."""
@@ -120,6 +122,18 @@ def actor_of(request: WebRequest) -> Actor | None:
     """Return a request's sender for the history of actions; None if it is a cluster member."""
     actor: Actor | None = getattr(request, "actor", None)
     return actor
+
+
+def origin_headers(request: WebRequest) -> dict[str, str]:
+    """Return the headers with which to pass a request on, for :func:`origin_of`."""
+    actor = actor_of(request)
+    return {ACTOR_HEADER: f"{actor.via}:{quote(actor.name)}"} if actor else {}
+
+
+def origin_of(request: WebRequest) -> Actor | None:
+    """Return a request's sender, even if a cluster member has passed it on; None if unknown."""
+    via, _, name = (request.getHeader(ACTOR_HEADER) or "").partition(":")
+    return actor_of(request) or (Actor(via, unquote(name)) if via in CHANNELS else None)
 
 
 def caller_of(request: WebRequest) -> Caller:

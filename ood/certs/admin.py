@@ -19,7 +19,7 @@ from ood.certs.manager import CertificateManager
 from ood.certs.pem import load_pem_objects, split_pem
 from ood.certs.report import TERMS_NOT_ACCEPTED, rfc3339
 from ood.certs.store import SUFFIX, IssuedCertificate
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.interfaces import Certificate
 from ood.model.status import CertificateStatus
 from ood.model.values.names import parse_domain
@@ -109,7 +109,7 @@ class CertificateAdmin:
         for one in every:
             if covers_name(one.names, name):
                 return one
-        raise NotFoundError(f"there is no certificate {name}", "see: ood cert list")
+        raise NotFoundError(f"there is no certificate {name}", Remedy("see", "ood cert list"))
 
     async def add(
         self, cert: str, key: str, chain: str = "", password_file: str = ""

@@ -27,7 +27,7 @@ from ood.certs.pem import (
     split_pem,
 )
 from ood.common import userfiles
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.interfaces import Certificate
 from ood.text.encoding import decode_line
 
@@ -193,7 +193,9 @@ class FileCertificates:
     def remove(self, name: str) -> None:
         """Forget a certificate; its files remain."""
         if name not in self.certificates:
-            raise NotFoundError(f"no certificate {name} has been added", "see: ood cert list")
+            raise NotFoundError(
+                f"no certificate {name} has been added", Remedy("see", "ood cert list")
+            )
         del self.certificates[name]
         self._write_list()
         self._copy(name).unlink(missing_ok=True)

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from ood.control.dependencies import Dependencies
 from ood.control.verification.background_workers import background_worker_warnings
 from ood.control.verification.first_start import error_grace_seconds
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.model.deployment.verification import Verification
 from ood.model.remarks import HOME_PAGE_FAILS
 from ood.model.status import Remark
@@ -70,7 +70,7 @@ async def require_home_page(deps: Dependencies, name: str) -> None:
     visit = await check_home_page(visitor, lambda visit: warm_up_seconds(app, visit.status))
     if not visit.works:
         reason = f"the home page of {name} fails: {visit.describe()}"
-        raise ConflictError(reason, f"see its log: ood log {quote(name)}")
+        raise ConflictError(reason, Remedy("see its log", f"ood log {quote(name)}"))
     deps.first_start.record_visit(name, visit)
 
 

@@ -44,7 +44,14 @@ from ood.errors import ReleaseError, mask_credentials
 from ood.interfaces import IReleaseDraft
 from ood.model.apps.types import STATIC
 from ood.model.deployment.build_variables import build_variables_digest
-from ood.model.deployment.release import HELD_BACK, PLANNING, DeployOrder, NothingNewError, Release
+from ood.model.deployment.release import (
+    HELD_BACK,
+    PLANNING,
+    Commit,
+    DeployOrder,
+    NothingNewError,
+    Release,
+)
 from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
@@ -81,6 +88,10 @@ class Draft:
         self._added: set[str] = set()  # files that aren't the project's own
         self.build_migrates = self.migrates = False
         self.digest = ""
+
+    @property
+    def commit(self) -> Commit | None:
+        return self._commit
 
     @property
     def is_pending(self) -> bool:

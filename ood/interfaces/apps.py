@@ -137,6 +137,7 @@ class IReleaseDraft(Interface):
     """A release that is being built, with a method for each stage, called in this order."""
 
     digest = Attribute("Identifies its sources; set by ``fetch``.")
+    commit = Attribute("The git commit of its sources, or None; set by ``fetch``.")
     build_migrates = Attribute("Whether the build may change the app's data; set by ``provision``.")
     migrates = Attribute("Whether ``migrate`` has anything to run; set by ``validate``.")
     is_pending = Attribute("Whether that may have a migration to apply; known after ``plan``.")

@@ -118,6 +118,8 @@ class IMembers(Interface):
         received: Callable[[bytes], Deferred[None] | None],
         method: str = "GET",
         body: Any = None,
+        *,
+        headers: Mapping[str, str] | None = None,
     ) -> Deferred[None]:
         """Receive a stream from another machine's API until it ends; cancel it to end it sooner.
 

@@ -165,6 +165,7 @@ class MemoryReleases:
 class _MemoryDraft:
     build_migrates = is_pending_in_build = False
     digest = ""
+    commit = None
 
     def __init__(
         self,

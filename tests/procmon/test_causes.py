@@ -259,7 +259,10 @@ class CauseTests(SynchronousTestCase):
     def test_no_advice_has_a_placeholder_that_ood_could_fill_or_needs_npm(self) -> None:
         sites = (AppFacts(), AppFacts(released=True, database_user="x", database_name="x"))
         texts = [
-            error.advise(site, "x") for error in ERRORS if error.kind != "refused" for site in sites
+            str(error.advise(site, "x"))
+            for error in ERRORS
+            if error.kind != "refused"
+            for site in sites
         ]
         for text in (*texts, *(status.advice for status in STATUSES.values())):
             self.assertNotRegex(text, r"\b(APP|(?<!CREATE )USER|NAME|PATH)\b|\.\.\.|[:&] np[mx] ")

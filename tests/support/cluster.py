@@ -185,6 +185,8 @@ class Members:
         received: Callable[[bytes], Deferred[None] | None],
         method: str = "GET",
         body: Any = None,
+        *,
+        headers: Mapping[str, str] | None = None,
     ) -> Deferred[None]:
         found: Deferred[Any] = self.ask(machine, method, path, body)
         return found.addCallback(received)

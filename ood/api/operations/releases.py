@@ -10,7 +10,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.api import outcomes
-from ood.api.browser import caller_of
+from ood.api.browser import caller_of, origin_of
 from ood.api.jsonschema import TEXT, nullable
 from ood.api.operation import (
     ActionTemplate,
@@ -37,7 +37,13 @@ from ood.api.status_changes import Plain
 from ood.api.streams import ProgressStream, ResponseStream
 from ood.errors import Fault, InvalidError, OodError, UnavailableError, mask_credentials
 from ood.interfaces import IBuilds, IController
-from ood.model.deployment.release import SNAPSHOT_CHOICES, DeployOrder, OnStep, Step
+from ood.model.deployment.release import (
+    SNAPSHOT_CHOICES,
+    AttributedOrder,
+    DeployOrder,
+    OnStep,
+    Step,
+)
 from ood.model.plan import Plan
 from ood.model.schema.changes import with_entries_nested
 from ood.model.status import AppStatus
@@ -119,6 +125,10 @@ def _order(body: Mapping[str, Any]) -> DeployOrder:
     )
 
 
+def _attributed(order: DeployOrder, request: WebRequest) -> AttributedOrder:
+    return AttributedOrder(**msgspec.structs.asdict(order), by=origin_of(request))
+
+
 def parse_order_with_config(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str, Any]]:
     """Parse a request body into deployment options and the app settings in its ``config``."""
     order = _order({key: value for key, value in body.items() if key != "config"})
@@ -184,6 +194,7 @@ class ReleaseHandlers(AppChangeHandlers):
         order, config = parse_init_order(body)
         if not isinstance(start, bool):
             raise InvalidError([Fault("start", WRONG, _SWITCH.allowed)])
+        order = _attributed(order, request)
         begin: StartDeployment = partial(self._controller.init_from, app, order, config)
         more: dict[str, object] = {}
         if start:
@@ -231,7 +242,7 @@ class ReleaseHandlers(AppChangeHandlers):
         last one with the result. With Accept: text/plain it is a log, and the response is left
         incomplete if the deployment fails.
         """
-        order = _order(json_body(request))
+        order = _attributed(_order(json_body(request)), request)
         return await self._deploy(request, app, partial(self._controller.deploy, app, order), {})
 
     async def _deploy(

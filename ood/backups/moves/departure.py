@@ -13,7 +13,7 @@ import msgspec
 from ood.backups.moves.differences import write_transfer_lists
 from ood.backups.moves.side import MoveSide
 from ood.common.reporting import log_on_error
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.model.apps.types import PROXY
 from ood.model.data.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
 from ood.model.data.snapshots import DataGap, Snapshot, SnapshotOccasion, rollback_command
@@ -102,7 +102,10 @@ class MoveSource(MoveSide):
                 raise ConflictError(
                     f"{other} shares {what} with {self.name}; after the move, neither would see "
                     "what the other writes",
-                    f"move both with a backup, or stop that app first: ood stop {quote(other)}",
+                    Remedy(
+                        "move both with a backup, or stop that app first",
+                        f"ood stop {quote(other)}",
+                    ),
                 )
 
     async def _copy(self, _: MoveStep) -> MoveState:

@@ -778,6 +778,8 @@ if TYPE_CHECKING:
         time: str
         source: str
         ref: str
+        by: NotRequired[Actor | None]
+        commit: NotRequired[Commit | None]
         state: str
         step: str
         elapsedMs: int
@@ -1372,6 +1374,7 @@ if TYPE_CHECKING:
         line: str
         note: NotRequired[str]
         plan: NotRequired[PlanChanges]
+        commit: NotRequired[Commit]
         tasks: NotRequired[list[TaskProgress]]
 
     class PlanChanges(TypedDict):

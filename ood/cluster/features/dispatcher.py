@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import CancelledError
 
-from ood.api.browser import actor_of, caller_of
+from ood.api.browser import actor_of, caller_of, origin_headers
 from ood.api.operation import Operation, RunsOn, stopping_error
 from ood.api.requests import json_body, peek_body, read_query
 from ood.api.responses import WebRequest, error_body
@@ -126,7 +126,7 @@ class ClusterDispatcher(TaskService):
         relay = _Relay(operation, request) if operation.streams(request) else None
         async with self._transfer.with_file(machine, body, operation.file) as body:
             if relay is not None:
-                await self._stream(machine, operation.method, target, body, relay)
+                await self._stream(machine, operation.method, request, body, relay)
                 return b""
             work = self._members.ask(
                 machine, operation.method, target, body, seconds=WORK_SECONDS_MAX
@@ -139,13 +139,14 @@ class ClusterDispatcher(TaskService):
         return answer
 
     async def _stream(
-        self, machine: str, method: str, target: str, body: Body | None, relay: _Relay
+        self, machine: str, method: str, request: WebRequest, body: Body | None, relay: _Relay
     ) -> None:
         def take(piece: bytes) -> None:
             for line in relay.lines(piece):
                 relay.send(self._for_client(machine, line))
 
-        work = self._members.receive(machine, target, take, method, body)
+        target, headers = request.uri.decode(), origin_headers(request)
+        work = self._members.receive(machine, target, take, method, body, headers=headers)
         if relay.ends_with_client:
             _ = relay.follower.done.addCallback(lambda _: work.cancel())
         try:

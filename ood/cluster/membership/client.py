@@ -125,6 +125,8 @@ class MemberClient:
         received: ChunkCallback,
         method: str = "GET",
         body: Any = None,
+        *,
+        headers: Mapping[str, str] | None = None,
     ) -> None:
         """Pass on a machine's stream until it ends.
 
@@ -132,7 +134,7 @@ class MemberClient:
         """
 
         async def begin() -> Any:
-            response = await self._send(machine, method, path, body)
+            response = await self._send(machine, method, path, body, headers)
             if response.code >= 400:
                 await _read(machine, response)
             return response
@@ -160,14 +162,22 @@ class MemberClient:
 
         return await self._limited(machine, begin(), HEAD_SECONDS)
 
-    def _send(self, machine: str, method: str, path: str, body: Any) -> Deferred[Any]:
+    def _send(
+        self,
+        machine: str,
+        method: str,
+        path: str,
+        body: Any,
+        extra: Mapping[str, str] | None = None,
+    ) -> Deferred[Any]:
+        headers = dict(extra or {})
         host = f"[{machine}]" if ":" in machine else machine
         url = f"https://{host}{quote(path, safe=URL_CHARACTERS)}"
         if body is None:
-            return self._connections.request(method, url, {})
+            return self._connections.request(method, url, headers)
         if isinstance(body, bytes):
-            return self._connections.request(method, url, {}, body)
-        headers = {"Content-Type": "application/json"}
+            return self._connections.request(method, url, headers, body)
+        headers["Content-Type"] = "application/json"
         return self._connections.request(method, url, headers, msgspec.json.encode(body))
 
     async def _limited(self, machine: str, work: Coroutine[Any, Any, T], seconds: float) -> T:

@@ -158,8 +158,12 @@ class Members(TaskService):
         received: ChunkCallback,
         method: str = "GET",
         body: Any = None,
+        *,
+        headers: Mapping[str, str] | None = None,
     ) -> Deferred[None]:
-        return self.tracked(lambda: self._client.receive(machine, path, received, method, body))
+        return self.tracked(
+            lambda: self._client.receive(machine, path, received, method, body, headers=headers)
+        )
 
     def upgrade(self, machine: str, path: str) -> Deferred[RelayEnd]:
         return self.tracked(lambda: self._client.upgrade(machine, path))

@@ -19,7 +19,7 @@ from ood.cluster.store.values import EncryptedValues, VersionedValue
 from ood.common.atomic import replace_file
 from ood.common.background import BackgroundService, InThread, PendingWork
 from ood.common.locks import check_locks_held
-from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
+from ood.errors import ConflictError, InvalidError, OodError, Remedy, StoreError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.cluster.merge import merge_documents, with_machine_settings, without_machine_settings
 from ood.model.conflicts import check_conflicts
@@ -196,7 +196,7 @@ class ClusterStore(BackgroundService):
             check_conflicts(with_machine_settings(document, edited.settings))
         except InvalidError as error:
             problem = f"{self._file.path} conflicts with changes on other servers: {error.message}"
-            raise StoreError(problem, "fix it, then run: ood config --reload") from None
+            raise StoreError(problem, Remedy("fix it, then run", "ood config --reload")) from None
         return document
 
     async def _set_machine_settings(

@@ -24,7 +24,7 @@ from ood.control.settings.checks import (
 from ood.control.settings.generated_secrets import with_rotated_secrets
 from ood.control.settings.provenance import with_user_changes, without_unset_variables
 from ood.control.settings.users import NEW, choose_user
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.weak_rules import check_new_access_rules, rule_change_warnings
 from ood.model.apps.types import PROXY
@@ -90,7 +90,7 @@ class ConfigCommands:
             if name in document.apps:
                 raise ConflictError(
                     f"the app {name} already exists",
-                    f"change it with: ood config --app {quote(name)} --set KEY VALUE",
+                    Remedy("change it with", f"ood config --app {quote(name)} --set KEY VALUE"),
                 )
             app = with_rotated_secrets(
                 msgspec.structs.replace(planned(document), user=user), former

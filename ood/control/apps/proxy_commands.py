@@ -8,7 +8,7 @@ from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.model.http.rules import Maintenance
 from ood.model.status import AppStatus
 
@@ -30,7 +30,8 @@ class ProxyCommands:
     async def clear_cache(self, name: str, path: str) -> AppStatus:
         if not self._store.document.app(name).cache:
             raise ConflictError(
-                f"{name} has no cache", f"to enable it: ood config -a {quote(name)} -s cache true"
+                f"{name} has no cache",
+                Remedy("to enable it", f"ood config -a {quote(name)} -s cache true"),
             )
         await self._deps.caches.clear(name, path)
         await self._machines.clear_cache(name, path)

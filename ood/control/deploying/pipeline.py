@@ -91,6 +91,7 @@ class Pipeline:
         target = self._target
 
         await draft.fetch()
+        self._progress.fetched(draft.commit)
         target.fetched(draft.digest)
         self._report.report_planned(await draft.plan())
         if target.order.verify:  # now, because a migration may break the current release

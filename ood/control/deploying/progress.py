@@ -8,6 +8,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.errors import mask_credentials
 from ood.model.deployment.plan_masking import mask_plan
 from ood.model.deployment.release import (
+    Commit,
     OnStep,
     Step,
 )
@@ -35,6 +36,7 @@ class DeploymentProgress:
         self._clock = clock
         self._began = clock.seconds()
         self._step = ""
+        self._commit: Commit | None = None
 
     def for_component(self, name: str) -> DeploymentProgress:
         """Return a progress reporter for another app, whose steps appear here under its name."""
@@ -49,6 +51,10 @@ class DeploymentProgress:
         """Report the current step, or a line of a command's output."""
         self._step = step
         self._send(line=line)
+
+    def fetched(self, commit: Commit | None) -> None:
+        """Report the commit with the next message."""
+        self._commit = commit
 
     def note(self, text: str) -> None:
         """Report something that was detected or done."""
@@ -67,7 +73,10 @@ class DeploymentProgress:
     ) -> None:
         elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
         step, line, note = map(mask_credentials, (self._step, line, note))
-        self._report(Step(step=step, elapsed_ms=elapsed_ms, line=line, note=note, plan=plan))
+        commit, self._commit = self._commit or msgspec.UNSET, None
+        self._report(
+            Step(step=step, elapsed_ms=elapsed_ms, line=line, note=note, plan=plan, commit=commit)
+        )
 
 
 class PlanReporter:

@@ -19,7 +19,7 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.storage import KINDS, StorageReports
 from ood.control.previews.reports import PreviewReporter
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.model.apps.program import REF
 from ood.model.deployment import forges
 from ood.model.deployment.clones import PreviewOrder, UnisolatedError
@@ -121,7 +121,10 @@ class PreviewLifecycle:
         if len(previews_of(self._document, name)) >= app.previews_max:
             raise ConflictError(
                 f"{name} has reached its limit of previews ({app.previews_max})",
-                f"delete a branch, or raise it: ood config -a {quote(name)} -s previewsMax NUMBER",
+                Remedy(
+                    "delete a branch, or raise it",
+                    f"ood config -a {quote(name)} -s previewsMax NUMBER",
+                ),
             )
         if app.preview_data:
             await self._check_size(name, original, ("data", "databases"))

@@ -34,12 +34,15 @@ from ood.model.deployment.release import (
     QUESTION,
     RUNNING,
     SUCCEEDED,
+    AttributedOrder,
     Build,
     DeployOrder,
     OnStep,
+    PushOrder,
     Step,
 )
 from ood.model.deployment.verdict import ReleaseVerdict
+from ood.model.monitoring.actions import OOD, PUSH, Actor
 from ood.model.status import AppStatus
 from ood.model.values.names import parse_app_name
 
@@ -56,6 +59,12 @@ _encode = msgspec.json.Encoder().encode
 def _save(directory: Path, build: Build) -> None:
     with suppress(OSError):
         replace_file(directory / f"{build.name}.json", _encode(build), durable=False)
+
+
+def _sender(order: DeployOrder) -> Actor | None:
+    if isinstance(order, AttributedOrder):
+        return order.by
+    return Actor(PUSH if isinstance(order, PushOrder) else OOD)
 
 
 class _Recording:
@@ -77,6 +86,8 @@ class _Recording:
 
     def take(self, step: Step) -> None:
         self.build = msgspec.structs.replace(self.build, step=step.step, elapsed_ms=step.elapsed_ms)
+        if step.commit is not msgspec.UNSET:
+            self.build = msgspec.structs.replace(self.build, commit=step.commit)
         line = _encode(step) + b"\n"
         if step.tasks is msgspec.UNSET:  # these figures are out of date a second later
             self._size += len(line)
@@ -186,6 +197,7 @@ class BuildRecorder:
             time=to_rfc3339(began),
             source=mask_credentials(order.source or ""),
             ref=order.ref or "",
+            by=_sender(order),
         )
         return _Recording(build, self._directory / app)
 

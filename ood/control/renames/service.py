@@ -30,7 +30,7 @@ from ood.control.renames.files import FileRenamer
 from ood.control.renames.journal import RenameJournal, UnfinishedRename
 from ood.control.renames.notes import notes_after_rename
 from ood.databases.service import Databases
-from ood.errors import ConflictError, OodError, UnavailableError, WorkerError
+from ood.errors import ConflictError, OodError, Remedy, UnavailableError, WorkerError
 from ood.events.action_log import ActionLog
 from ood.interfaces import IApps, ILogs, IStore
 from ood.interfaces.renames import IRenames
@@ -129,7 +129,9 @@ class RenameService(TaskService):
             raise ConflictError(reason, "try again when that is done")
         if self.interruptions.has_migrated(old):
             reason = f"an update of {old} has stopped after its migration"
-            raise ConflictError(reason, f"finish or undo it first; see: ood status {quote(old)}")
+            raise ConflictError(
+                reason, Remedy("finish or undo it first; see", f"ood status {quote(old)}")
+            )
         if app.type == PROXY and self.snapshots.former_settings(old):
             raise ConflictError(f"{old} has moved to another server", "rename it there")
         self._renamed(self.store.document, rename, redirect)

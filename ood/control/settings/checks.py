@@ -16,7 +16,7 @@ import msgspec
 from ood.common import userfiles
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.detect.runtime.scaling import nextjs_fault, scaling_limits
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy
 from ood.model.apps.types import JOB, PROXY, STATIC
 from ood.model.document import App, Document
 from ood.model.http.rules import AI_CRAWLERS, index_names
@@ -68,7 +68,7 @@ def check_job_can_run(name: str, app: App, job: str) -> None:
         hint = f"to turn them on: ood config -a {quoted} -s runTasks true"
         raise ConflictError(f"the cron jobs and background workers of {name} are off", hint)
     if not app.running:
-        raise ConflictError(f"{name} is stopped", f"to start it: ood start {quoted}")
+        raise ConflictError(f"{name} is stopped", Remedy("to start it", f"ood start {quoted}"))
 
 
 def check_has_workers(name: str, app: App) -> None:
@@ -139,7 +139,9 @@ def check_same_settings(name: str, app: App, values: Mapping[str, Any]) -> None:
             if key in other
             for setting, new in _settings_for(key, value)
         )
-        raise ConflictError(reason, f"change it with: ood config -a {shlex.quote(name)} {quoted}")
+        raise ConflictError(
+            reason, Remedy("change it with", f"ood config -a {shlex.quote(name)} {quoted}")
+        )
 
 
 def _settings_for(key: str, value: Any) -> list[tuple[str, Any]]:

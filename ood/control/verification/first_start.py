@@ -254,7 +254,7 @@ class FirstStartCheck:
         remedies = [Remedy("see its log", f"ood log {quote(name)}")]
         cause = self.logged_cause(name, placed, log)
         if cause is not None:
-            message, remedies = f"{message}, because {cause.text}", [Remedy(cause.advice)]
+            message, remedies = f"{message}, because {cause.text}", [*cause.remedies]
         elif visit.status == UNAVAILABLE:
             command = f"ood config -a {quote(name)} -s healthPath /PATH"
             remedies.append(Remedy("if the 503 is intended, choose a page that works", command))

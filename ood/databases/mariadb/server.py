@@ -15,7 +15,7 @@ from ood.databases.logins import LOOPBACK
 from ood.databases.mariadb.core import sql
 from ood.databases.server_process import package_user
 from ood.databases.shared_server import ManagedServer, SharedServer
-from ood.errors import MissingPackagesError, UnavailableError
+from ood.errors import MissingPackagesError, Remedy, UnavailableError
 from ood.model.logins import ClientProgram, Login
 
 SOCKET = Path("/run/mysqld/mysqld.sock")
@@ -64,7 +64,7 @@ class SystemMariadb(SharedServer):
         program_path("mariadbd")
         if not self.exists():
             raise UnavailableError(
-                f"{TITLE} is not running", "start it: sudo systemctl start mariadb"
+                f"{TITLE} is not running", Remedy("start it", "sudo systemctl start mariadb")
             )
 
 

@@ -22,7 +22,7 @@ from ood.databases.logins import LOOPBACK
 from ood.databases.postgres.core import sql
 from ood.databases.server_process import package_user
 from ood.databases.shared_server import ManagedServer, SharedServer
-from ood.errors import MissingPackagesError, UnavailableError
+from ood.errors import MissingPackagesError, Remedy, UnavailableError
 from ood.model.logins import ClientProgram
 
 PROGRAMS = Path("/usr/lib/postgresql")
@@ -114,7 +114,8 @@ class SystemPostgres(SharedServer):
         if port or not found:
             which = f" on port {port}" if port else ""
             raise UnavailableError(
-                f"PostgreSQL is not running{which}", "start it: sudo systemctl start postgresql"
+                f"PostgreSQL is not running{which}",
+                Remedy("start it", "sudo systemctl start postgresql"),
             )
         return USUAL_PORT if USUAL_PORT in found else min(found)
 

@@ -10,6 +10,7 @@ import msgspec
 from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.verdict import ReleaseVerdict
+from ood.model.monitoring.actions import Actor
 from ood.model.plan import Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.security.vulnerabilities import PackageFix
@@ -95,7 +96,16 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     wait: bool = False
 
 
-class SecurityFixOrder(DeployOrder, frozen=True, kw_only=True):
+class AttributedOrder(DeployOrder, frozen=True, kw_only=True):
+    """A deployment request with its sender, whom clients of the API can't specify.
+
+    :ivar by: None if a cluster member with an older ood has passed it on.
+    """
+
+    by: Actor | None = None
+
+
+class SecurityFixOrder(AttributedOrder, frozen=True, kw_only=True):
     """A request to deploy package updates that ood has chosen to patch vulnerabilities.
 
     Clients of the API can't specify fixes.
@@ -139,6 +149,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         begins.
     :ivar note: something that was detected or done, for the user; usually empty.
     :ivar plan: what is new in the app's plan; usually absent.
+    :ivar commit: what was just checked out; usually absent.
     :ivar tasks: the long tasks in progress, oldest first; if absent, the last list still holds.
     """
 
@@ -147,6 +158,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     line: str = ""
     note: str = ""
     plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET
+    commit: Commit | msgspec.UnsetType = msgspec.UNSET
     tasks: tuple[TaskProgress, ...] | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -252,6 +264,8 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar time: when it began, RFC 3339 in UTC.
     :ivar source: requested source; empty for the app's usual one.
     :ivar ref: requested branch, tag or commit.
+    :ivar by: who started it; null if unknown.
+    :ivar commit: what was checked out; null if unknown.
     :ivar step: the current or last step.
     :ivar elapsed_ms: milliseconds until that step's last message.
     :ivar release: the release that the app ran at the end; empty before, and after a failure.
@@ -267,6 +281,8 @@ class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     time: str
     source: str = ""
     ref: str = ""
+    by: Actor | None = None
+    commit: Commit | None = None
     state: str = RUNNING
     step: str = ""
     elapsed_ms: int = 0

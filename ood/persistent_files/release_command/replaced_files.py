@@ -9,7 +9,7 @@ from collections.abc import Container, Iterable
 from shlex import quote
 from typing import NamedTuple
 
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, Remedy
 from ood.model.data.persistent_files import ASIDE
 from ood.persistent_files.release_tree import ReleaseTree, format_paths
 from ood.system.filecopy import sync_disk
@@ -83,9 +83,11 @@ def _check_unused(new: ReleaseTree, replacements: list[ReplacedFile]) -> None:
     raise ReleaseError(
         f"the release command replaced {format_paths(used)} while in use, so {name} keeps its "
         "own files",
-        "if the command records which migrations it ran, roll the data back first. Then have it "
-        "change these files in place, or stop the app before updating again: ood stop "
-        f"{quote(name)}",
+        Remedy(
+            "if the command records which migrations it ran, roll the data back first. Then "
+            "have it change these files in place, or stop the app before updating again",
+            f"ood stop {quote(name)}",
+        ),
     )
 
 

@@ -1,7 +1,6 @@
 """Advice about errors that depends on the app.
 
-Each piece of advice ends with a colon and a command, which must work as printed. ``{app}`` and
-``{cwd}`` are substituted when it is shown.
+A command must work as printed. ``{app}`` and ``{cwd}`` are substituted when it is shown.
 """
 
 from __future__ import annotations
@@ -12,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import PurePath
 
+from ood.errors import Remedy
 from ood.model.apps.program import PACKAGE_NAME
 from ood.model.data.engines import TITLES
 
@@ -89,7 +89,7 @@ class AppFacts:
 
 NO_APP_FACTS = AppFacts()
 
-Advise = Callable[[AppFacts, str], str]
+Advise = Callable[[AppFacts, str], str | Remedy]
 """``advise(facts, subject)``: ``subject`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
@@ -114,30 +114,30 @@ def newer_node_command(facts: AppFacts) -> str:
     return command + (REBUILD if facts.released else RESTART)
 
 
-def advise_newer_node(facts: AppFacts, _: str) -> str:
+def advise_newer_node(facts: AppFacts, _: str) -> Remedy:
     """Suggest a newer Node, regardless of the version that the app's files specify."""
-    return f"switch to a newer version: {newer_node_command(facts)}"
+    return Remedy("switch to a newer version", newer_node_command(facts))
 
 
-def advise_other_node(facts: AppFacts) -> str:
+def advise_other_node(facts: AppFacts) -> Remedy:
     """Suggest another release line of Node, with native code rebuilt for it."""
     if not facts.other_node:
-        return "update the app's native modules, and rebuild them: ood deploy {app}"
+        return Remedy("update the app's native modules, and rebuild them", "ood deploy {app}")
     why = f" ({facts.unavailable_node})" if facts.unavailable_node else ""
-    return (
-        f"the app may not support its current Node.js version{why}. To try another one: ood "
-        f"config -a {{app}} -s node {shlex.quote(facts.other_node)}{REBUILD}"
+    return Remedy(
+        f"the app may not support its current Node.js version{why}. To try another one",
+        f"ood config -a {{app}} -s node {shlex.quote(facts.other_node)}{REBUILD}",
     )
 
 
-def advise_on_wrong_port(facts: AppFacts, port: str) -> str:
+def advise_on_wrong_port(facts: AppFacts, port: str) -> str | Remedy:
     """Suggest listening on the expected port, or forwarding requests to the actual one."""
     if facts.port_variable:
         quoted = shlex.quote(f"env.{facts.port_variable}")
         command = f"ood config -a {{app}} -s {quoted} '{{port}}'{RESTART}"
-        return (
-            f"the app reads its port from another environment variable, {facts.port_variable}: "
-            f"{command}"
+        return Remedy(
+            f"the app reads its port from another environment variable, {facts.port_variable}",
+            command,
         )
     return (
         "the app must listen on the port in PORT (use {port} in args). If it can't, run it "
@@ -146,16 +146,19 @@ def advise_on_wrong_port(facts: AppFacts, port: str) -> str:
     )
 
 
-def advise_on_no_port(facts: AppFacts) -> str:
+def advise_on_no_port(facts: AppFacts) -> str | Remedy:
     """Suggest a longer timeout or the worker type for an app that hasn't opened a port."""
     if facts.silent:
-        return f"the app's code opens no port, so run it as a background worker: {AS_WORKER}"
-    slow = f"if it is just slow to start, give it more time: {MORE_TIME}"
+        return Remedy("the app's code opens no port, so run it as a background worker", AS_WORKER)
+    slow = "if it is just slow to start, give it more time"
     if facts.serves:
-        return f"the app's last log lines may show what it is waiting for; {slow}"
-    return (
+        return Remedy(
+            f"the app's last log lines may show what it is waiting for; {slow}", MORE_TIME
+        )
+    return Remedy(
         f"if the app doesn't need a port, run it as a background worker ({AS_WORKER}); otherwise "
-        f"it must listen on process.env.PORT; {slow}"
+        f"it must listen on process.env.PORT; {slow}",
+        MORE_TIME,
     )
 
 
@@ -167,13 +170,13 @@ def node_option_command(facts: AppFacts, option: str) -> str:
     return f"ood config -a {{app}} -s nodeArgs {quoted}{RESTART}"
 
 
-def advise_legacy_openssl(facts: AppFacts, _: str) -> str:
+def advise_legacy_openssl(facts: AppFacts, _: str) -> Remedy:
     """Suggest enabling the algorithms that OpenSSL 3 disables."""
     command = node_option_command(facts, "--openssl-legacy-provider")
-    return f"a newer version of the app may not need it; until then: {command}"
+    return Remedy("a newer version of the app may not need it; until then", command)
 
 
-def advise_larger_heap(facts: AppFacts, _: str) -> str:
+def advise_larger_heap(facts: AppFacts, _: str) -> Remedy:
     """Suggest a larger V8 heap, within the machine's memory."""
     limits = [
         argument for argument in facts.node_args if argument.startswith("--max-old-space-size=")
@@ -184,46 +187,46 @@ def advise_larger_heap(facts: AppFacts, _: str) -> str:
     command = node_option_command(facts, f"--max-old-space-size={min(wanted, most)}")
     if facts.memory_limit_mb and not given:  # the heap follows the limit
         command = f"ood config -a {{app}} -s memoryLimit {2 * facts.memory_limit_mb:d}M{RESTART}"
-    return (
-        "if its memory use keeps growing, the app has a leak; if it really needs that much: "
-        f"{command}"
+    return Remedy(
+        "if its memory use keeps growing, the app has a leak; if it really needs that much", command
     )
 
 
-def advise_on_missing_module(facts: AppFacts, name: str) -> str:
+def advise_on_missing_module(facts: AppFacts, name: str) -> str | Remedy:
     """Suggest how to install, build or locate a missing module."""
     if facts.script.endswith(TYPESCRIPT) and facts.commands:
         return advise_on_typescript(facts, name)
     if name.startswith((".", "/")):
         if "build" in facts.scripts:
-            return (
-                "if the file name is right (case matters), build the app: ood deploy {app} --build"
+            return Remedy(
+                "if the file name is right (case matters), build the app",
+                "ood deploy {app} --build",
             )
         return "the file was not deployed: check its name (case matters) and its location in {cwd}"
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
     if not package or package in facts.packages:
-        return "install the dependencies: ood deploy {app}"
+        return Remedy("install the dependencies", "ood deploy {app}")
     if name.startswith(facts.aliases) or not PACKAGE_NAME.fullmatch(package):
         return _short_name(facts)
     bug = "the package is not listed in the dependencies in package.json, which is a bug in the app"
     if facts.released:
         quoted = shlex.quote(",".join(dict.fromkeys((*facts.extra_packages, package))))
         command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
-        return f"{bug}; if it is on npm, install it in every release: {command}"
+        return Remedy(f"{bug}; if it is on npm, install it in every release", command)
     return f"{bug}; {advise_package_change(facts, 'add it', 'install', package)}"
 
 
-def _short_name(facts: AppFacts) -> str:
+def _short_name(facts: AppFacts) -> str | Remedy:
     cause = "this is not a package, but a path alias that only the app's build tools know"
     if not facts.resolving_script or not facts.released:
         return (
             f"{cause}; the developer has to resolve it during the build, for example with tsc-alias"
         )
     command = f"ood deploy {{app}} --script {shlex.quote(facts.resolving_script)}"
-    return f"{cause}. To run the source code with those tools: {command}"
+    return Remedy(f"{cause}. To run the source code with those tools", command)
 
 
-def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str:
+def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str | Remedy:
     """Suggest a change of package.json, which npm makes with ``arguments``.
 
     A release would lose it with the next update, so there it belongs in the source code.
@@ -233,12 +236,12 @@ def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str:
     return f"{change}: ood run {{app}} -- npm {shlex.join(arguments)}{RESTART}"
 
 
-def advise_source_change(change: str) -> str:
+def advise_source_change(change: str) -> Remedy:
     """Suggest making ``change`` in the source code and deploying again."""
-    return f"{change} in the source code, then: ood deploy {{app}}"
+    return Remedy(f"{change} in the source code, then", "ood deploy {app}")
 
 
-def advise_on_line_endings(facts: AppFacts) -> str:
+def advise_on_line_endings(facts: AppFacts) -> str | Remedy:
     """Suggest converting a start script to Unix line endings, in a way that survives updates."""
     if facts.released:
         return advise_source_change(
@@ -247,7 +250,7 @@ def advise_on_line_endings(facts: AppFacts) -> str:
     return f"as root: sed -i 's/\\r$//' {shlex.quote(facts.windows_file)}{RESTART}"
 
 
-def advise_on_missing_config(facts: AppFacts, _: str) -> str:
+def advise_on_missing_config(facts: AppFacts, _: str) -> str | Remedy:
     """Suggest creating the app's configuration file, in a way that survives updates."""
     remedy = "apps usually come with an example file: copy it to the right name and edit it"
     return (
@@ -257,36 +260,36 @@ def advise_on_missing_config(facts: AppFacts, _: str) -> str:
     )
 
 
-def package_type_advisor(kind: str) -> Callable[[AppFacts, str], str]:
+def package_type_advisor(kind: str) -> Advise:
     """Return an advice function that suggests setting package.json's ``type`` to ``kind``."""
     change = f'set "type" to "{kind}" in package.json'
     return lambda facts, _: advise_package_change(facts, change, "pkg", "set", f"type={kind}")
 
 
-def advise_on_typescript(facts: AppFacts, _: str) -> str:
+def advise_on_typescript(facts: AppFacts, _: str) -> Remedy:
     """Suggest running TypeScript with the app's own tools."""
     if facts.commands:
         command = f"ood config -a {{app}} -s interpreter {shlex.quote(facts.commands[0])}{RESTART}"
-        return f"run the app with its bundled {facts.commands[0]}: {command}"
+        return Remedy(f"run the app with its bundled {facts.commands[0]}", command)
     if "build" in facts.scripts:
-        return (
-            "compile the app first, and run the resulting FILE, which is often in dist: ood "
-            "deploy {app} --build --script FILE"
+        return Remedy(
+            "compile the app first, and run the resulting FILE, which is often in dist",
+            "ood deploy {app} --build --script FILE",
         )
-    return f"newer Node.js versions can run simple TypeScript: {newer_node_command(facts)}"
+    return Remedy("newer Node.js versions can run simple TypeScript", newer_node_command(facts))
 
 
-def advise_on_syntax_error(facts: AppFacts, subject: str) -> str:
+def advise_on_syntax_error(facts: AppFacts, subject: str) -> str | Remedy:
     """Suggest a fix for a syntax error: a TypeScript runner, a correction or a newer Node."""
     if facts.script.endswith(TYPESCRIPT):
         return advise_on_typescript(facts, subject)
-    return (
-        "if the error is real, fix it in the source code; otherwise try a newer Node.js version: "
-        f"{newer_node_command(facts)}"
+    return Remedy(
+        "if the error is real, fix it in the source code; otherwise try a newer Node.js version",
+        newer_node_command(facts),
     )
 
 
-def advise_on_permissions(facts: AppFacts, subject: str) -> str:
+def advise_on_permissions(facts: AppFacts, subject: str) -> str | Remedy:
     """Suggest how to give the app's user access."""
     if facts.missing_directory and not facts.denied_path:
         return advise_on_missing_file(facts, subject)
@@ -298,15 +301,15 @@ def advise_on_permissions(facts: AppFacts, subject: str) -> str:
             "setting"
         )
     if subject.startswith("listen") or not facts.denied_path:
-        return (
-            "check which user the app runs as, and that user's permissions: ood config -a {app} "
-            "-g user"
+        return Remedy(
+            "check which user the app runs as, and that user's permissions",
+            "ood config -a {app} -g user",
         )
     quoted = shlex.join((facts.user, facts.denied_path))
     return f"the app runs as {facts.user}; as root: chown -R {quoted}{RESTART}"
 
 
-def advise_on_missing_file(facts: AppFacts, _: str) -> str:
+def advise_on_missing_file(facts: AppFacts, _: str) -> str | Remedy:
     """Suggest creating a missing file's directory, or else checking the file's path."""
     if not facts.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
@@ -315,9 +318,9 @@ def advise_on_missing_file(facts: AppFacts, _: str) -> str:
     if facts.released and is_inside and not any(map(path.is_relative_to, facts.persistent)):
         quoted = shlex.quote(",".join((*facts.persistent, f"{path}/")))
         command = f"ood config -a {{app}} -s shared {quoted}{REBUILD}"
-        return (
-            "the file's directory doesn't exist either. To create it as a persistent directory: "
-            f"{command}"
+        return Remedy(
+            "the file's directory doesn't exist either. To create it as a persistent directory",
+            command,
         )
     quoted = shlex.join((facts.user, facts.missing_directory))
     return (
@@ -326,38 +329,42 @@ def advise_on_missing_file(facts: AppFacts, _: str) -> str:
     )
 
 
-def advise_on_variable(_: AppFacts, name: str) -> str:
+def advise_on_variable(_: AppFacts, name: str) -> Remedy:
     """Suggest setting the environment variable ``name``."""
     quoted = shlex.quote(f"env.{name}")
     command = f"ood config -a {{app}} -s {quoted} VALUE{RESTART}"
-    return f"the app's documentation or its developer can tell you the value. To set it: {command}"
+    return Remedy(
+        "the app's documentation or its developer can tell you the value. To set it", command
+    )
 
 
 VARIABLES_SHOWN = 8
 """Maximum number of variables to name."""
 
 
-def advise_on_unset_variables(facts: AppFacts) -> str:
+def advise_on_unset_variables(facts: AppFacts) -> str | Remedy:
     """Suggest setting the environment variables that the app reads but lacks; empty if none."""
     if not facts.unset:
         return ""
     shown = facts.unset[:VARIABLES_SHOWN]
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
-    return (
-        f"environment variables that the app may need are not set: {', '.join(shown)}. The app's "
-        "documentation or its developer can tell you their values (for a secret that only the "
-        "app uses, the output of openssl rand -hex 32 will do). To set them: ood config -a "
-        f"{{app}} {quoted}{RESTART}"
+    return Remedy(
+        f"environment variables that the app may need are not set: {', '.join(shown)}. The "
+        "app's documentation or its developer can tell you their values (for a secret that "
+        "only the app uses, the output of openssl rand -hex 32 will do). To set them",
+        f"ood config -a {{app}} {quoted}{RESTART}",
     )
 
 
-def explain_missing_database(facts: AppFacts) -> tuple[str, str]:
+def explain_missing_database(facts: AppFacts) -> tuple[str, Remedy]:
     """Return the explanation and the advice for an app without the database that it needs."""
     engine = facts.missing_database
     return (
         f"it needs {TITLES[engine]}, but has no database",
-        "to use an existing database, see: ood help databases. To create one: ood database add "
-        f"{{app}} {shlex.quote(engine)}{RESTART}",
+        Remedy(
+            "to use an existing database, see: ood help databases. To create one",
+            f"ood database add {{app}} {shlex.quote(engine)}{RESTART}",
+        ),
     )
 
 
@@ -378,38 +385,39 @@ ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mon
 """Databases that ood provides, by port."""
 
 
-def advise_on_refused_connection(facts: AppFacts, address: str) -> str:
+def advise_on_refused_connection(facts: AppFacts, address: str) -> str | Remedy:
     """Suggest how to start or configure the service that refused a connection, by its port."""
     port = address.rpartition(":")[2]
     service, package = SERVICES.get(port, ("", ""))
     if port in facts.database_ports:
         return "this is the app's database server. To see its state: ood database list"
     if not service:
-        return (
-            "start that service first. If ood runs it too, the app can wait for it: ood "
-            "config -a {app} -s dependsOn NAME"
+        return Remedy(
+            "start that service first. If ood runs it too, the app can wait for it",
+            "ood config -a {app} -s dependsOn NAME",
         )
     if port in ENGINES:
-        return (
-            f"this is probably {service}: start it. If the app has its database elsewhere, set "
-            "the environment variable for its address. If it has no database yet, create one: ood "
-            f"database add {{app}} {shlex.quote(ENGINES[port])}{RESTART}"
+        return Remedy(
+            f"this is probably {service}: start it. If the app has its database elsewhere, "
+            "set the environment variable for its address. If it has no database yet, "
+            "create one",
+            f"ood database add {{app}} {shlex.quote(ENGINES[port])}{RESTART}",
         )
     install = f"apt install {package}" if package else "from the vendor's packages; Debian has none"
-    return (
-        f"this is probably {service}: start it, or install it ({install}). If it runs on another "
-        "server, set the environment variable for its address: ood config -a {app} -s env.NAME "
-        f"ADDRESS{RESTART}"
+    return Remedy(
+        f"this is probably {service}: start it, or install it ({install}). If it runs on "
+        "another server, set the environment variable for its address",
+        f"ood config -a {{app}} -s env.NAME ADDRESS{RESTART}",
     )
 
 
-def _new_database(engine: str) -> str:
+def _new_database(engine: str) -> Remedy:
     """Suggest a database of ood's own, for an app whose variables name none."""
     command = f"ood database add {{app}} {shlex.quote(engine)}{RESTART}"
-    return f"check its database settings; for a new, empty database on this server: {command}"
+    return Remedy("check its database settings; for a new, empty database on this server", command)
 
 
-def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> str:
+def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> str | Remedy:
     """Suggest checking the app's MongoDB settings, or creating a database for it."""
     return _new_database("mongodb")
 
@@ -423,7 +431,7 @@ def advise_on_postgres_login(_: AppFacts, user: str) -> str:
     )
 
 
-def advise_on_postgres_database(facts: AppFacts, database: str) -> str:
+def advise_on_postgres_database(facts: AppFacts, database: str) -> str | Remedy:
     """Suggest creating the PostgreSQL database."""
     if not facts.database_user:
         return _new_database("postgres")
@@ -443,22 +451,23 @@ def advise_on_postgres_privileges(facts: AppFacts, subject: str) -> str:
     return f"let that user own the {kind}: sudo -u postgres psql {quoted}{RESTART}"
 
 
-def advise_on_mysql_login(facts: AppFacts, user: str) -> str:
+def advise_on_mysql_login(facts: AppFacts, user: str) -> str | Remedy:
     """Suggest creating the MySQL or MariaDB user."""
     if not facts.database_name or user != facts.database_user:
         return _new_database("mariadb")
     who = f"'{user}'@'localhost'"
     grant = f"GRANT ALL ON `{facts.database_name}`.* TO {who}"
     quoted = shlex.quote(f"CREATE USER IF NOT EXISTS {who} IDENTIFIED BY 'PASSWORD'; {grant}")
-    return (
-        f"check the password; to create the user, replace PASSWORD and run: sudo mysql -e {quoted}"
+    return Remedy(
+        "check the password; to create the user, replace PASSWORD and run",
+        f"sudo mysql -e {quoted}",
     )
 
 
-def advise_on_mysql_database(_: AppFacts, database: str) -> str:
+def advise_on_mysql_database(_: AppFacts, database: str) -> Remedy:
     """Suggest creating the MySQL or MariaDB database."""
     create = f"CREATE DATABASE `{database.replace('`', '``')}`"
-    return f"create it: sudo mysql -e {shlex.quote(create)}{RESTART}"
+    return Remedy("create it", f"sudo mysql -e {shlex.quote(create)}{RESTART}")
 
 
 def advise_on_unknown_host(_: AppFacts, host: str) -> str:

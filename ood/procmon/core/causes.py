@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from shlex import quote
 
+from ood.errors import Remedy
 from ood.model.death import OOM_KILL
 from ood.procmon.core.advice import (
     CD_TO_APP,
@@ -111,7 +112,7 @@ class CrashCause:
 
     :ivar kind: a machine-readable identifier.
     :ivar text: a human-readable explanation; may be empty.
-    :ivar advice: what to do; may be empty.
+    :ivar remedy: what to do; may be empty.
     :ivar error: the uncaught exception on one line.
     :ivar subject: the thing that a known error names, such as a variable.
     :ivar is_generic: whether the text says no more than the exit status or signal.
@@ -119,10 +120,29 @@ class CrashCause:
 
     kind: str
     text: str = ""
-    advice: str = ""
+    remedy: str | Remedy = ""
     error: str = ""
     subject: str = ""
     is_generic: bool = False
+
+    @property
+    def advice(self) -> str:
+        return str(self.remedy)
+
+    @property
+    def remedies(self) -> tuple[Remedy, ...]:
+        """The advice with its command apart, for clients that can run it."""
+        if isinstance(self.remedy, str):
+            return (Remedy(self.remedy),) if self.remedy else ()
+        command = self.remedy.command.removesuffix(REPEAT)
+        then = () if command == self.remedy.command else (Remedy(REPEAT.removeprefix("; ")),)
+        return (Remedy(self.remedy.text, command), *then)
+
+    def reworded(self, change: Callable[[str], str]) -> CrashCause:
+        """Apply ``change`` to the remedy's text and command."""
+        if isinstance(self.remedy, str):
+            return replace(self, remedy=change(self.remedy))
+        return replace(self, remedy=Remedy(change(self.remedy.text), change(self.remedy.command)))
 
     @property
     def detail(self) -> str:
@@ -146,8 +166,8 @@ def explain_exit(facts: ExitFacts) -> CrashCause:
     cause = _for_lack_of_database(facts.app_facts, cause) or cause
     values = {"app": facts.app, "cwd": facts.cwd}
     cause = _by_fixed_login(facts.app_facts, cause)
-    advice = _for_sources(cause.advice) if facts.refused else cause.advice
-    return replace(cause, advice=_filled(advice, values))
+    cause = cause.reworded(_for_sources) if facts.refused else cause
+    return cause.reworded(lambda text: _filled(text, values))
 
 
 def _for_lack_of_database(app_facts: AppFacts, cause: CrashCause) -> CrashCause | None:
@@ -187,7 +207,9 @@ def _by_fixed_login(app_facts: AppFacts, cause: CrashCause) -> CrashCause:
     if app_facts.fixed_login is None or cause.kind not in OF_LOGINS:
         return cause
     text, remedy = app_facts.fixed_login
-    return CrashCause("fixed-login", text, f"{remedy}, then: ood update {{app}}", cause.error)
+    return CrashCause(
+        "fixed-login", text, Remedy(f"{remedy}, then", "ood update {app}"), cause.error
+    )
 
 
 def explain_error_page(
@@ -198,7 +220,7 @@ def explain_error_page(
     if cause is None:
         return None
     cause = _by_fixed_login(app_facts, cause)
-    return replace(cause, advice=_filled(cause.advice, {"app": app, "cwd": cwd}))
+    return cause.reworded(lambda text: _filled(text, {"app": app, "cwd": cwd}))
 
 
 def _of_database(lines: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
@@ -246,8 +268,10 @@ def _by_ood(facts: ExitFacts) -> CrashCause | None:
         return CrashCause(
             "unready",
             "waitReady is set, but the app never called process.send('ready')",
-            "unless its code is changed to call it, turn waitReady off: "
-            f"ood config -a {{app}} --unset waitReady{RESTART}",
+            Remedy(
+                "unless its code is changed to call it, turn waitReady off",
+                f"ood config -a {{app}} --unset waitReady{RESTART}",
+            ),
         )
     return CrashCause("start" if facts.ending is Ending.NOT_SPAWNED else "ood")
 
@@ -270,7 +294,7 @@ def _silent(facts: ExitFacts) -> CrashCause:
         return CrashCause(
             NO_PORT,
             "it opened a port other than PORT, as some programs do if PORT is already in use",
-            f"give the app its own port: ood config -a {{app}} -s handoff never{RESTART}",
+            Remedy("give the app its own port", f"ood config -a {{app}} -s handoff never{RESTART}"),
         )
     lines = (*facts.err, *facts.log)
     return _of_database(lines, facts.app_facts) or CrashCause(
@@ -329,8 +353,11 @@ def _by_signal(facts: ExitFacts) -> CrashCause | None:
             return CrashCause(
                 OOM_KILL,
                 "the kernel killed it because memory was exhausted",
-                "give the server or the service more memory, run fewer workers, or have them "
-                "replaced before they use too much: ood config -a {app} -s maxMemoryRestart 300M",
+                Remedy(
+                    "give the server or the service more memory, run fewer workers, or have "
+                    "them replaced before they use too much",
+                    "ood config -a {app} -s maxMemoryRestart 300M",
+                ),
             )
         case "SIGKILL":
             return CrashCause(
@@ -344,7 +371,10 @@ def _by_signal(facts: ExitFacts) -> CrashCause | None:
             return CrashCause(
                 "abort",
                 "it aborted, as V8 does when memory runs out, and native code when a check fails",
-                "see its last log lines; a native module may need rebuilding: ood deploy {app}",
+                Remedy(
+                    "see its last log lines; a native module may need rebuilding",
+                    "ood deploy {app}",
+                ),
             )
         case name if name in _NATIVE:
             return CrashCause(
@@ -404,7 +434,7 @@ def _by_printed_variable(facts: ExitFacts) -> CrashCause | None:
     if found is None or (found[1] or found[2]) not in facts.app_facts.unset:
         return None
     return replace(
-        _by_logged(facts, "", "", found[0]), advice=advise_on_unset_variables(facts.app_facts)
+        _by_logged(facts, "", "", found[0]), remedy=advise_on_unset_variables(facts.app_facts)
     )
 
 
@@ -417,11 +447,11 @@ def _usage(facts: ExitFacts) -> CrashCause:
     listed = next(filter(None, map(STARTS.match, facts.log)), None)
     if listed is not None:
         command = f"ood config -a {{app}} -s args {shlex.quote(listed[1])}{RESTART}"
-        advice = f"this probably starts it: {command}"
+        advice = Remedy("this probably starts it", command)
     else:
-        advice = (
-            "choose the arguments from the usage message (ood log {app}), then: ood config -a "
-            f"{{app}} -s args 'ARGUMENTS'{RESTART}"
+        advice = Remedy(
+            "choose the arguments from the usage message (ood log {app}), then",
+            f"ood config -a {{app}} -s args 'ARGUMENTS'{RESTART}",
         )
     return CrashCause(
         "usage",

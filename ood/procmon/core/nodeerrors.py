@@ -6,6 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from ood.errors import Remedy
 from ood.procmon.core.advice import (
     RESTART,
     Advise,
@@ -39,9 +40,9 @@ MONGODB_REFUSES = (
 )
 """Errors for a URL that is a placeholder, or lacks the right login."""
 
-_WITHOUT_TLS = (
-    "a local database needs no encryption: remove the ssl option from the source code, then: ood "
-    "update {app}"
+_WITHOUT_TLS = Remedy(
+    "a local database needs no encryption: remove the ssl option from the source code, then",
+    "ood update {app}",
 )
 _SET_UP_TABLES = (
     "the app's README may give a command that creates or migrates the tables; to run it: ood run "
@@ -68,7 +69,7 @@ class KnownError:
     kind: str
     pattern: re.Pattern[str]
     text: str
-    advice: str | Advise
+    advice: str | Remedy | Advise
     anywhere: bool = False
 
     def subject(self, *texts: str) -> str:
@@ -77,12 +78,12 @@ class KnownError:
         groups = (group for match in matches for group in match.groups() if group)
         return next(groups, "")
 
-    def advise(self, facts: AppFacts, subject: str) -> str:
-        return self.advice if isinstance(self.advice, str) else self.advice(facts, subject)
+    def advise(self, facts: AppFacts, subject: str) -> str | Remedy:
+        return self.advice(facts, subject) if callable(self.advice) else self.advice
 
 
 def _error(
-    kind: str, pattern: str, text: str, advice: str | Advise, *, anywhere: bool = False
+    kind: str, pattern: str, text: str, advice: str | Remedy | Advise, *, anywhere: bool = False
 ) -> KnownError:
     return KnownError(kind, re.compile(pattern), text, advice, anywhere)
 
@@ -98,8 +99,10 @@ ERRORS: tuple[KnownError, ...] = (
         "no-address",
         r"listen EADDRNOTAVAIL[^\n]* (\S+)|listen EADDRNOTAVAIL",
         "it tries to listen on an address that this server doesn't have",
-        "make it listen on 127.0.0.1; many apps read the address from HOST: ood config -a {app} "
-        f"-s env.HOST 127.0.0.1{RESTART}",
+        Remedy(
+            "make it listen on 127.0.0.1; many apps read the address from HOST",
+            f"ood config -a {{app}} -s env.HOST 127.0.0.1{RESTART}",
+        ),
     ),
     _error(
         "locked",
@@ -107,7 +110,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|[Ll]ock file is already being held|(?:IO error: )?lock (\S+): Resource temporarily"
         r"|MDB_\w*LOCK|[Aa]nother instance .{0,40}running",
         "another process has locked its files",
-        "only one worker can use them at a time: ood scale {app} 1",
+        Remedy("only one worker can use them at a time", "ood scale {app} 1"),
     ),
     _error(
         "database-login",
@@ -135,8 +138,11 @@ ERRORS: tuple[KnownError, ...] = (
         "database-driver",
         r"Unsupported OP_QUERY command",
         "its MongoDB driver is too old for the database server",
-        'in the app\'s package.json, change the version of "mongoose" to "^5.13.0", or that of '
-        '"mongodb" to "^3.7.0", then: ood update {app}',
+        Remedy(
+            'in the app\'s package.json, change the version of "mongoose" to "^5.13.0", or '
+            'that of "mongodb" to "^3.7.0", then',
+            "ood update {app}",
+        ),
         anywhere=True,
     ),
     _error(
@@ -171,7 +177,10 @@ ERRORS: tuple[KnownError, ...] = (
         "database-name",
         r"command denied to user [^\n]{1,200} for table `([^`\n]+)`\.",
         "its queries refer to a database other than its own",
-        "in the source code, remove that name and its dot from the queries, then: ood update {app}",
+        Remedy(
+            "in the source code, remove that name and its dot from the queries, then",
+            "ood update {app}",
+        ),
     ),
     _error(
         "database-schema",
@@ -184,8 +193,11 @@ ERRORS: tuple[KnownError, ...] = (
         "database-ahead",
         r"The migration directory is corrupt|previously executed migration \S+ is missing",
         "it refuses to start because its database has migrations that this release lacks",
-        "deploy a version that has them: ood update {app}. Or restore the snapshot from before "
-        "the update that applied them: ood snapshots {app}",
+        Remedy(
+            "deploy a version that has them: ood update {app}. Or restore the snapshot from "
+            "before the update that applied them",
+            "ood snapshots {app}",
+        ),
         anywhere=True,
     ),
     _error(
@@ -235,7 +247,7 @@ ERRORS: tuple[KnownError, ...] = (
         "tables",
         r"SQLITE_ERROR(?!.*(?:already exists|duplicate column))",
         "SQLite rejected one of its statements",
-        "correct that query or migration in the source code, then: ood update {app}",
+        Remedy("correct that query or migration in the source code, then", "ood update {app}"),
     ),
     _error(
         "tables",
@@ -269,7 +281,7 @@ ERRORS: tuple[KnownError, ...] = (
         "native-module",
         r"NODE_MODULE_VERSION|ERR_DLOPEN_FAILED|was compiled against a different Node",
         "a native module was built for another Node.js version, or another system",
-        "reinstall it for the current version: ood deploy {app}",
+        Remedy("reinstall it for the current version", "ood deploy {app}"),
     ),
     _error(
         "module-kind",
@@ -383,7 +395,7 @@ ERRORS: tuple[KnownError, ...] = (
         "bad-option",
         r"(?:^|\n)\S*node\S*: (?:bad option: )?(.*(?:option|argument|NODE_OPTIONS).*)",
         "Node.js rejected an option",
-        f"remove the options: ood config -a {{app}} --unset nodeArgs{RESTART}",
+        Remedy("remove the options", f"ood config -a {{app}} --unset nodeArgs{RESTART}"),
         anywhere=True,
     ),
 )

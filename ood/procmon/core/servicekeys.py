@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 
+from ood.errors import Remedy
 from ood.procmon.core.advice import RESTART, AppFacts, advise_on_unset_variables
 
 _SERVICE_KEY = re.compile(
@@ -14,13 +15,14 @@ _SERVICE_KEY = re.compile(
 """Variables that an app shows to a service; none that lets anybody into the app itself."""
 
 
-def advise_on_service_keys(facts: AppFacts, _: str) -> str:
+def advise_on_service_keys(facts: AppFacts, _: str) -> str | Remedy:
     """Suggest real or dummy values for the unset API keys that keep an app from starting."""
     names = [name for name in facts.unset if _SERVICE_KEY.match(name)]
     if not names:
         return advise_on_unset_variables(facts) or "the app's README may say where to set the key"
     quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} unused" for name in names)
-    return (
-        'use that service\'s keys in place of "unused", or run this as it is to start the app '
-        f"without that feature: ood config -a {{app}} {quoted}{RESTART}"
+    return Remedy(
+        'use that service\'s keys in place of "unused", or run this as it is to start the '
+        "app without that feature",
+        f"ood config -a {{app}} {quoted}{RESTART}",
     )

@@ -16,7 +16,7 @@ from signal import Signals
 from msgspec.structs import replace
 
 from ood.common.cgroups import APP_WEIGHT, WorkerCgroup, worker_cgroup
-from ood.errors import ConflictError, OodError, WorkerError
+from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.model.apps.types import JOB
 from ood.model.document import App
 from ood.model.values.placeholders import INSTANCE, with_databases
@@ -465,11 +465,13 @@ class Launcher:
         name = self.app.name
         online = [worker for worker in self.workers if worker.state == "online"]
         if not online:
-            raise ConflictError(f"{name} is not running", f"to start it: ood start {quote(name)}")
+            raise ConflictError(
+                f"{name} is not running", Remedy("to start it", f"ood start {quote(name)}")
+            )
         handled = [worker.tree.send_signal(signum) for worker in online]
         if not all(handled):
             reason = f"{name} has no handler for {signum.name}, which would terminate it"
-            raise ConflictError(reason, f"to restart it: ood restart {quote(name)}")
+            raise ConflictError(reason, Remedy("to restart it", f"ood restart {quote(name)}"))
 
     def close(self) -> None:
         """Stop listening for processes that join."""

@@ -14,7 +14,7 @@ from ood.common import userfiles
 from ood.common.atomic import write_error_remedy
 from ood.common.locks import check_locks_held
 from ood.databases.core.env_references import is_within
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.model.data.persistent_files import ASIDE, STAGING
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.document import App
@@ -208,7 +208,7 @@ def _find(name: str, path: str, saved: SavedAppDirectory, place: _PathLocation) 
     raise NotFoundError(
         f"this backup of {name} has no {path}"
         + (", because of backupExclude" if is_excluded else ""),
-        "choose an earlier backup with --at; to list them: ood backup list",
+        Remedy("choose an earlier backup with --at; to list them", "ood backup list"),
     )
 
 

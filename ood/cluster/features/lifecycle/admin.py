@@ -145,12 +145,15 @@ class ClusterAdmin:
             raise ConflictError(f"{name} is this server", "to remove it: ood cluster leave")
         if await self._responds(name):
             raise ConflictError(
-                f"{name} still responds", "run on that server: sudo ood cluster leave"
+                f"{name} still responds", Remedy("run on that server", "sudo ood cluster leave")
             )
         if not self._link.values.mirror.has_quorum:
             raise UnavailableError(
                 f"{name} can't be removed while the cluster has no quorum",
-                "if the others are gone for good, start over here: sudo ood cluster leave --force",
+                Remedy(
+                    "if the others are gone for good, start over here",
+                    "sudo ood cluster leave --force",
+                ),
             )
         await self._remove_member(self._machines[name])
         await self._replace_authority()

@@ -83,7 +83,7 @@ from ood.common.daemons import find_daemon
 from ood.common.home import StateDirectory
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.detect.facts import Facts
-from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
+from ood.errors import ConflictError, InvalidError, OodError, Remedy, StoreError, UnavailableError
 from ood.interfaces import IAppData, IClusterFounder, IStore
 from ood.model.cluster.addresses import ADDRESSES
 from ood.model.cluster.members import (
@@ -334,7 +334,7 @@ class ClusterFounder:
             if not port_is_free(port):
                 raise ConflictError(
                     f"port {port} is in use on this server, and the cluster needs it",
-                    f"see what is listening: sudo ss -ltnp sport = :{port:d}",
+                    Remedy("see what is listening", f"sudo ss -ltnp sport = :{port:d}"),
                 )
         await deferToThread(check_new_version, str(self._home.path))
 

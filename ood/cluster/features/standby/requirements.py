@@ -20,7 +20,7 @@ from ood.common.programs import run_program
 from ood.common.system import OUTSIDE_UNIT, SYSTEM_PATH
 from ood.databases.postgres.server import PROGRAMS
 from ood.databases.redis.engine import program_path
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.model.cluster.standbys import PORTS, VOTERS_MIN
 from ood.net.listen import port_is_free
 from ood.snapshots.inventory import app_trees
@@ -150,4 +150,4 @@ def _install(packages: list[str], me: str) -> None:
         run_program((*apt, "update"))
         if run_program((*apt, *install, *PATIENT)).returncode:
             reason = f"can't install {', '.join(packages)} on {me}"
-            raise ConflictError(reason, f"run there: sudo apt-get {shlex.join(install)}")
+            raise ConflictError(reason, Remedy("run there", f"sudo apt-get {shlex.join(install)}"))
