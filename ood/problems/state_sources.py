@@ -14,6 +14,7 @@ from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
 from ood.model.monitoring.problems import (
+    RENEWABLE,
     Problem,
     Trouble,
     TroubleRelation,
@@ -198,6 +199,7 @@ class CertificateSource:
                     apps=apps,
                     cause=with_full_stop(f"The certificate for {status.name} {fault}"),
                     command=f"ood cert show {quote(status.name)}",
+                    codes=(RENEWABLE,) if status.source == "acme" else (),
                 )
 
     def _fault(self, status: CertificateStatus) -> str:

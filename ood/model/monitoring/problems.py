@@ -21,6 +21,8 @@ NO_UPSTREAM_LEFT = "no_upstream_left"
 """Code of a failed upstream server that was its app's last."""
 AWAITS_RESPONSE = "awaits_response"
 """Code of an upstream server that counts as failed until it answers a request."""
+RENEWABLE = "renewable"
+"""Code of a certificate that ood can request again from its CA."""
 _LEGACY_SENTENCES = {
     HOME_PAGE_DOWN: " Its home page fails.",
     NO_UPSTREAM_LEFT: " No other server is left",

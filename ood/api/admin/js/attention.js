@@ -1,9 +1,10 @@
-// ood's list of problems, with their commands and silencing, and remarks on apps that are no problems.
+// ood's list of problems, with their remedies and silencing, and remarks on apps that are no problems.
 
 import { request, rights } from "./api.js";
-import { List, attribute, h, icon, show, text } from "./dom.js";
+import { List, attribute, h, icon, rendered, show, text } from "./dom.js";
 import { ago, appLink, count, dateTime, onMachine } from "./format.js";
 import { apps, problems, sorted } from "./live.js";
+import { forRole, remedyView } from "./remedies.js";
 import { button, dialog, field, showError, toast } from "./ui.js";
 
 const SHOWN_AT_FIRST = 5;
@@ -17,7 +18,8 @@ const PLACES = {
   balancer: ["See the load balancer", "#/services"], cluster: ["See the cluster", "#/machines"], machine: ["See the cluster", "#/machines"],
 };
 
-function placeOf({ kind, apps: affected }) {
+function placeOf({ kind, command, apps: affected }) {
+  if (!PLACES[kind] && command.startsWith("ood log ")) return [];
   const [label, place] = PLACES[kind] ?? ["See the log", "log"];
   if (place.startsWith("#")) return rights.isLimited ? [] : [label, place];
   return affected.length === 1 ? [label, appLink(affected[0], place)] : [];
@@ -44,21 +46,29 @@ function setLink(node, label, href) {
   show(node, href && !location.hash.startsWith(href));
 }
 
+const commandRemedy = () => rendered((command) => remedyView({ command }));
+
+/** Return a problem's command, unless it only shows what the row's link leads to. */
+function commandOf(problem) {
+  const { kind, subject, command, codes } = problem;
+  if (codes?.includes("renewable")) return oodCommand("cert", "renew", subject);
+  const isView = /^ood (why|log|status|traffic|audit|cert show|lb show-servers) \S+$|^ood cluster$/.test(command);
+  return isView && PLACES[kind] && placeOf(problem).length ? "" : command;
+}
+
 function problemRow(first) {
   let problem = first;
-  const cause = h("p"), command = h("code"), since = h("small"), look = h("a.more");
-  const copy = button("Copy", () => navigator.clipboard.writeText(problem.command).then(() => toast("Command copied"), showError), { class: "btn small" });
-  const run = h("p.command", command, copy);
+  const cause = h("p"), since = h("small"), look = h("a.more");
+  const remedy = commandRemedy();
   const toggle = button("", () => (problem.silencedUntil ? request("DELETE", silencePath(problem.id)).catch(showError) : silence(problem)), { class: "btn changes" });
-  const node = h("li", h("span.pic", icon("warning")), h("div.grow", cause, run, since), h("div.actions", look, toggle));
+  const node = h("li", h("span.pic", icon("warning")), h("div.grow", cause, remedy.node, since), h("div.actions", look, toggle));
   return {
     node,
     update(latest) {
       problem = latest;
       attribute(node, "class", problem.silencedUntil ? "silenced" : null);
-      text(cause, problem.cause);
-      text(command, problem.command);
-      show(run, problem.command);
+      text(cause, forRole(problem.cause));
+      remedy.update(commandOf(problem));
       text(since, `Began ${ago(problem.since)}${onMachine(problem)}${problem.silencedUntil ? ` · silenced until ${dateTime(problem.silencedUntil)}` : ""}`);
       text(toggle, problem.silencedUntil ? "Unsilence" : "Silence");
       setLink(look, ...placeOf(problem));
@@ -66,16 +76,18 @@ function problemRow(first) {
   };
 }
 
-/** Return remarks on an app, each as `[message, link text, tab]`. */
+const oodCommand = (...words) => `ood ${words.map((word) => (/^[\w.,/-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`)).join(" ")}`;
+
+/** Return remarks on an app, each as `[message, link text, tab, command]`. */
 function remarksOf(app) {
   const found = [];
-  for (const { cause, urgent, kind } of app.findings ?? []) if (!urgent) found.push(kind === "intrusion" ? [cause, "View app", ""] : [cause, ...PLACES.hole]);
-  // Replace suggested commands with links. Closed ports need no action.
-  for (const { text: advice, key, code, summary } of app.advice ?? []) {
+  for (const { cause, urgent, kind, command } of app.findings ?? []) if (!urgent) found.push(kind === "intrusion" ? [cause, "View app", ""] : [cause, ...PLACES.hole, command]);
+  // Closed ports need no action.
+  for (const { text: advice, key, value, code, summary } of app.advice ?? []) {
     if (code === "no_password") found.push([summary ?? advice, "Set a password", "settings"]);
-    else if (key && key !== "openPorts") found.push([`${advice}: set ${key}`, "See all settings", "all"]);
+    else if (key && key !== "openPorts") found.push([`${advice}: set ${key}`, "See all settings", "all", oodCommand("config", "-a", app.name, "-s", key, value || "VALUE")]);
   }
-  if (app.pendingRestart) found.push(["restart it to apply its changed settings", "View app", ""]);
+  if (app.pendingRestart) found.push(["restart it to apply its changed settings", "View app", "", oodCommand("restart", app.name)]);
   if (app.maintenance) found.push(["in maintenance: visitors get 503", "View app", ""]);
   return found;
 }
@@ -84,21 +96,22 @@ function remarksOf(app) {
 function remarks(ofApps) {
   const found = new Map();
   for (const app of ofApps) {
-    for (const [message, label, tab] of remarksOf(app)) {
+    for (const [message, label, tab, command] of remarksOf(app)) {
       if (found.has(message)) found.get(message).others += 1;
-      else found.set(message, { name: app.name, others: 0, message, label, tab });
+      else found.set(message, { name: app.name, others: 0, message, label, tab, command });
     }
   }
   return [...found.values()];
 }
 
 function remarkRow(withName) {
-  const line = h("span.grow"), look = h("a.more");
+  const line = h("span.grow"), look = h("a.more"), remedy = commandRemedy();
   return {
-    node: h("li", h("span.pic.warn", icon("warning")), line, look),
-    update({ name, others, message, label, tab }) {
+    node: h("li", h("span.pic.warn", icon("warning")), line, remedy.node, look),
+    update({ name, others, message, label, tab, command }) {
       text(line, withName ? `${name}${others ? ` and ${count(others, "other app")}` : ""}: ${message}` : message);
-      setLink(look, label, appLink(name, tab));
+      remedy.update(!others && command);
+      setLink(look, label, (others || !command) && appLink(name, tab));
     },
   };
 }

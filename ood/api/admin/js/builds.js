@@ -2,11 +2,12 @@
 
 import * as actions from "./actions.js";
 import { appPath, request, rights, streamJson } from "./api.js";
-import { List, attribute, h, show, text } from "./dom.js";
+import { List, attribute, h, rendered, show, text } from "./dom.js";
 import { dateTime, duration, stripAnsi, taskText } from "./format.js";
 import { apps, builds, live, redraw } from "./live.js";
 import { changeLines } from "./plan-text.js";
-import { badge, button, dialog, errorText, showError } from "./ui.js";
+import { errorView, remedyView } from "./remedies.js";
+import { badge, button, dialog, showError } from "./ui.js";
 
 const LINES_KEPT = 400;
 
@@ -19,7 +20,7 @@ const path = (app, id) => appPath(app, "builds", id);
 /** Apply a build's progress messages to `job`. */
 export function applyMessages(job, values) {
   for (const value of values) {
-    if (value.note) job.notes.push(value.note);
+    if (value.note) job.notes.push({ text: value.note });
     else if (value.plan) job.notes.push(...changeLines(value.plan));
     else if (value.state) {
       job.ended = value.state;
@@ -124,15 +125,6 @@ export function outcome(job, now) {
   return job.app.running ? ["online", "succeeded"] : ["built", "built, but not started"];
 }
 
-const runs = (remedy, subcommand) => remedy.command.startsWith(`ood ${subcommand} `);
-
-/** A failure's text, without the remedies for which the page has a link or a form. */
-export function explanation({ code, message = "", hint, details, remedies = [] }) {
-  if (code === "question") return message;
-  const shown = remedies.filter((remedy) => !runs(remedy, "why") && !runs(remedy, "log"));
-  return errorText({ message, details, remedies: shown, hint: remedies.length ? "" : hint });
-}
-
 function taskRow({ task: name }) {
   const label = h("span");
   const bar = h("progress", { max: 1, "aria-label": name });
@@ -153,22 +145,23 @@ export function jobBody() {
   const taskRows = new List(tasks, taskRow);
   const output = h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command output" });
   const notes = h("ul.notes");
-  const noteRows = new List(notes, (message) => ({ node: h("li", message), update() {} }));
-  const failure = h("p.error");
+  const noteRows = new List(notes, (note) => ({ node: h("li", remedyView(note)) }));
+  const failure = rendered((problem) => h("div.error", errorView(problem)));
   const stepRows = new List(steps, ({ step }) => {
     const at = h("small");
     const item = h("li", step, " ", at);
     return { node: item, update: (entry_) => { text(at, duration(entry_.at)); item.className = entry_.last ? "last" : ""; } };
   });
   return {
-    nodes: [steps, tasks, notes, failure, output],
+    nodes: [steps, tasks, notes, failure.node, output],
     draw(job) {
       job.steps.forEach((entry_, at) => { entry_.last = !job.ended && at === job.steps.length - 1; });
       stepRows.update(job.steps, (entry_) => `${entry_.at} ${entry_.step}`);
       taskRows.update(job.tasks, (task) => `${job.tasks.indexOf(task)} ${task.task}`);
       show(tasks, job.tasks.length && !job.ended);
-      noteRows.update(job.notes, (entry_) => entry_);
-      show(notes, job.notes.length);
+      const shownNotes = job.ended === "question" && job.failure ? [...job.notes, { text: job.failure.message }] : job.notes;
+      noteRows.update(shownNotes, (note) => note.text);
+      show(notes, shownNotes.length);
       // A failed command's output was already streamed; that of the app's workers wasn't.
       const rest = job.failure?.code === "release" ? [] : (job.failure ?? job.notStarted)?.log ?? [];
       show(output, job.lines.length || rest.length);
@@ -176,8 +169,7 @@ export function jobBody() {
       const allLines = [job.lost ? `… ${job.lost} earlier lines` : null, ...job.lines, ...rest];
       text(output, stripAnsi(allLines.filter((entry_) => entry_ !== null).join("\n")));
       if (atBottom) output.scrollTop = output.scrollHeight;
-      show(failure, job.failure && job.ended !== "question");
-      text(failure, explanation(job.failure ?? {}));
+      failure.update(job.ended === "question" ? null : job.failure);
     },
   };
 }
@@ -192,9 +184,8 @@ export function jobView(app) {
     redraw();
     dismiss(app);
   }, { class: "btn danger changes" });
-  const why = h("a.more", { href: `#${appPath(app, "deaths")}`, hidden: true }, "See why it crashed");
   const node = h("section.card.job", { hidden: true, "aria-label": "Deployment" },
-    h("div.heading", h("h2", "Deployment"), state.node, time, h("div.actions", cancel)), body.nodes, why);
+    h("div.heading", h("h2", "Deployment"), state.node, time, h("div.actions", cancel)), body.nodes);
   return {
     node,
     draw() {
@@ -208,7 +199,6 @@ export function jobView(app) {
       text(time, duration(job.elapsed));
       body.draw(job);
       show(cancel, !job.ended);
-      show(why, job.failure?.remedies?.some((remedy) => runs(remedy, "why")));
     },
   };
 }
@@ -246,3 +236,4 @@ export async function showOutput(app, { name, time }) {
   dialog({ title: `Deployment of ${dateTime(time)}`, body: body.nodes }).classList.add("wide");
   body.draw(job);
 }
+export { errorText as explanation } from "./ui.js";

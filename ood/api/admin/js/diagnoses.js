@@ -2,6 +2,7 @@
 
 import { h } from './dom.js';
 import { dateTime, onMachine, stripAnsi } from './format.js';
+import { remedyView } from './remedies.js';
 
 /**
  * @typedef {{ function: string, file: string, line: number }} CodeLocation
@@ -36,7 +37,7 @@ const diagnosisItem = ({ summary, evidence, advice, command, time, machine }) =>
       'div.grow',
       h('b', escapeControls(summary)),
       evidence.map(locatedText),
-      command && h('p.command', `${advice}:`, h('code', command)),
+      command && remedyView({ text: advice, command }),
       h('small', `Last observed ${dateTime(time)}${onMachine({ machine })}`)
     )
   );

@@ -80,7 +80,8 @@ export function count(amount, noun, plural = `${noun}s`) {
   return `${whole(amount)} ${amount === 1 ? noun : plural}`;
 }
 
-export const lastRun = (run) => (run ? `${run.outcome}, ${dateTime(run.started)}, ${run.durationMs < 10000 ? ms(run.durationMs) : duration(run.durationMs)}` : "");
+export const runTime = ({ durationMs }) => (durationMs < 10000 ? ms(durationMs) : duration(durationMs));
+export const lastRun = (run) => (run ? `${run.outcome}, ${dateTime(run.started)}, ${runTime(run)}` : "");
 
 export const commitId = ({ name }) => name.slice(0, 7);
 

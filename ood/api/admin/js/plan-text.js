@@ -9,12 +9,12 @@ export function summary({ kind, name, value, pending }) {
 
 export const advice = ({ text, evidence, warning }) => `${warning ? "Warning: " : ""}${text}${text.includes(evidence) ? "" : ` (${evidence})`}`;
 
-/** Describe what a deployment reports as new in its plan. */
+/** Describe what a deployment reports as new in its plan, as `{ text, command }`. */
 export function changeLines({ entries, removed, suggestions, omitted, part }) {
   return [
-    ...entries.map((entry) => `${entry.kind}: ${summary(entry)} (${entry.evidence})`),
-    ...removed.map((entry) => `No longer in the plan: ${entry.kind} ${summary(entry)}`),
-    ...suggestions.map((suggestion) => `Not applied: ${advice(suggestion)} ${suggestion.command}`),
-    ...omitted ? [`${omitted} more under Plan`] : [],
-  ].map((line) => (part ? `${part}: ${line}` : line));
+    ...entries.map((entry) => [`${entry.kind}: ${summary(entry)} (${entry.evidence})`]),
+    ...removed.map((entry) => [`No longer in the plan: ${entry.kind} ${summary(entry)}`]),
+    ...suggestions.map((suggestion) => [`Not applied: ${advice(suggestion)}`, suggestion.command]),
+    ...omitted ? [[`${omitted} more under Plan`]] : [],
+  ].map(([line, command]) => ({ text: part ? `${part}: ${line}` : line, command }));
 }

@@ -4,6 +4,7 @@ import { Problem, streamJson } from "./api.js";
 import { askQuestion } from "./deploying.js";
 import { h, text } from "./dom.js";
 import { advice, summary } from "./plan-text.js";
+import { remedyView } from "./remedies.js";
 import { button, customCell, dialog, field, grid, textInput } from "./ui.js";
 
 const SKIP = "skipDetected";
@@ -72,6 +73,6 @@ export function planView(name, { entries, suggestions }, settings, save, canChan
   table.update(withAllSteps(entries));
   return h("div.stack", table.node,
     skipped.length + suggestions.length > 0 && h("div.card.stack", h("h3", "Not applied"),
-      suggestions.map((item) => h("div.source", h(item.warning ? "p.warn" : "p", advice(item)), item.command && h("p.command", h("code", item.command)))),
+      suggestions.map((item) => h("div.source", h(item.warning ? "p.warn" : "p", advice(item)), item.command && remedyView({ command: item.command }))),
       skipped.map((key) => h("div.actions", h("code.source", key), "is left out.", listButton("Include", key, skipped.filter((other) => other !== key))))));
 }

@@ -6,7 +6,8 @@ import { deploy, withUpload } from "./deploying.js";
 import { List, h, show, text } from "./dom.js";
 import { ENGINES, bytes, databaseName, percent } from "./format.js";
 import { redraw, reloadOn } from "./live.js";
-import { ariaDisable, button, dialog, empty, errorText, field, showError, textInput, toast } from "./ui.js";
+import { errorView } from "./remedies.js";
+import { ariaDisable, button, dialog, empty, field, showError, textInput, toast } from "./ui.js";
 
 /** The result of the last load or removal for each app. It outlasts the tab, because it has the way back. */
 const outcomes = new Map();
@@ -22,7 +23,7 @@ function run(app, doing, failed, work) {
     } catch (problem) {
       if (problem.name === "AbortError") return;
       // Without an answer, ood may have finished the work.
-      outcomes.set(app, { title: problem.code === "away" ? "The result is unknown" : failed, tone: "bad", errors: [errorText(problem)] });
+      outcomes.set(app, { title: problem.code === "away" ? "The result is unknown" : failed, tone: "bad", errors: [errorView(problem)] });
     }
   });
 }
@@ -118,7 +119,7 @@ function outcomeCard(app, { title, tone, errors, notes = [], copy, undo }) {
   });
   return h("section", { class: `card stack outcome is-${tone}`, "aria-label": "Result" },
     h("div.heading", h("h3", title), h("div.actions", copy && undo ? button("Undo", confirmUndo) : null, button("Dismiss", () => outcomes.delete(app) && redraw(), { class: "btn quiet" }))),
-    errors.map((line) => h("p.error", line)), notes.length ? h("ul.notes", notes.map((line) => h("li", line))) : null,
+    errors.map((line) => h("div.error", line)), notes.length ? h("ul.notes", notes.map((line) => h("li", line))) : null,
     undo ? h("p.doc", "To undo it later, restore the snapshot under Deployments, or run: ", h("code", undo)) : null);
 }
 

@@ -5,11 +5,23 @@ import { appPath, request, rights } from "./api.js";
 import { watchConfig } from "./app-config.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime, lastRun } from "./format.js";
+import { showRuns } from "./job-runs.js";
 import { veiled } from "./secrets.js";
 import { button, customCell, dialog, empty, field, grid, showError, stateCell, textInput, toast } from "./ui.js";
 
 const total = ({ workers }, key) => workers.reduce((sum, worker) => sum + (worker[key] ?? 0), 0);
 const commandField = (example) => field("command", "Command", textInput(example), "A shell command. It runs in the app's release, with its user, environment variables and data.");
+
+const lastRunCell = (app) => customCell(({ name }) => {
+  let runs = [];
+  const last = h("span");
+  const more = button("Recent runs", () => showRuns(app, name, runs), { class: "btn small", "aria-label": `Recent runs of ${name}` });
+  return [h("div.actions", last, more), ({ job }) => {
+    runs = job?.recentRuns ?? [];
+    text(last, lastRun(job?.lastRun) || "–");
+    show(more, runs.length);
+  }];
+});
 
 /** `toFields` and `toEntry` convert between an entry of the setting and the values of the fields. */
 const KINDS = [{
@@ -21,17 +33,17 @@ const KINDS = [{
   ],
   toFields: (entry) => entry,
   toEntry: (values) => ({ ...values, timezone: values.timezone || undefined }),
-  columns: [
+  columns: (app) => [
     ["Schedule", "", ({ job }) => job?.schedule ?? ""],
     ["Next run", "", ({ job }) => (job?.nextRun ? dateTime(job.nextRun) : "–")],
-    ["Last run", "", ({ job }) => lastRun(job?.lastRun) || "–"],
+    ["Last run", "whole", lastRunCell(app)],
   ],
 }, {
   kind: "worker", setting: "backgroundWorkers", title: "Background workers", noun: "background worker", example: "mailer", purpose: "runs all the time, such as a queue consumer",
   fields: () => [commandField("node mailer.js")],
   toFields: (command) => ({ command }),
   toEntry: ({ command }) => command,
-  columns: [["Crashes", "n", (task) => total(task, "restarts")], ["Memory", "n", (task) => bytes(total(task, "memoryBytes"))]],
+  columns: () => [["Crashes", "n", (task) => total(task, "restarts")], ["Memory", "n", (task) => bytes(total(task, "memoryBytes"))]],
 }];
 
 const reason = ({ job, workers, trouble }) => [job ? job.lastRun?.reason : workers[0]?.reason, ...trouble].filter(Boolean).join("; ");
@@ -71,7 +83,7 @@ const run = (app, task) => occupy(app, `Running ${task}`, async () => {
   const { tasks } = await request("POST", appPath(app, "cron", task, "run"));
   const { state, job } = tasks.find(({ kind, name }) => kind === "cron" && name === task);
   const outcome = (!["launching", "online"].includes(state) && job.lastRun?.outcome) || "is running";
-  toast(`${task} ${outcome}`, "ok", "Its output is in the app's log.");
+  toast(`${task} ${outcome}`, "ok", "Its output is under Recent runs.");
 }).catch(showError);
 
 function taskList(app, kind, config) {
@@ -88,7 +100,7 @@ function taskList(app, kind, config) {
     ], (task) => show(runButton, task.job && task.running)];
   });
   const table = grid(kind.title, "tasks", [
-    ["Name", "name", (task) => task.name], ["State", "whole", stateCell((task) => task.state, reason)], ...kind.columns,
+    ["Name", "name", (task) => task.name], ["State", "whole", stateCell((task) => task.state, reason)], ...kind.columns(app),
     ...rights.mayDevelop ? [["Command", "source", commandCell], ["", "acts", actionCell]] : [],
   ], (task) => task.name);
   const none = empty(`None yet. A ${kind.noun} ${kind.purpose}.`);

@@ -1,6 +1,7 @@
 // Shared components: badges, buttons, tables, toasts, form fields and dialogs.
 
 import { List, attribute, h, icon, show, text } from "./dom.js";
+import { adviceView, errorView, forRole } from "./remedies.js";
 
 const STATES = {
   online: ["ok", "online"],
@@ -20,6 +21,7 @@ const STATES = {
   partial: ["warn", "warning"],
   due: ["warn", "warning"],
   waiting: ["warn", "warning"],
+  question: ["warn", "warning"],
   terms: ["warn", "warning"],
   expired: ["bad", "errored"],
   failed: ["bad", "errored"],
@@ -34,6 +36,7 @@ const STATES = {
 const STATE_NAMES = {
   launching: "starting", draining: "finishing requests", "waiting-restart": "crashed, will retry", errored: "failing",
   troubled: "has a problem", partial: "incomplete", due: "renewal due", terms: "terms not accepted",
+  question: "waiting for an answer",
 };
 
 /** A state badge with an icon and a colour; `set(state, words)` updates it. */
@@ -79,18 +82,12 @@ export function empty(...message) {
   return h("p.empty", message);
 }
 
-/** An error's details and remedies, one a line. Older builds and the page's own errors have only a hint. */
-function adviceLines({ details = [], remedies = [], hint = "" }) {
-  if (!details.length && !remedies.length) return hint ? [hint] : [];
-  return [...details, ...remedies.map((remedy) => `• ${[remedy.text, remedy.command].filter(Boolean).join(": ")}`)];
-}
-
-/** An error's cause, details and remedies, for an element with the class `error` or `lines`. */
-export const errorText = (problem) => [problem.message, ...adviceLines(problem)].join("\n");
+/** An error as plain text, for places without room for buttons. */
+export const errorText = ({ message, hint }) => forRole([message, hint].filter(Boolean).join("\n"));
 
 /** The placeholder for content that failed to load, with a retry button. */
 export function loadError(problem, retry) {
-  return h("div.empty", h("p.lines", errorText(problem)), button("Try again", retry));
+  return h("div.empty", errorView(problem), button("Try again", retry));
 }
 
 /** A cell with more than text: `make(item)` returns `[nodes, update]`. */
@@ -158,7 +155,7 @@ export const stateCell = (state, reason) => customCell(() => {
   const message = h("small.reason");
   return [[shown.node, message], (item) => {
     shown.set(state(item));
-    text(message, reason(item));
+    text(message, forRole(reason(item) ?? ""));
   }];
 });
 
@@ -176,7 +173,7 @@ const TOAST_MS = 6000;
 export function toast(message, tone = "ok", hint = "") {
   const container = document.getElementById(tone === "bad" ? "failed" : "said");
   const node = h("div", { class: `toast ${tone}` }, icon(tone === "bad" ? "errored" : "online"),
-    h("span", message, hint && h("small.lines", hint)),
+    h("div", forRole(message), hint && h("small.lines", typeof hint === "string" ? forRole(hint) : hint)),
     h("button", { type: "button", class: "btn quiet icon", "aria-label": "Dismiss", onclick: () => node.remove() }, icon("errored")));
   while (container.childElementCount > 3) container.firstElementChild.remove();
   container.append(node);
@@ -189,7 +186,7 @@ export const clearErrors = () => document.getElementById("failed").replaceChildr
 export function showError(problem) {
   if (problem.name === "AbortError" || problem.status === 401) return;
   const faults = (problem.faults ?? []).map((fault) => `${fault.key}: ${fault.problem}`).join("; ");
-  toast(faults || problem.message, "bad", faults ? "" : adviceLines(problem).join("\n"));
+  toast(faults || problem.message, "bad", faults ? "" : adviceView(problem));
 }
 
 let ids = 0;
@@ -251,7 +248,7 @@ export function showFaults(fields, faults) {
  */
 export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", submit, allowed, cancel = submit ? "Cancel" : "Close" }) {
   const id = newId("dialog");
-  const error = h("p.error", { role: "alert", hidden: true });
+  const error = h("div.error", { role: "alert", hidden: true });
   const okButton = h("button", { class: `btn ${tone}` }, ok);
   const node = h("dialog", { "aria-labelledby": id },
     h("form", { method: "dialog", novalidate: true, onsubmit: (event) => {
@@ -273,8 +270,8 @@ export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", 
       node.close();
     } catch (problem) {
       const unmatched = showFaults(fields, problem.faults ?? []);
-      const message = problem.faults?.length ? unmatched.join("; ") : errorText(problem);
-      error.textContent = message;
+      const message = problem.faults?.length ? unmatched.join("; ") : errorView(problem);
+      error.replaceChildren(message);
       error.hidden = !message || problem.name === "AbortError";
     }
     node.removeAttribute("aria-busy");

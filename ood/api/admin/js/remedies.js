@@ -1,0 +1,72 @@
+// Shows remedies: as buttons where the user's role allows them, and otherwise in words.
+
+import { h } from './dom.js';
+
+/**
+ * @typedef {{ text?: string, command?: string }} Remedy
+ * @typedef {{ message?: string, hint?: string, details?: string[], remedies?: Remedy[] }} Failure
+ */
+
+/** Undefined in a report, which has no user. */
+const pageAccess = () => document.documentElement.dataset.access;
+const hasShell = () => !['develop', 'read'].includes(pageAccess() ?? '');
+const ROOT_COMMAND = /(?:\bsudo |\bas root: )(?:'[^']*'|(?!; |\. ).)*/g;
+
+/**
+ * Returns one of ood's sentences without the root commands that the user can't run.
+ * @param {string} sentence
+ */
+export const forRole = (sentence) =>
+  hasShell() ? sentence : sentence.replace(ROOT_COMMAND, 'ask an administrator');
+
+/** @param {string} command */
+function commandView(command) {
+  const copy = h('button.btn.small', { type: 'button' }, 'Copy');
+  copy.onclick = () =>
+    navigator.clipboard.writeText(command).then(
+      () => (copy.textContent = 'Copied'),
+      () => (copy.textContent = "Can't copy")
+    );
+  return h('span.command', h('code', command), navigator.clipboard && copy);
+}
+
+/** @param {string} command */
+async function remedyControl(command) {
+  // Loaded on demand, because most visits meet no remedy. That fails while ood is down.
+  const control =
+    pageAccess() &&
+    (await import('./remedy-buttons.js')
+      .then(({ remedyButton }) => remedyButton(command))
+      .catch(() => null));
+  if (control) return control;
+  return hasShell() || command.startsWith('ood help ')
+    ? commandView(command)
+    : h('span', 'Ask an administrator.');
+}
+
+/** @param {Remedy} remedy */
+export function remedyView({ text = '', command }) {
+  const words = text && h('span', forRole(text), command && ':');
+  const node = h('div.remedy', words);
+  if (command) {
+    remedyControl(command).then((control) => {
+      // A link's label says as much as a lead such as "see its log".
+      if (control.href && words && /^see[\w ]*$/.test(text)) words.remove();
+      node.append(control);
+    });
+  }
+  return node;
+}
+
+/**
+ * An error's details and remedies. Older records and the page's own errors have only a hint.
+ * @param {Failure} failure
+ */
+export function adviceView({ details = [], remedies = [], hint = '' }) {
+  const all = [...details.map((text) => ({ text })), ...remedies];
+  return (all.length || !hint ? all : [{ text: hint }]).map(remedyView);
+}
+
+/** @param {Failure} failure */
+export const errorView = (failure) =>
+  h('div', h('p', forRole(failure.message ?? '')), adviceView(failure));

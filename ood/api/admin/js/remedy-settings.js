@@ -1,0 +1,111 @@
+// The dialog for a remedy that changes settings or environment variables.
+
+import { unlessUnsafe } from './actions.js';
+import { appPath, request, rights } from './api.js';
+import { h } from './dom.js';
+import { DURATIONS, SIZES, shortest } from './format.js';
+import { apps } from './live.js';
+import { isPlaceholder } from './remedy-commands.js';
+import { dialog, field, textInput, toast } from './ui.js';
+
+/**
+ * @typedef {import('./remedy-buttons.js').Offer} Offer
+ * @typedef {{ doc: string, unit: string, secret: boolean, forDevelopers: boolean,
+ *   needsRestart: boolean, needsBuild: boolean }} Layout
+ * @typedef {{ key: string, value: string | null, layout: Layout }} Change
+ */
+
+/** @type {Record<string, Record<string, Layout>> | undefined} */
+let layouts;
+
+/** @param {string} key */
+const nameOf = (key) => key.replace(/^env\./, '');
+
+/** @param {Change[]} changes */
+function labelOf([{ key, value }, ...more]) {
+  if (more.length) return key.startsWith('env.') ? 'Set the variables' : 'Change the settings';
+  if (value === null) return `Reset ${nameOf(key)}`;
+  return key === 'blockCrawlers' ? 'Block these crawlers' : `Set ${nameOf(key)}`;
+}
+
+/**
+ * Says what a setting does, and which value the change replaces.
+ * @param {Change} change
+ * @param {Record<string, any>} settings
+ */
+function description({ key, layout }, settings) {
+  const [head, entry] = key.split(/\.(.*)/);
+  const value = entry ? settings[head]?.[entry] : settings[head];
+  const doc = head === 'env' ? 'An environment variable.' : layout.doc;
+  if (String(value ?? '') === '') return doc;
+  if (layout.secret || entry) return `${doc} This replaces its current value.`;
+  const units = { ms: DURATIONS, bytes: SIZES }[layout.unit];
+  return `${doc} Currently: ${units && typeof value === 'number' ? shortest(value, units) : JSON.stringify(value)}`;
+}
+
+/**
+ * @param {string | undefined} app
+ * @param {Change[]} changes
+ * @param {Offer | null} [next]
+ */
+async function openDialog(app, changes, next) {
+  const path = app ? appPath(app) : '/settings';
+  const settings = await request('GET', app ? `${path}/config` : path);
+  const resets = changes.filter(({ value }) => value === null);
+  const fields = changes.flatMap((change) => {
+    if (change.value === null) return [];
+    const input = textInput(change.value);
+    if (!isPlaceholder(change.value)) input.value = change.value;
+    return field(change.key, nameOf(change.key), input, description(change, settings));
+  });
+  const entries = () => [
+    ...resets.map(({ key }) => [key, null]),
+    ...fields.map(({ name, control }) => [name, control.value]).filter(([, value]) => value),
+  ];
+  const needs = (/** @type {keyof Layout} */ flag) => changes.some(({ layout }) => layout[flag]);
+  const delay = needs('needsBuild') ? 'deployment' : needs('needsRestart') && 'restart';
+  dialog({
+    title: `${labelOf(changes)} for ${app ?? 'the server'}`,
+    ok: 'Save',
+    fields,
+    body: [
+      resets.map((change) =>
+        h('p', `${change.key} returns to its default. ${description(change, settings)}`)
+      ),
+      fields.length > 1 && h('p', 'An empty field changes nothing.'),
+      delay && h('p', `The change takes effect with the next ${delay}.`),
+    ],
+    allowed: () => entries().length > 0,
+    submit: async () => {
+      await unlessUnsafe('Save', (/** @type {boolean} */ overwrite) =>
+        request('PATCH', path, {
+          ...Object.fromEntries(entries()),
+          overwrite: overwrite || undefined,
+        })
+      );
+      toast('Saved');
+      await next?.open?.();
+    },
+  });
+}
+
+/**
+ * @param {import('./remedy-commands.js').SettingsChange} wanted
+ * @param {Offer | null} [next] opened after saving
+ * @returns {Promise<Offer | null>} null unless the user may change all of these settings
+ */
+export async function settingsRemedy({ app, changes: pairs }, next) {
+  if (app === undefined ? !rights.isAdmin : !rights.mayDevelop || !apps.has(app)) return null;
+  layouts ??= await request('GET', '/ui/settings.json');
+  const declared = layouts?.[app ? 'App' : 'Settings'] ?? {};
+  const changes = pairs.map(([key, value]) => ({
+    key,
+    value,
+    layout: declared[key.split('.')[0]],
+  }));
+  if (!changes.every(({ layout }) => layout && (rights.isAdmin || layout.forDevelopers)))
+    return null;
+  if (changes.some(({ key }) => key === 'env.NAME'))
+    return { label: 'Set a variable', href: `#${appPath(app, 'env')}` };
+  return { label: labelOf(changes), open: () => openDialog(app, changes, next) };
+}

@@ -1,0 +1,176 @@
+"""The web page's dialogs for deployments, and its buttons for remedies."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+from typing import TYPE_CHECKING
+
+from tests.integration.web.test_team import MARKUP, NEEDS_ROOT, PASSWORD, TeamCase
+from tests.support.browser import inaccessible
+from tests.support.webpage import TIDY, write_app
+
+if TYPE_CHECKING:
+    from playwright.sync_api import Locator
+
+SHOW_ERROR = """
+async (remedy) => (await import("/ui/js/ui.js")).showError({ message: "No", remedies: [remedy] })
+"""
+ASK = "Ask an administrator."
+OFFERS = {
+    "ood log blog": ("See the log", "See the log", "See the log"),
+    "ood restart blog": ("Restart blog", "Restart blog", ASK),
+    "ood rollback blog": ("Roll back blog", "Roll back blog", ASK),
+    "ood update blog --ref 'v*'": ("Deploy blog", "Deploy blog", ASK),
+    "ood config -a blog -s env.KEY VALUE && ood restart blog": ("Set KEY", "Set KEY", ASK),
+    "ood config -a blog -s confine false": ("Set confine", ASK, ASK),
+    "ood config -s buildTimeout 30m": ("Set buildTimeout", ASK, ASK),
+    "ood start blog": ("Start blog", ASK, ASK),
+    "ood cert renew blog.example": ("Renew blog.example", ASK, ASK),
+    "sudo ood backup": ("Back up now", ASK, ASK),
+    "sudo du -xh /": ("Copy", ASK, ASK),
+    "ood rollback blog --overwrite": ("Copy", ASK, ASK),
+    "ood restart blog && true": ("Copy", ASK, ASK),
+    "ood restart gone": ("Copy", ASK, ASK),
+    "ood config -a blog -s env.KEY $(id)": ("Copy", ASK, ASK),
+    "ood config -a blog -s env.URL 'https://***@a.example'": ("Copy", ASK, ASK),
+}
+"""What an administrator, a developer and a viewer get for a command."""
+
+
+class CheckedCase(TeamCase):
+    def check_view(self) -> None:
+        super().check_view()
+        self.assertEqual(inaccessible(self.page), [])
+
+
+class DeploymentTests(CheckedCase):
+    def head(self) -> str:
+        command = ["git", "-C", str(self.source), "rev-parse", "--short=7", "HEAD"]
+        return subprocess.check_output(command, text=True).strip()
+
+    def test_dialogs_name_the_pinned_commit_and_both_sides_of_a_rollback(self) -> None:
+        self.add_app("blog")
+        old = self.head()
+        self.service.ood("deploy", "blog", "--ref", old)
+        self.commit("new")
+        self.show("#/apps/blog")
+        self.button("Deploy").click()
+        pin = self.dialog().get_by_text(f"blog is pinned to {old}")
+        pin.wait_for()
+        self.assertIn(f"{old} of file://", self.fact("Will deploy").inner_text())
+        self.check_view()
+        self.dialog().get_by_label("Branch, tag or commit").fill("HEAD")
+        pin.wait_for(state="hidden")
+        self.submit("Deploy")
+        self.said("deployment succeeded")
+        row = self.row(f"{self.head()} Say new").filter(has_text="current")
+        self.assertRegex(row.inner_text(), r"(?s)web interface.*\d s")
+        self.row("Say old").first.get_by_role("button", name="Roll back").click()
+        self.assertIn(f"{self.head()} Say new", self.fact("From").inner_text())
+        self.assertIn(f"{old} Say old", self.fact("To").inner_text())
+        self.assertIn("stay as they are", self.fact("Data").inner_text())
+        self.check_view()
+        self.dialog().get_by_label("Also restore its data").check()
+        self.assertIn("Newer data is replaced", self.fact("Data").inner_text())
+        self.dialog().get_by_label("Also restore its data").uncheck()
+        self.submit("Roll back")
+        self.said(f"blog now runs {old}")
+        self.assertEqual(self.ask("/", "blog"), "old")
+
+        (self.source / "server.js").write_text("process.exit(3)")
+        self.git("commit", "-qam", "Break it")
+        self.service.run("update", "blog")
+        self.show("#/apps/blog/releases")
+        failed = self.row(f"{self.head()} Break it").filter(has_text="failed")
+        failed.get_by_text("command line").wait_for()
+        self.check_view()
+
+    def test_unanswered_question_is_no_failure(self) -> None:
+        source = self.service.directory / "several"
+        source.mkdir()
+        for name in ("one", "two"):
+            write_app(source / name, name, {"start": "node server.js"})
+        self.show("#/add")
+        self.page.get_by_label("Name").fill("several")
+        self.page.get_by_label("Source").fill(str(source))
+        self.button("Install and start").click()
+        self.dialog().get_by_role("radiogroup").wait_for()
+        self.check_view()
+        self.submit("Cancel")
+        self.show("#/")
+        self.row("several").get_by_text("waiting for an answer").wait_for()
+        self.service.ood("init", "several", str(source), "--directory", "one")
+        self.row("several").get_by_text("stopped").wait_for()
+        self.show("#/apps/several/releases")
+        self.row("current").wait_for()
+        self.assertEqual(self.page.locator(".deployments tbody tr").count(), 1)
+        self.assertEqual(self.page.locator(".badge.bad:visible").count(), 0)
+
+    def test_each_run_of_a_cron_job_has_its_own_log(self) -> None:
+        for command in (f"echo 'first {MARKUP}'", "echo second; exit 3"):
+            job = {"schedule": "0 4 * * *", "command": command}
+            self.api("/apps/shop", "PATCH", {"cronJobs.report": job})
+            self.service.run("cron", "run", "shop", "report")
+        self.show("#/apps/shop/jobs")
+        self.row("status 3").get_by_role("button", name="Recent runs").click()
+        self.dialog().locator("summary", has_text="succeeded").click()
+        logs = self.dialog().get_by_role("region")
+        self.assertNotIn("first", logs.first.filter(has_text="second").inner_text())
+        self.assertNotIn("second", logs.last.filter(has_text=f"first {MARKUP}").inner_text())
+        self.check_view()
+
+
+class RemedyTests(CheckedCase):
+    if NEEDS_ROOT:
+        skip = NEEDS_ROOT
+
+    def remedy(self, command: str, text: str = "") -> Locator:
+        self.page.evaluate(TIDY)
+        self.page.evaluate(SHOW_ERROR, {"text": text, "command": command})
+        return self.page.locator(".toast .remedy")
+
+    def test_crash_is_fixed_with_its_button(self) -> None:
+        source = write_app(self.service.directory / "keyed", "works")
+        check = "if (!process.env.SHOP_REGION) throw new Error('SHOP_REGION is not set');"
+        (source / "server.js").write_text(check + (source / "server.js").read_text())
+        self.service.ood("init", "keyed", "--cwd", str(source), "--script", "server.js")
+        self.service.run("start", "keyed")
+        self.show("#/apps/keyed/deaths")
+        self.button("Set SHOP_REGION").first.click()
+        self.assertTrue(self.button("Save", self.dialog()).is_disabled())
+        self.dialog().get_by_label("SHOP_REGION", exact=True).fill("north")
+        self.check_view()
+        self.submit("Save")
+        self.submit("Restart keyed")
+        self.said("keyed restarted")
+        self.assertEqual(self.ask("/", "keyed"), "works")
+
+    def test_values_arrive_unchanged_and_only_after_confirmation(self) -> None:
+        odd = f"it's {MARKUP}' && ood stop shop; \"é\""
+        words = ["-s", "env.ODD", odd, "-s", "blockCrawlers", "GPTBot", "-s", "listenTimeout", "2m"]
+        self.show("#/apps/shop")
+        self.remedy(f"ood config -a shop {shlex.join(words)}").get_by_role("button").click()
+        self.dialog().wait_for()
+        self.check_view()
+        self.assertNotIn("ODD", self.api("/apps/shop/config")["env"])
+        self.submit("Save")
+        self.said("Saved")
+        config = self.api("/apps/shop/config")
+        saved = config["env"]["ODD"], config["blockCrawlers"], config["listenTimeout"]
+        self.assertEqual(saved, (odd, ["GPTBot"], 120_000))
+        self.assertEqual(self.remedy("", "run: ood stop shop").get_by_role("button").count(), 0)
+
+    def test_each_role_gets_only_the_buttons_that_it_may_use(self) -> None:
+        self.add_app("blog")
+        for at, role in enumerate(("admin", "developer", "viewer")):
+            if role != "admin":
+                access = {"apps": ["blog"], "readOnly": role == "viewer"}
+                self.api(f"/users/{role}", "PUT", {"password": PASSWORD, **access})
+                self.page = self.log_in(role)
+                prose = self.remedy("", "create it: sudo mysql -e 'A; B'; then wait").inner_text()
+                self.assertEqual(prose, "create it: ask an administrator; then wait")
+            self.show("#/apps/blog")
+            for command, labels in OFFERS.items():
+                shown = self.remedy(command).locator("> *").text_content()
+                self.assertEqual(shown, f"{command}Copy" if labels[at] == "Copy" else labels[at])
