@@ -17,6 +17,7 @@ from ood.composition.records import RecordsSubsystem
 from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
 from ood.control.deploying.handover import WorkerFileHandover
+from ood.databases.connection_room import connection_shortage
 from ood.databases.service import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
@@ -121,6 +122,7 @@ class RuntimeSubsystem:
             between_workers=WorkerFileHandover(store, self.data).between_workers,
             inherited_workers=InheritedWorkers(inheritance.workers, inheritance.joining),
             store=fdstore,
+            connection_shortage=partial(connection_shortage, self.databases, base.clock),
         )
         self.monitor = ProcessMonitor(context, self.data.settle)
         self.commands = CommandService(

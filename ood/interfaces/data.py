@@ -168,6 +168,13 @@ class ILimitingEngine(Interface):
         """Return the number of connections that an app uses, and its limit; 0 if there is none."""
 
 
+class IConnectionCountingEngine(Interface):
+    """A database engine that can tell how many more connections a server would accept."""
+
+    def count_connections(login: Login) -> Awaitable[tuple[int, int]]:
+        """Return how many connections an app has, and how many more all limits would allow."""
+
+
 class IMeasuringEngine(Interface):
     """A database engine that can tell how large a database is."""
 

@@ -6,6 +6,8 @@ import msgspec
 
 OOM_KILL = "oom-kill"
 """The cause of a death for lack of memory, by the kernel or by ood."""
+KILL_TIMEOUT = "kill-timeout"
+"""The cause of the death of a background worker that was told to stop, and took too long."""
 
 
 class RequestInFlight(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from ood.common.clock import wall_time
 from ood.control.controller import Controller
 from ood.interfaces import IStore
-from ood.model.apps.types import PROXY, TASK_NOUNS
-from ood.model.death import DeathReport
+from ood.model.apps.types import PROXY, TASK_NOUNS, WORKER
+from ood.model.death import KILL_TIMEOUT, DeathReport
 from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import (
     AWAITS_RESPONSE,
@@ -41,6 +41,9 @@ UP_MILLISECONDS = 1000
 """An earlier death is a failed start, which shows in the worker's state."""
 GIVEN_UP = frozenset({"errored", "stopped"})
 """States of a worker that isn't expected back soon."""
+LEAVING = frozenset({"draining", "stopping"})
+KILL_REPORTED = timedelta(hours=1)
+"""How long a killed background worker is listed; nothing shows that its job was redone."""
 UPSTREAM = "upstream"
 UNTIL_ANSWERED = " This lasts until it answers a request."
 """Part of a cause that no check sees. Such a server is used again after a time, even if dead."""
@@ -112,7 +115,7 @@ class AppStatusSource:
         crashes = [*_crashes(status, partial(self._deaths, name, ""))]
         for task in status.tasks:
             deaths = partial(self._deaths, name, f"{task.kind}.{task.name}")
-            crashes += _of_task(status, task, deaths) if task.running else ()
+            crashes += task_troubles(status, task, deaths) if task.running else ()
         for crash in crashes:
             yield replace(crash, cause=self._mask_secrets(name, crash.cause))
 
@@ -235,20 +238,30 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
         )
 
 
-def _is_down(worker: WorkerStatus) -> bool:
+def _is_down(worker: WorkerStatus, status: AppStatus) -> bool:
     if worker.state == "launching":
+        if not worker.restarts and any(other.state in LEAVING for other in status.workers):
+            return False  # it waits for its predecessor, at most until killTimeout
         return bool(worker.reason)  # its predecessor died, or it waits for another app
     return worker.state in GIVEN_UP or worker.state == "waiting-restart"
+
+
+def _time_of(death: DeathReport) -> datetime:
+    return datetime.fromisoformat(death.time.replace("Z", "+00:00"))
+
+
+def _is_recent_kill(death: DeathReport) -> bool:
+    return death.cause == KILL_TIMEOUT and wall_time() - _time_of(death) < KILL_REPORTED
 
 
 def is_crash_loop(deaths: Sequence[DeathReport], now: datetime) -> bool:
     """Whether workers keep crashing after successful starts; ``deaths`` are newest first."""
     times: list[datetime] = []
     for death in deaths:
-        time = datetime.fromisoformat(death.time.replace("Z", "+00:00"))
+        time = _time_of(death)
         if abs((times[-1] if times else now) - time) > DEATHS_APART:
             break
-        is_meant = death.exit_code == 0 or death.cause == "killed"
+        is_meant = death.exit_code == 0 or death.cause in {"killed", KILL_TIMEOUT}
         if not is_meant and death.uptime_ms >= UP_MILLISECONDS:
             times.append(time)
     return len(times) >= DEATHS_MIN and times[0] - times[-1] >= DEATHS_LASTING
@@ -256,7 +269,7 @@ def is_crash_loop(deaths: Sequence[DeathReport], now: datetime) -> bool:
 
 def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> Iterator[Trouble]:
     name, last_run = status.name, status.job.last_run if status.job else None
-    down = [] if status.job else list(filter(_is_down, status.workers))
+    down = [] if status.job else [worker for worker in status.workers if _is_down(worker, status)]
     if last_run is not None and last_run.outcome == "failed":
         text, reason, seconds = f"The last run of {name} failed", last_run.reason, 0.0
     elif down:
@@ -276,6 +289,8 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
             next(iter(deaths())).reason,
             0.0,
         )
+    elif status.type == WORKER and (kill := next(filter(_is_recent_kill, deaths()), None)):
+        text, reason, seconds = f"{name} {kill.reason}", kill.explanation, 0.0
     else:
         return
     death = next(iter(deaths()), None)
@@ -292,13 +307,19 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
     )
 
 
-def _of_task(
+def task_troubles(
     app: AppStatus, task: TaskStatus, deaths: Callable[[], Iterable[DeathReport]]
 ) -> Iterator[Trouble]:
     """Yield the gravest trouble that a task would have as an app of its own."""
     name = f"{app.name}'s {TASK_NOUNS[task.kind]} {task.name}"
     own = replace(
-        app, name=name, wanted=1, workers=task.workers, job=task.job, trouble=task.trouble
+        app,
+        name=name,
+        type=task.kind,
+        wanted=1,
+        workers=task.workers,
+        job=task.job,
+        trouble=task.trouble,
     )
     for trouble in islice(chain(_crashes(own, deaths), _faults(own, ())), 1):
         command = f"ood why {quote(app.name)}"

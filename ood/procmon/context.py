@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background
@@ -53,6 +54,9 @@ class MonitorContext:
     :ivar public_ports: ports for clients' connections.
     :ivar taken_ports: ports that workers listen on.
     :ivar machine: returns the resources for new workers.
+    :ivar connection_shortage: returns why an app's databases lack room for twice its connections;
+        empty if they have it.
+    :ivar is_stopping: whether apps are being stopped because the service is.
     """
 
     reactor: Any
@@ -79,6 +83,8 @@ class MonitorContext:
     public_ports: frozenset[int] = frozenset()
     taken_ports: set[int] = field(default_factory=set)
     machine: Callable[[], FreeResources] = free_resources
+    connection_shortage: Callable[[str], Awaitable[str]] = lambda _: succeed("")
+    is_stopping: bool = False
     rng: random.Random = field(default_factory=random.Random)
 
     def __post_init__(self) -> None:

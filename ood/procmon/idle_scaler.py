@@ -60,8 +60,10 @@ class IdleScaler(PeriodicCall):
                 app.work = (UNREPORTED,)
             self._unanswered.add(app.name)
             self._due[app.name] = now + QUERY_SECONDS
+            placeholders = app.context.logins(app.name).items()
+            ports = [int(value) for name, value in placeholders if name.endswith(".port}")]
             for endpoint in joined:
-                endpoint.ask_work()
+                endpoint.ask_work(ports)
 
     def _decide(
         self, app: NodeApp, joined: Sequence[JoinedEndpoint], reports: Sequence[ActivityReport]

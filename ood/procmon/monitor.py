@@ -176,11 +176,12 @@ class ProcessMonitor(Service):
 
     async def _stop(self) -> None:
         deadline = self._context.clock.seconds() + self.stop_seconds()
+        self._context.is_stopping = True
         self.converge(Document(settings=self._document.settings))
         self._stopping = True
         await self._changes.until(lambda: not self.apps, deadline)
         await self._context.background.stop()
-        self._stopping = False
+        self._stopping = self._context.is_stopping = False
         if not self.apps:
             self._leftovers.close()
             self._context.sandboxer.ports.stop()

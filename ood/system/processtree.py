@@ -42,6 +42,7 @@ class ProcessTree:
     :param group: the worker's control group, if it has one.
     :ivar began: the root's start time; 0 if it exited immediately.
     :ivar sent: signals that were sent; SIGKILL only if the root got it.
+    :ivar timed_out: whether the app itself, which may run below launchers, had to be killed.
     """
 
     def __init__(
@@ -60,6 +61,7 @@ class ProcessTree:
         self._tracked: dict[int, Process] = {}
         self._signalled: set[int] = set()
         self.sent: set[signal.Signals] = set()
+        self.timed_out = False
         self._changes = Condition(clock)
         process = processes.read(root)
         if process is not None and began in (0, process.started):
@@ -148,6 +150,10 @@ class ProcessTree:
         launcher_deadline = min(clock.seconds() + LAUNCHER_SECONDS, rest_deadline)
         await changes.until(exited, launcher_deadline, POLL_SECONDS)
         if not await changes.until(lambda: self._end_rest(signum), deadline, POLL_SECONDS):
+            self.timed_out = any(
+                processes.is_alive(program) or program.name.partition(" ")[0] in LAUNCHERS
+                for program in first[-1:]
+            )
             killed = clock.seconds() + KILLED_SECONDS
             await changes.until(self._kill, killed, POLL_SECONDS)
         survivors = self.alive()

@@ -564,6 +564,7 @@ class EarlierVersionTests(MariadbTestCase):
         await until(lambda: self.sql("SELECT 1 FROM DUAL WHERE CONVERT_TZ(NOW(), 'UTC', 'Zulu')"))
         limits = await self.sql("SELECT @@max_user_connections, @@max_connections")
         self.assertEqual(limits, ["151\t251"])
+        self.assertEqual(sum(await self.engine.count_connections(self.site)), 151)
 
 
 class ConnectionTests(MariadbTestCase):

@@ -41,6 +41,18 @@ test('a site that only answers has no work, and health checks are no visits', as
   await work(member, (told) => told.idle < idle);
 });
 
+test('a connection to a database of the app is no work, whatever its port', async (t) => {
+  const server = net.createServer((socket) => socket.resume());
+  await new Promise((resolve) => server.listen(0, '127.0.0.1', resolve));
+  const { port } = server.address();
+  const socket = net.connect(port, '127.0.0.1');
+  t.after(() => { socket.destroy(); server.close(); });
+  await new Promise((resolve) => socket.once('connect', resolve));
+  const idle = new Idle({ counts: {}, upgraded: new Set() }, { open: new Set() });
+  const isWork = (databases) => idle.report({ databases }).keeps.includes(`a connection to 127.0.0.1:${port}`);
+  assert.deepStrictEqual([isWork([]), isWork([port])], [true, false]);
+});
+
 test('only a GET or HEAD of a monitor is a health check', () => {
   const isCheck = (health, method, url, headers) => {
     const idle = new Idle();

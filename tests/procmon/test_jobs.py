@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.recordfile import RecordFile
 from ood.errors import WorkerError
 from ood.model.document import App, Document
+from ood.model.status import RECENT_RUNS_MAX
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.jobs.app import WATCHED_SECONDS, JobApp
 from ood.procmon.jobs.timetable import JobRecord, Timetable, is_due_between, next_time
@@ -202,6 +203,32 @@ class JobTests(MachineTestCase):
         self.assertIn("the run was stopped", " ".join(self.job.context.logs.last(self.job.name, 9)))
         self.pass_hours(8)
         self.assertEqual((len(self.nodes), self.job.status().state), (1, "stopped"))
+
+    def test_latest_runs_outlast_the_service(self) -> None:
+        for code in (*[0] * RECENT_RUNS_MAX, 1):
+            self.job.run_now()
+            self.nodes[-1].exit(code)
+            self.clock.pump([1] * 3)
+        self.job.end()
+        self.job = self.begin()
+        status = self.job.status().job
+        assert status is not None
+        outcomes = [run.outcome for run in status.recent_runs]
+        self.assertEqual(outcomes, ["failed", *["succeeded"] * (RECENT_RUNS_MAX - 1)])
+
+    def test_run_fails_if_the_service_stops_it(self) -> None:
+        self.job.run_now()
+        self.context.is_stopping = True
+        self.job.end()
+        self.assertEqual(self.outcome(), "failed")
+
+    def test_run_that_a_power_cut_ended_fails_once(self) -> None:
+        [path] = (self.context.run / "jobs").iterdir()
+        RecordFile(path, JobRecord).change(started=EVENING)
+        for _ in range(2):
+            self.job.end()
+            self.job = self.begin()
+        self.assertEqual((self.outcome(), len(self.job.deaths().deaths)), ("failed", 1))
 
     def test_started_while_stopping(self) -> None:
         """A new run waits for the end of a stopped one, and the stop returns then."""

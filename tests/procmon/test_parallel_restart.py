@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from ood.errors import WorkerError
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
@@ -63,6 +63,30 @@ class TogetherTestCase(RollTestCase):
 
 
 NEW = {"R": "n"}
+
+
+class ConnectionShortageTests(TogetherTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.context.connection_shortage = lambda _: succeed("the database is nearly full")
+
+    def test_each_old_worker_exits_before_its_replacement_serves(self) -> None:
+        done = self.roll()
+        self.assertEqual((self.runs(), len(self.fresh())), ("-oooo", 1))
+        self.old[0].exit()
+        self.clock.advance(1)
+        self.assertEqual((self.runs(), len(self.fresh())), ("noooo", 2))
+        self.finish()
+        self.finish()
+        self.successResultOf(done)
+        self.assertEqual(self.runs(), "nnnnn")
+
+    def test_release_that_cannot_start_stops_no_old_worker(self) -> None:
+        done = self.node_app.rolling_restart()
+        self.fresh()[0].exit(1)
+        self.clock.advance(1)
+        self.failureResultOf(done, WorkerError)
+        self.assertEqual(self.runs(), "ooooo")
 
 
 class TogetherTests(TogetherTestCase):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ood.model.apps.tasks import CronJob
+from ood.problems.apps import task_troubles
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.leftovers import OLD_PROCESSES
 from tests.procmon.machine import ContainerTestCase
@@ -73,6 +74,13 @@ class TaskTests(ContainerTestCase):
         self.assertEqual(len(self.node_app.all_workers), 2)
         self.finish_stops()
         self.assertEqual(self.running(), {"cron.report": None, "worker.mailer": "new"})
+
+    def test_waiting_for_the_old_worker_to_finish_its_job_is_no_problem(self) -> None:
+        self.add_worker()
+        self.converge(release="new")
+        status = self.node_app.status()
+        self.assertEqual(status.tasks[1].state, "launching")
+        self.assertEqual([*task_troubles(status, status.tasks[1], list)], [])
 
     def test_worker_never_runs_an_uncommitted_release(self) -> None:
         self.add_worker()

@@ -54,6 +54,7 @@ from ood.databases.mariadb.staged_load import StagedLoad
 from ood.databases.shared_server import SharedServerEngine
 from ood.errors import OodError
 from ood.interfaces.data import (
+    IConnectionCountingEngine,
     ICountingEngine,
     IDescribingEngine,
     IMeasuringEngine,
@@ -81,6 +82,7 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
 
 
 @implementer(
+    IConnectionCountingEngine,
     ICountingEngine,
     IDumpStreamingEngine,
     IPasswordRotationEngine,
@@ -231,6 +233,12 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     async def server(self, login: Login) -> str:
         return " ".join(await MariadbSession(self._clients, login).query(sql.IDENTITY))
+
+    async def count_connections(self, login: Login) -> tuple[int, int]:
+        lines = await MariadbSession(self._clients, login).query(sql.CONNECTION_ROOM)
+        own, own_limit, limit, total = (int(line.split()[-1]) for line in lines)
+        free = min((own_limit or limit) - own, limit - total)
+        return own - 1, free + 1  # without this query's connection
 
     async def size(self, login: Login) -> int:
         (size,) = await (await self._inspector(login)).query(sql.SIZE)

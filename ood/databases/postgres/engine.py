@@ -53,6 +53,7 @@ from ood.databases.postgres.staged_load import StagedLoad
 from ood.databases.shared_server import SharedServerEngine
 from ood.errors import OodError
 from ood.interfaces.data import (
+    IConnectionCountingEngine,
     ICountingEngine,
     IDescribingEngine,
     IFingerprintingEngine,
@@ -84,6 +85,7 @@ DIFFERENCES_MAX = 5
 
 
 @implementer(
+    IConnectionCountingEngine,
     ICountingEngine,
     IDumpStreamingEngine,
     IDescribingEngine,
@@ -324,6 +326,11 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         if login.external:  # it may only speak PostgreSQL's protocol
             return ""
         return "\n".join(await self._query(self._for_ood(login), sql.FINGERPRINT))
+
+    async def count_connections(self, login: Login) -> tuple[int, int]:
+        query = sql.CONNECTION_ROOM.format(role=sql.literal(login.user))
+        used, free = await self._query(self._for_ood(login), query)
+        return int(used), int(free)
 
     async def size(self, login: Login) -> int:
         (size,) = await self._query(self._for_ood(login), sql.SIZE)

@@ -17,6 +17,8 @@ class Ending(Enum):
     """It didn't open its port within ``listenTimeout``."""
     NOT_READY = auto()
     """It didn't send the message that ``waitReady`` waits for."""
+    KILL_TIMEOUT = auto()
+    """It was told to stop, and didn't exit within ``killTimeout``."""
     TERMINATED = auto()
     """ood ended it for another reason, such as a failed health check."""
 

@@ -5,7 +5,7 @@ Workers run other people's code, so everything is checked here before it is used
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Annotated
 
 import msgspec
@@ -181,7 +181,7 @@ class DrainComplete(msgspec.Struct, frozen=True):
 
 
 class ActivityReport(msgspec.Struct, frozen=True):
-    """A worker's reply to :data:`WORK`: its idle time, and background work that keeps it awake.
+    """A worker's reply to ``work``: its idle time, and background work that keeps it awake.
 
     :ivar idle: milliseconds since the process had a visitor.
     :ivar keeps: descriptions of its background work.
@@ -266,7 +266,7 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar schemes: requests with these schemes are for ood, except on the app's own port.
     :ivar paths: requests whose target has one of these prefixes are for ood, too.
     :ivar proxies: networks of proxies whose requests are all for ood.
-    :ivar idle: whether the process has to distinguish visits from health checks, for :data:`WORK`.
+    :ivar idle: whether the process has to distinguish visits from health checks, for ``work``.
     :ivar checks: pattern for the User-Agent of health checks.
     :ivar health: path of health checks.
     :ivar diagnostics: the app's setting.
@@ -290,6 +290,11 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     health: str = ""
     diagnostics: bool = False
     unlimited: bool = False
+
+
+def encode_work(database_ports: Sequence[int]) -> bytes:
+    """Encode the request for an :class:`ActivityReport`, which ignores these ports' connections."""
+    return msgspec.json.encode({"ood": "work", "databases": database_ports}) + b"\n"
 
 
 def encode_hosts(hosts: RoutingConfig) -> bytes:
@@ -316,8 +321,6 @@ COUNT = b'{"ood":"count"}\n'
 """Report the number of received connections, because the ood that counted them was killed."""
 WATCH = {True: b'{"ood":"watch","on":true}\n', False: b'{"ood":"watch","on":false}\n'}
 """Start or stop recording each request before the app sees it."""
-WORK = b'{"ood":"work"}\n'
-"""Report the time since the last visitor, and any background work."""
 LEAVE = b'{"ood":"leave"}\n'
 """The stop signal comes next: send final messages."""
 

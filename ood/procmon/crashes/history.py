@@ -9,10 +9,11 @@ from msgspec import structs
 
 from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordList
-from ood.model.death import OOM_KILL, DeathList, DeathReport
+from ood.model.death import KILL_TIMEOUT, OOM_KILL, DeathList, DeathReport
 from ood.procmon.core.advice import REPEAT, RESTART
 from ood.procmon.core.causes import CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import describe_common_request
+from ood.procmon.core.ending import Ending
 from ood.procmon.crashes.record import WorkerDeath, signal_name
 from ood.system.process import NOT_STARTED
 from ood.system.sandbox.messages import DENIAL_MARKERS
@@ -28,6 +29,10 @@ def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause
     """
     if death.out_of_memory is not None:
         return CrashCause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.advice)
+    if death.ending is Ending.KILL_TIMEOUT:
+        command = f"ood config -a {quote(app)} -s killTimeout TIME"
+        advice = f"allow more time than its longest job takes: {command}"
+        return CrashCause(KILL_TIMEOUT, "its current job may be unfinished", advice)
     evidence = death.evidence
     facts = ExitFacts(
         app=app,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -112,10 +112,10 @@ class JoinedEndpoint(HandoffEndpoint):
         """Turn the recording of requests before the app sees them on or off."""
         self._send(join.WATCH[on])
 
-    def ask_work(self) -> None:
+    def ask_work(self, database_ports: Sequence[int]) -> None:
         """Ask for the time since the last visitor, and for any background work."""
         self.work = None
-        self._send(join.WORK)
+        self._send(join.encode_work(database_ports))
 
     def request_channel(self, number: int, callback: ChannelCallback) -> None:
         """Ask the process for another socket, on which a proxy process can hand off connections.

@@ -37,6 +37,8 @@ WATCHED_SECONDS = 5.0
 STOP_SLACK_SECONDS = 10.0
 """Time allowed beyond killTimeout for SIGKILL and reaping."""
 CUT_OFF = "was stopped because this server lost the cluster's quorum"
+INTERRUPTED = "was interrupted because the ood service stopped or restarted"
+UNSEEN_END = "was running when ood or the server went down, and may not have finished"
 
 
 @implementer(IApp)
@@ -95,6 +97,8 @@ class JobApp(BaseApp, WorkerOwner):
     def end(self) -> None:
         """Stop the job, because it is no longer configured or ood is stopping."""
         self._timetable.stop()
+        if self.context.is_stopping:
+            self._interrupt(INTERRUPTED)
         settings = msgspec.structs.replace(self.settings, running=False)
         self._apply(settings, self.hosts)
         self._stop()
@@ -114,6 +118,8 @@ class JobApp(BaseApp, WorkerOwner):
             if self._run is not None and permits is not None:
                 self._lock = permits.resume_run(self.key)
                 self._tie_to_lock()
+        if self._run is None and self._record.record.started is not None:
+            self._failed(self._interruption(UNSEEN_END, 0))
         self._launcher.end_inherited(self.context.inherited_workers.take_rest(self.key))
         self._timetable.converge(settings)
         if not settings.running:
@@ -126,7 +132,7 @@ class JobApp(BaseApp, WorkerOwner):
         if run is not None:
             seconds = self.context.clock.seconds() - run.started
             text = f"the run was stopped after {describe_seconds(seconds)}, before it finished"
-            self._record_run("stopped", self._ago(seconds), seconds, text)
+            self._record_run("stopped", seconds, text)
             run.stop(drain=False)
         self.changed()
 
@@ -220,25 +226,20 @@ class JobApp(BaseApp, WorkerOwner):
 
     def _tie_to_lock(self) -> None:
         if self._lock is not None and self._run is not None:
-            self._lock.tie_process(self._run.pid, self._lock_lost)
+            self._lock.tie_process(self._run.pid, lambda: self._interrupt(CUT_OFF))
 
-    def _lock_lost(self) -> None:
+    def _interrupt(self, reason: str) -> None:
+        """Stop the current run, which counts as failed because nobody asked for that."""
         run, self._run = self._run, None
         if run is not None:
-            seconds = self.context.clock.seconds() - run.started
-            facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
-            self._failed(
-                WorkerDeath(
-                    self._wall(),
-                    0,
-                    None,
-                    CUT_OFF,
-                    seconds,
-                    evidence=facts,
-                    ending=Ending.TERMINATED,
-                )
-            )
+            self._failed(self._interruption(reason, self.context.clock.seconds() - run.started))
             run.stop(drain=False)
+
+    def _interruption(self, reason: str, seconds: float) -> WorkerDeath:
+        facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
+        return WorkerDeath(
+            self._wall(), 0, None, reason, seconds, evidence=facts, ending=Ending.TERMINATED
+        )
 
     def _release_lock(self) -> None:
         lock, self._lock = self._lock, None
@@ -249,6 +250,7 @@ class JobApp(BaseApp, WorkerOwner):
         self._queued = bool(self._launcher.workers) or self._is_held()
         if self._queued:
             return
+        self._record.change(started=self._wall())
         try:
             self._run = self._launcher.launch(0, self.settings, self)
         except OodError as error:
@@ -261,27 +263,24 @@ class JobApp(BaseApp, WorkerOwner):
         seconds = death.uptime_seconds
         if death.code is None and death.signal is None:
             text = f"the run {death.reason}: ood was killed and restarted in the meantime"
-            self._record_run("ended", self._ago(seconds), seconds, text)
+            self._record_run("ended", seconds, text)
         elif death.code == 0:
             text = f"the run succeeded after {describe_seconds(seconds)}"
-            self._record_run("succeeded", self._ago(seconds), seconds, text)
+            self._record_run("succeeded", seconds, text)
         else:
             self._failed(death)
 
     def _failed(self, death: WorkerDeath) -> None:
-        began = self._ago(death.uptime_seconds)
         self.record_death(death)
         self.failure = error = self.error_for(death, was_online=True)
-        self._record_run("failed", began, death.uptime_seconds, error.message, death.reason)
+        is_interrupted = death.ending is Ending.TERMINATED
+        text = f"the run {death.reason}" if is_interrupted else error.message
+        self._record_run("failed", death.uptime_seconds, text, death.reason)
 
-    def _ago(self, seconds: float) -> datetime:
-        return self._wall() - timedelta(seconds=seconds)
-
-    def _record_run(
-        self, outcome: str, began: datetime, seconds: float, text: str, reason: str = ""
-    ) -> None:
+    def _record_run(self, outcome: str, seconds: float, text: str, reason: str = "") -> None:
         """Record the result of a run, and end its log with ``text``."""
         self.log(text)
+        began = self._record.record.started or self._wall() - timedelta(seconds=seconds)
         run = JobRun(
             started=to_rfc3339(began),
             duration_ms=round(seconds * 1000),
@@ -290,7 +289,7 @@ class JobApp(BaseApp, WorkerOwner):
             log_until=to_rfc3339(self._wall() + timedelta(milliseconds=1)),
         )
         recent = (run, *self._record.record.recent)[:RECENT_RUNS_MAX]
-        self._record.change(last=run, recent=recent)
+        self._record.change(last=run, recent=recent, started=None)
 
     def changed(self) -> None:
         if not self._launcher.workers:

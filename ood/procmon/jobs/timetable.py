@@ -46,6 +46,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     :ivar since: the last check; runs that became due later have to be started.
     :ivar last: the last finished run, unless another machine has a later one.
     :ivar recent: the last finished runs on this machine, newest first.
+    :ivar started: the start of a run whose end hasn't been seen yet.
     :ivar owed: whether a run is due, but waits for the cluster.
     """
 
@@ -53,6 +54,7 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     since: datetime | None = None
     last: JobRun | None = None
     recent: tuple[JobRun, ...] = ()
+    started: datetime | None = None
     owed: bool = False
 
 

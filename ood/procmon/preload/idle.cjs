@@ -5,7 +5,7 @@
  * Background work is whatever would keep Node alive if the servers were closed.
  */
 
-/** Ports of databases and caches, whose drivers keep idle connections and reconnect on demand. */
+/** Usual ports of databases and caches, whose drivers keep idle connections and reconnect on demand. */
 const DATABASES = new Set([
   1433, 1521, 3306, 5432, 5433, 6379, 6380, 6432, 7687, 9042, 11211, 26257, 27017, 27018, 27019, 33060,
 ]);
@@ -71,12 +71,12 @@ class Idle {
     return false;
   }
 
-  /** Return the fields of the `work` message. */
-  report() {
+  /** Return the fields of the `work` message. `databases` has the ports of the app's own databases. */
+  report({ databases = [] } = {}) {
     this.sample();
     let keeps;
     try {
-      keeps = this.work();
+      keeps = this.work(new Set([...DATABASES, ...databases]));
     } catch {
       keeps = ['unknown work']; // an odd handle must not crash the app
     }
@@ -84,18 +84,18 @@ class Idle {
   }
 
   /** Describe the background work in words. */
-  work() {
+  work(databases) {
     const counts = new Map();
     const add = (text) => counts.set(text, (counts.get(text) || 0) + 1);
     for (const handle of process._getActiveHandles()) {
-      const text = this.describe(handle);
+      const text = this.describe(handle, databases);
       if (text !== '') add(text.slice(0, TEXT_LENGTH));
     }
     for (let left = countTimers() - countPoolTimers(); left > 0; left--) add('a timer');
     return [...counts].slice(0, TEXTS_MAX).map(([text, count]) => (count > 1 ? `${text} (${count})` : text));
   }
 
-  describe(handle) {
+  describe(handle, databases) {
     const { spawnfile, server, remotePort, remoteAddress } = handle;
     if (spawnfile !== undefined) return `the process ${String(spawnfile)}`;
     switch (handle.constructor.name) {
@@ -106,7 +106,7 @@ class Idle {
       case 'Socket':
       case 'TLSSocket':
         if (typeof handle.bind === 'function') return 'a UDP socket';
-        if (server || isStdio(handle) || remotePort === undefined || DATABASES.has(remotePort)) return '';
+        if (server || isStdio(handle) || remotePort === undefined || databases.has(remotePort)) return '';
         return `a connection to ${remoteAddress}:${remotePort}`;
       case 'FSWatcher':
       case 'StatWatcher':

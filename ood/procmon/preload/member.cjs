@@ -89,7 +89,7 @@ class Member {
         if (!this.drain.active) this.rebalance.start(message.share);
         break;
       case 'work':
-        if (this.requests.idle !== null) this.join.send({ ood: 'work', ...this.requests.idle.report() });
+        if (this.requests.idle !== null) this.join.send({ ood: 'work', ...this.requests.idle.report(message) });
         break;
       case 'ask':
         try {

@@ -1,6 +1,7 @@
 """A rolling restart: the first new worker is watched, then the others start together.
 
-A new worker answers before the old one drains, unless the two can't run side by side.
+A new worker answers before the old one drains, unless the two can't run side by side. If a
+database is short of connections, the new worker gets requests only once the old one has exited.
 """
 
 from __future__ import annotations
@@ -81,6 +82,7 @@ class RollingRestart:
         self._draining: dict[Worker, float] = {}
         self._stopped: WorkerError | None = None
         self._phase = ""
+        self._lacks_connections = False
         self.pending: list[ReplacementWorker] = []
 
     async def run(self) -> list[App]:
@@ -155,7 +157,8 @@ class RollingRestart:
         if len(targets) < 2 or not all(map(self._overlaps, targets.values())):
             return
         limits = self._headroom()
-        if limits.extra < 2:
+        await self._check_connections()
+        if limits.extra < 2 or self._lacks_connections:
             return
         self._report_progress(activity)
         failed: list[OodError] = []  # then no others start: the cause may be their number
@@ -315,6 +318,8 @@ class RollingRestart:
         data_files.refresh()
         if old is not None and not fresh.files.is_outdated and data_files.is_suspect(old.files):
             await self._watch_exit(slot, old, fresh)
+        elif old is not None and self._lacks_connections:
+            await self._free_connections(slot, old, fresh)
         if fresh.files.is_outdated or fresh.state != "online":
             fresh.stop(drain=False)
             await self._stop_first(slot, new.settings, probation)
@@ -324,8 +329,20 @@ class RollingRestart:
         if self._put(slot, fresh) and old is not None:
             old.stop(drain=True)
 
+    async def _free_connections(self, slot: Slot, old: Worker, fresh: Worker) -> None:
+        """Stop the old worker before requests make the new one fill its connection pool."""
+        if not any(other.is_online for other in self._slots.values() if other is not slot):
+            await self._watch_exit(slot, old, fresh)
+            return
+        try:
+            await self._empty(slot, drain=True)
+        except BaseException:
+            fresh.stop(drain=False)
+            slot.fill()
+            raise
+
     async def _watch_exit(self, slot: Slot, old: Worker, fresh: Worker) -> None:
-        """Stop the old worker while requests wait, to see whether it saves data."""
+        """Stop the old worker while requests wait, and see whether it saves data."""
         app = self._app
         app.handing_over = True
         try:
@@ -406,6 +423,8 @@ class RollingRestart:
                 if not quiet:
                     self._report_progress(VERIFYING)
                 await self._verifier.verify(new.worker)
+            if not quiet and new.is_online:  # as late as possible, because the load changes
+                await self._check_connections()
             self._raise_if_aborted()
             return new.take()
         except BaseException:
@@ -525,6 +544,15 @@ class RollingRestart:
     def _stop_seconds(self) -> float:
         """Return how long draining and stopping a worker may take."""
         return 2 * self._app.settings.kill_timeout / 1000 + DRAIN_RESERVE_SECONDS
+
+    async def _check_connections(self) -> None:
+        """Find out whether a database lacks room for the overlap, which then holds to the end."""
+        app = self._app
+        if self._lacks_connections or not any(slot.is_online for slot in self._slots.values()):
+            return
+        if shortage := await app.context.connection_shortage(app.name):
+            self._lacks_connections = True
+            app.log(f"{shortage}, so each old worker exits before its replacement gets requests")
 
     def _headroom(self) -> Headroom:
         context = self._app.context

@@ -9,6 +9,7 @@ import signal
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -19,6 +20,7 @@ from ood.common.cgroups import WorkerCgroup
 from ood.common.clock import wall_time
 from ood.detect.facts import Facts
 from ood.interfaces import Backend
+from ood.model.apps.types import WORKER
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import PendingHandoff
 from ood.procmon.baseapp import BaseApp, needs_new_workers
@@ -384,6 +386,8 @@ class Worker:
             hung, kill = self.evidence.hung, self.files.is_outdated
             self._reported |= kill
             await terminate_worker(self.app, self.root, self.tree, hung=hung, kill=kill)
+            if self.tree.timed_out and not self._has_died and not kill:
+                self._report_kill()
         finally:
             self._report_exit()
             self._on("gone")
@@ -409,6 +413,19 @@ class Worker:
 
     # -- exit
 
+    def _report_kill(self) -> None:
+        """Report that the program outlasted killTimeout; a shell above it exits much earlier."""
+        settings = self.app.settings
+        reason = (
+            f"did not exit within killTimeout ({settings.kill_timeout / 1000:g} s) "
+            f"after {settings.stop_signal} and was killed"
+        )
+        self._output.end()
+        self.log(f"worker {self.instance} (process {self.pid}) {reason}")
+        if settings.type == WORKER:  # a web worker has finished its requests by now
+            death = self._death(WorkerFailure(Ending.KILL_TIMEOUT, reason), Facts())
+            self.app.record_death(replace(death, code=None, signal=signal.SIGKILL))
+
     def _report_exit(self) -> None:
         """Report, once, an abnormal exit that happened while the worker was being stopped."""
         root = self.root
@@ -419,12 +436,7 @@ class Worker:
         sent = self.tree.sent
         name = f"worker {self.instance} (process {self.pid})"
         if root.signal == signal.SIGKILL and root.signal in sent:
-            settings = self.settings
-            self.log(
-                f"{name} did not exit within killTimeout ({settings.kill_timeout / 1000:g} s) "
-                f"after {settings.stop_signal} and was killed"
-            )
-            return
+            return  # see _report_kill
         reason = f"{describe_exit(root.code, root.signal)} while it was being stopped"
         death = self._death(WorkerFailure(Ending.EXITED, reason), Facts())
         if not is_clean_stop(

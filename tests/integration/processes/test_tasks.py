@@ -142,6 +142,39 @@ class TaskTests(SynchronousTestCase):
         added = self.service.run("worker", "add", APP, "typo", "--", "nodde")
         self.assertIn("exits when it starts", added.stderr)
 
+    def await_problem(self, text: str) -> None:
+        wait_until(lambda: any(text in one["cause"] for one in self.status()["problems"]), text)
+
+    def test_each_run_has_its_own_log(self) -> None:
+        for word in ("first", "second"):
+            self.ood("cron", "add", APP, NEVER, "--name", "say", "--", "echo", word)
+            self.ood("cron", "run", APP, "say")
+        runs = self.status()["tasks"][0]["job"]["recentRuns"]
+        for run, word in zip(runs, ("second", "first"), strict=True):
+            period = ("--since", run["started"], "--until", run["logUntil"])
+            output, result = self.ood("log", APP, *period, "--grep", "cron.say").splitlines()
+            self.assertIn(word, output)
+            self.assertIn("succeeded", result)
+
+    def test_worker_that_is_killed_below_its_shell_is_a_problem(self) -> None:
+        self.ood("config", "-a", APP, "-s", "killTimeout", "1s")
+        busy = """node -r ./wait.js -e 'process.on("SIGTERM", () => {})'; true"""
+        self.ood("worker", "add", APP, "busy", "--", busy)
+        self.await_log("[worker.busy] waiting")
+        self.ood("restart", APP)
+        self.await_log("did not exit within killTimeout (1 s) after SIGTERM and was killed")
+        self.await_problem("background worker busy did not exit within killTimeout")
+        print("SEEN", self.ood("why", APP))
+        self.assertIn("-s killTimeout", self.ood("why", APP))
+
+    def test_run_that_a_service_restart_interrupts_is_a_problem(self) -> None:
+        self.start_both()
+        self.service.stop()
+        self.service.start()
+        self.await_problem("cron job long failed: was interrupted")
+        print("SEEN", self.ood("why", APP))
+        self.assertIn("the ood service stopped or restarted", self.ood("why", APP))
+
     def test_updates_move_the_worker_and_keep_the_release_of_a_running_job(self) -> None:
         before, directory = self.start_both(), self.status()["cwd"]
         for version in range(RELEASES_KEPT + 1):

@@ -47,6 +47,13 @@ SPARE_CONNECTIONS = 100
 """Connections that remain for other apps and for ood when an app has all of its own."""
 USUAL_CONNECTIONS = 151
 """The default of ``max_connections``."""
+CONNECTION_ROOM = """\
+SELECT COUNT(*) FROM information_schema.processlist WHERE user = SUBSTRING_INDEX(USER(), '@', 1);
+SELECT @@max_user_connections;
+SELECT @@max_connections;
+SHOW GLOBAL STATUS LIKE 'Threads_connected';
+"""
+"""Prints the user's connections, its limit or 0, the server's limit, and all connections."""
 
 
 def identifier(name: str) -> str:

@@ -156,6 +156,16 @@ CONNECTIONS = """\
 SELECT count(*) FROM pg_stat_activity WHERE usename = {role} AND backend_type = 'client backend';
 SELECT coalesce(max(greatest(rolconnlimit, 0)), 0) FROM pg_roles WHERE rolname = {role};
 """
+CONNECTION_ROOM = """\
+SELECT unnest(ARRAY[own, least(
+    current_setting('max_connections')::int
+        - current_setting('superuser_reserved_connections')::int - total,
+    (SELECT nullif(rolconnlimit, -1) FROM pg_roles WHERE rolname = {role}) - own,
+    (SELECT nullif(datconnlimit, -1) FROM pg_database WHERE datname = current_database()) - own)])
+FROM (SELECT count(*) FILTER (WHERE usename = {role}) AS own, count(*) AS total
+    FROM pg_stat_activity WHERE datid IS NOT NULL AND pid <> pg_backend_pid()) AS sessions;
+"""
+"""Prints a role's connections, and how many more it could open. Needs no privileges."""
 
 COUNTS = """\
 SELECT format($$SET LOCAL lock_timeout = '{seconds}s';
