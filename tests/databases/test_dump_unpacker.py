@@ -19,8 +19,10 @@ from twisted.trial.unittest import TestCase
 
 from ood.common import atomic, userfiles
 from ood.databases.clients import ClientRunner
+from ood.databases.core.dump_formats import DumpFormatError
 from ood.databases.dumps import unpack_program
 from ood.databases.dumps.unpacker import DumpUnpacker
+from ood.databases.mongodb.archive import ArchiveReader
 from ood.errors import ConflictError, NotFoundError
 from ood.model.logins import Login
 
@@ -50,6 +52,30 @@ def tarred(files):
 def as_powershell(output, page="utf-8"):
     """Return the file that ``>`` writes for a program's output."""
     return output.decode(page).replace("\n", "\r\n").encode("utf-16")
+
+
+class MongodumpDirectoryTests(TestCase):
+    DOCUMENT = b"\5\0\0\0\0"
+
+    def namespaces(self, packed):
+        with open(self.mktemp(), "w+b") as target:
+            unpack_program.unpack(io.BytesIO(packed), target, "mongodb")
+            return [namespace for namespace, _ in ArchiveReader(target).documents()]
+
+    def test_collections_and_oplog_are_found_in_any_archive(self):
+        files = {"README": b"hi", "d/shop/a%2Fb.bson": self.DOCUMENT, "d/oplog.bson": self.DOCUMENT}
+        for packed in (zipped(files), gzip.compress(tarred(files))):
+            self.assertEqual(sorted(self.namespaces(packed)), [("", "oplog"), ("shop", "a/b")])
+
+    def test_incomplete_or_ambiguous_dump_is_refused(self):
+        for files, cause in (
+            ({"shop/a.metadata.json": b"{}"}, "a.bson is missing"),
+            ({"shop/a.metadata.json": b"{"}, "cut off"),
+            ({"shop/a.bson": self.DOCUMENT[:-1]}, "cut off"),
+            ({"1/shop/a.bson": b"", "2/shop/a.bson": b""}, "several dumps"),
+        ):
+            error = self.assertRaises(DumpFormatError, self.namespaces, tarred(files))
+            self.assertIn(cause, str(error))
 
 
 class UnpackingTests(TestCase):

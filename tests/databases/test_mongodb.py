@@ -19,10 +19,12 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
-from ood.databases.clients import DatabaseError
+from ood.cli.data.dump_directory import as_single_file
+from ood.databases.clients import ClientRunner, DatabaseError
 from ood.databases.core.dump_formats import DumpFormatError, check_dump_header
 from ood.databases.core.env_references import uses_database
 from ood.databases.dumps.output import DumpOutput
+from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.databases.logins import includes_database, new_login, parse_url, url_of
 from ood.databases.mongodb import engine, server
 from ood.databases.mongodb.archive import ArchiveReader, ArchiveWriter, CollectionDefinition
@@ -170,6 +172,25 @@ class ServerTests(TestCase):
         self.assertEqual(await self.engine.load(self.login, theirs), [])
         del counts["named_in_code.notes"]
         self.assertEqual(await self.engine.counts(self.login), counts)
+
+    async def test_directory_of_mongodump_is_loaded(self) -> None:
+        fill(self.connect(self.login))
+        self.shop()["a/b c+ä"].insert_one({})
+        ours, unpacker = (
+            await self.dump(self.login),
+            DumpUnpacker(ClientRunner(reactor), self.directory),
+        )
+        url = url_of("mongodb", replace(self.login, database=""))
+        for options in ((), ("--gzip",)):
+            theirs = self.new_directory()
+            for name in (self.login.database, "named_in_code"):
+                command = ["mongodump", "--quiet", url, f"--db={name}", f"--out={theirs}", *options]
+                subprocess.run(command, check=True)
+            self.shop().users.drop()
+            with as_single_file(str(theirs), str(self.directory)) as path:
+                async with unpacker.unpacked(path, self.login, self.engine.file) as dump:
+                    await self.engine.load(self.login, dump)
+            await self.engine.compare(self.login, ours)
 
     async def test_dump_has_one_moment_while_the_site_writes(self) -> None:
         shop, over = self.shop(), Event()

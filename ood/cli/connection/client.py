@@ -257,7 +257,8 @@ class ApiClient:
         return response
 
     async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
-        headers = {"Authorization": f"Bearer {self._token}"}
+        # Cloudflare challenges clients without a User-Agent. Plain "ood" marks health checks.
+        headers = {"Authorization": f"Bearer {self._token}", "User-Agent": "ood-cli"}
         if self._user:
             headers[USER_HEADER] = self._user
         if isinstance(body, bytes):

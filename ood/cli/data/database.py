@@ -21,6 +21,7 @@ from ood.cli.console.output import is_terminal
 from ood.cli.console.prompts import choose, is_interactive, require_confirmation
 from ood.cli.data.database_client import run_shell, write_dump
 from ood.cli.data.database_url import read_url
+from ood.cli.data.dump_directory import as_single_file
 from ood.cli.data.rollback import OVERWRITE, retry_with_overwrite, show_replacement_notes
 from ood.cli.deploying.deploy import run_deployment, show_release
 from ood.cli.deploying.first_deployment import show_readiness
@@ -382,7 +383,8 @@ def _line(words: list[str], *, overwrite: bool) -> str:
 def _on_disk(file: str, invocation: Invocation) -> Iterator[str]:
     """Provide a path that the service can open, since it can't read this process's pipes."""
     if file != STDIN and not is_stream(file):
-        yield os.path.abspath(file)
+        with as_single_file(os.path.abspath(file), SPOOL) as path:
+            yield path
         return
     with (
         nullcontext(sys.stdin.buffer) if file == STDIN else open(file, "rb") as source,

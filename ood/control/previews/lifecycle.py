@@ -38,8 +38,8 @@ from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.settings.snapshots import NEVER
 
 
-class PreviewTooLargeError(ConflictError):
-    """A preview takes, or would take, more disk space than it may."""
+class PreviewLimitError(ConflictError):
+    """A preview exceeds, or would exceed, its app's limit on their number or size."""
 
 
 @dataclass(kw_only=True)
@@ -87,7 +87,8 @@ class PreviewLifecycle:
                     await self._remove(name, event.branch, "its branch was deleted")
         except OodError as error:
             self.reports.log_failure(name, f"preview of {event.branch}", error)
-            await self.reports.post_status(name, event, forges.FAILURE)
+            state = forges.OVER_LIMIT if isinstance(error, PreviewLimitError) else forges.FAILURE
+            await self.reports.post_status(name, event, state)
 
     async def _unlocked(self, name: str, branch: str) -> str | None:
         """Return a branch's preview, once no command works on it."""
@@ -119,7 +120,7 @@ class PreviewLifecycle:
         if preview in self._document.apps:
             raise ConflictError(f"another app has the name {preview}", "rename the branch")
         if len(previews_of(self._document, name)) >= app.previews_max:
-            raise ConflictError(
+            raise PreviewLimitError(
                 f"{name} has reached its limit of previews ({app.previews_max})",
                 Remedy(
                     "delete a branch, or raise it",
@@ -170,7 +171,7 @@ class PreviewLifecycle:
             await self.deps.store.update(partial(_with_password, preview, hashed))
         try:
             await self._check_size(name, preview, KINDS)
-        except PreviewTooLargeError:
+        except PreviewLimitError:
             await self._remove(name, branch, "it is too large")
             raise
 
@@ -180,7 +181,7 @@ class PreviewLifecycle:
             uses = (await self.storage.measured(app)).uses
             size += sum(use.bytes for use in uses if use.kind in kinds)
         if size > (limit := self._document.app(name).preview_size):
-            raise PreviewTooLargeError(
+            raise PreviewLimitError(
                 f"it needs {size >> 20} MiB of disk space, but the limit is {limit >> 20} MiB",
                 f"to allow more: ood config -a {quote(name)} -s previewSize SIZE",
             )

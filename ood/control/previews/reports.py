@@ -61,13 +61,14 @@ class PreviewReporter:
     async def post_status(self, name: str, event: BranchEvent, state: str, link: str = "") -> None:
         """Post a commit's status if the app has a token; a failure is only logged."""
         app = self.store.document.apps.get(name)
-        if app is None or not app.forge_token or event.deleted:
+        status = status_body(event.forge, name, event.branch, state, link)
+        if app is None or not app.forge_token or event.deleted or not status:
             return
         url = status_url(app, event.forge, event.commit)
         if not url:
             self.remark(name, "commit statuses need a source on GitHub, GitLab, Gitea or Forgejo")
             return
-        body = msgspec.json.encode(status_body(event.forge, name, event.branch, state, link))
+        body = msgspec.json.encode(status)
         for pause in (*RETRY_SECONDS, None):
             try:
                 await self.sender.call(url, body, {"Authorization": f"Bearer {app.forge_token}"})

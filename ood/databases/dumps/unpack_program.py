@@ -8,18 +8,19 @@ from __future__ import annotations
 
 import codecs
 import errno
+import gzip
 import os
 import sys
 from collections.abc import Iterable, Iterator
 from functools import partial
 from itertools import chain
 from pathlib import PurePosixPath
-from typing import IO
+from typing import IO, cast
 
 from ood.common.atomic import FULL_ERRORS, unreserved_bytes
 from ood.databases.core.dump_formats import (
-    AS_MONGODB_ARCHIVE,
     POSTGRES_CONTENTS,
+    TITLES,
     DumpFormatError,
     GarbledTextCheck,
     check_declared_encoding,
@@ -27,6 +28,7 @@ from ood.databases.core.dump_formats import (
 )
 from ood.deploy.archives import formats
 from ood.deploy.archives.entry import ArchiveEntry, ArchiveError
+from ood.model.data.mongodump import is_collection_file
 from ood.system.programs.protocol import HelperProgramError
 from ood.text.encoding import encoding_of
 
@@ -63,12 +65,12 @@ def unpack(file: IO[bytes], target: IO[bytes], engine: str) -> None:
     A dump that needs none of this is only checked, and nothing is written.
     """
     if formats.is_zip(file):
-        _unpack_only_file(formats.read_entries(file), target, engine)
+        _unpack_archive(file, formats.read_entries(file), target, engine)
         return
     content, head = formats.open_uncompressed(file)
     if _is_foreign_tar(head):
         entries = formats.tar_entries(content, compressed=content is not file)
-        _unpack_only_file(entries, target, engine)
+        _unpack_archive(file, entries, target, engine)
     elif content is file and not _encoding(head):
         _check(file.read(PIECE_BYTES), engine)
     else:
@@ -80,24 +82,57 @@ def _is_foreign_tar(head: bytes) -> bool:
     return formats.is_tar(head) and not head.startswith(POSTGRES_CONTENTS.encode() + b"\0")
 
 
+def _unpack_archive(
+    file: IO[bytes], entries: Iterable[ArchiveEntry], target: IO[bytes], engine: str
+) -> None:
+    if engine != "mongodb":
+        _unpack_only_file(entries, target, engine)
+    elif [path for path, _ in _collection_files(entries)]:  # to the end, so that its reader exits
+        from ood.databases.mongodb.directory import write_archive  # noqa: PLC0415 - imports pymongo
+
+        write_archive(lambda: _collection_files(_reread(file)), target, partial(_reserve, target))
+    else:
+        _unpack_only_file(_reread(file), target, engine)
+
+
+def _reread(file: IO[bytes]) -> Iterator[ArchiveEntry]:
+    file.seek(0, os.SEEK_END)  # drops the buffer: another program may have moved the offset
+    file.seek(0)
+    return formats.read_entries(file)
+
+
+def _files(entries: Iterable[ArchiveEntry]) -> Iterator[tuple[PurePosixPath, IO[bytes]]]:
+    for entry in entries:
+        path = PurePosixPath(entry.name)
+        if not (entry.content is None or path.name.startswith("._") or _CLUTTER & {*path.parts}):
+            yield path, entry.content
+
+
+def _collection_files(entries: Iterable[ArchiveEntry]) -> Iterator[tuple[PurePosixPath, IO[bytes]]]:
+    for path, content in _files(entries):
+        if not is_collection_file(path.name):
+            continue
+        if path.suffix == ".gz":  # by name, because a document's size can look like gzip's magic
+            yield path.with_suffix(""), cast("IO[bytes]", gzip.GzipFile(fileobj=content, mode="rb"))
+        else:
+            yield path, content
+
+
 def _unpack_only_file(entries: Iterable[ArchiveEntry], target: IO[bytes], engine: str) -> None:
     names: list[str] = []
     refusal: DumpFormatError | None = DumpFormatError("the archive contains no files")
-    for entry in entries:
-        path = PurePosixPath(entry.name)
-        if entry.content is None or path.name.startswith("._") or _CLUTTER & {*path.parts}:
-            continue
+    for path, content in _files(entries):
         names.append(path.name)
         if path.name == POSTGRES_CONTENTS or path.name.endswith(".dat.gz"):
             hint = "unpack it, run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
             raise DumpFormatError("it is a dump in PostgreSQL's directory format", hint)
-        if path.name.removesuffix(".gz").endswith((".bson", ".metadata.json")):
-            raise DumpFormatError("it is a mongodump directory, not an archive", AS_MONGODB_ARCHIVE)
+        if is_collection_file(path.name):
+            raise DumpFormatError(f"it is from MongoDB, but this database is in {TITLES[engine]}")
         if len(names) > 1:
             problem = f"the archive has several files, such as {' and '.join(names)}"
             raise DumpFormatError(problem, "unpack it, and load the dump")
         try:
-            _write(formats.open_uncompressed(entry.content, on_disk=False)[0], target, engine)
+            _write(formats.open_uncompressed(content, on_disk=False)[0], target, engine)
             refusal = None
         except DumpFormatError as error:  # a second file would be the better explanation
             refusal = error
@@ -110,10 +145,14 @@ def _write(content: IO[bytes], target: IO[bytes], engine: str) -> None:
     first = next(pieces, b"")
     _check(first, engine)
     for piece in chain([first], pieces):
-        if unreserved_bytes(os.fstatvfs(target.fileno())) < len(piece):
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        _reserve(target, len(piece))
         target.write(piece)
     target.flush()
+
+
+def _reserve(target: IO[bytes], size: int) -> None:
+    if unreserved_bytes(os.fstatvfs(target.fileno())) < size:
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
 
 def _check(head: bytes, engine: str) -> None:

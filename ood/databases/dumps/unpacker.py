@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.databases.clients import ClientRunner, DatabaseError, account_of, client_user
-from ood.databases.core.dump_formats import AS_MONGODB_ARCHIVE, TITLES
+from ood.databases.core.dump_formats import TITLES
 from ood.errors import ConflictError, NotFoundError
 from ood.model.logins import Login
 from ood.system.programs.calling import ProgramCrashError
@@ -65,5 +65,5 @@ def _open(path: str, engine: str) -> int:
         if userfiles.is_file(f"{path}/toc.dat"):
             hint = "run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
         elif engine == "mongodb" and userfiles.is_directory(path):
-            hint = f"ood loads archives; {AS_MONGODB_ARCHIVE}"
+            hint = "load the directory that mongodump wrote, or a tar archive of it"
         raise NotFoundError(f"can't read {path}: {error.strerror}", hint) from None

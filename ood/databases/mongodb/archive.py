@@ -117,7 +117,7 @@ class ArchiveReader:
         try:
             header, *described = map(bson.decode, self._run())
             self.main = str(header.get(MAIN, ""))
-            self.collections = [_collection(fields) for fields in described]
+            self.collections = [parse_definition(fields) for fields in described]
         except (BSONError, ValueError, LookupError, TypeError, AttributeError):
             raise _damaged("its list of collections can't be read") from None
         self._start = file.tell()
@@ -128,7 +128,7 @@ class ArchiveReader:
         known = {collection.storage for collection in self.collections}
         checksums = dict.fromkeys(known, 0)
         while size := self._file.read(len(TERMINATOR)):
-            namespace, expected = _mark(self._document(size))
+            namespace, expected = _mark(_document(self._file, size))
             if namespace not in checksums:
                 raise _damaged(f"it has unexpected documents for {'.'.join(namespace)}")
             for document in self._run():
@@ -142,17 +142,24 @@ class ArchiveReader:
 
     def _run(self) -> Iterator[bytes]:
         while (size := self._file.read(len(TERMINATOR))) != TERMINATOR:
-            yield self._document(size)
+            yield _document(self._file, size)
 
-    def _document(self, size: bytes) -> bytes:
-        length = int.from_bytes(size, "little")
-        if len(size) == len(TERMINATOR):
-            if not DOCUMENT_BYTES_MIN <= length <= DOCUMENT_BYTES_MAX:
-                raise _damaged("a document has an impossible size")
-            document = size + self._file.read(length - len(size))
-            if len(document) == length:
-                return document
-        raise _damaged("it is cut off")
+
+def read_documents(file: IO[bytes]) -> Iterator[bytes]:
+    """Yield the documents of a ``.bson`` file."""
+    while size := file.read(len(TERMINATOR)):
+        yield _document(file, size)
+
+
+def _document(file: IO[bytes], size: bytes) -> bytes:
+    length = int.from_bytes(size, "little")
+    if len(size) == len(TERMINATOR):
+        if not DOCUMENT_BYTES_MIN <= length <= DOCUMENT_BYTES_MAX:
+            raise _damaged("a document has an impossible size")
+        document = size + file.read(length - len(size))
+        if len(document) == length:
+            return document
+    raise _damaged("it is cut off")
 
 
 def _mark(document: bytes) -> tuple[Namespace, int | None]:
@@ -164,7 +171,8 @@ def _mark(document: bytes) -> tuple[Namespace, int | None]:
         raise _damaged("a block of documents has no collection name") from None
 
 
-def _collection(fields: Mapping[str, Any]) -> CollectionDefinition:
+def parse_definition(fields: Mapping[str, Any]) -> CollectionDefinition:
+    """Parse an entry in an archive's list of collections."""
     described = json.loads(fields["metadata"] or "{}", object_hook=_value)  # noqa: TID251 - extended JSON
     options, indexes = described.get("options") or {}, described.get("indexes") or []
     return CollectionDefinition(

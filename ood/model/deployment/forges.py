@@ -8,12 +8,16 @@ from urllib.parse import quote
 from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB
 from ood.model.document import App
 
-PENDING, SUCCESS, FAILURE = "pending", "success", "failure"
-_GITLAB_STATES = {PENDING: "running", SUCCESS: "success", FAILURE: "failed"}
+PENDING, SUCCESS, FAILURE, OVER_LIMIT = "pending", "success", "failure", "error"
+_GITLAB_STATES = {SUCCESS: "success", FAILURE: "failed"}
+"""GitLab gets only a deployment's result. There a status is a job of the branch's pipeline, so one
+that is left running, or fails through no fault of the commit, would block merging.
+"""
 _DESCRIPTIONS = {
     PENDING: "The preview is being deployed",
     SUCCESS: "The preview is ready",
     FAILURE: "The preview failed; see the app's log in ood",
+    OVER_LIMIT: "The preview would exceed a limit; see the app's log in ood",
 }
 """Descriptions of commit statuses. They never quote an error, because a repository may be public.
 """
@@ -58,7 +62,9 @@ def status_url(app: App, forge: str, commit: str) -> str:
 
 
 def status_body(forge: str, name: str, branch: str, state: str, link: str) -> dict[str, str]:
-    """Return the JSON body of a commit status that reports a preview's state."""
+    """Return the JSON body of the commit status for a preview's state; empty if none is posted."""
+    if forge == GITLAB and state not in _GITLAB_STATES:
+        return {}
     body = {"state": state, "context": f"ood/{name}", "description": _DESCRIPTIONS[state]}
     if link:
         body["target_url"] = link

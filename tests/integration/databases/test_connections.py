@@ -80,7 +80,6 @@ class ConnectionTests(SynchronousTestCase):
         for finished in visits:
             finished.result()
         log = self.service.ood("log", APP)
-        print("SEEN", Counter(responses), log)
         self.assertEqual(Counter(responses), {(200, b""): len(responses)}, log)
 
     @needs_postgres
@@ -94,5 +93,4 @@ class ConnectionTests(SynchronousTestCase):
     @skipIf(NO_REDIS, NO_REDIS)
     def test_app_sleeps_whichever_port_its_redis_has(self) -> None:
         self.start(CACHING, "--database", "redis", "--instances", "0-1", "-s", "idleTimeout", "1s")
-        print("SEEN", self.service.ood("database", APP))
         wait_until(lambda: self.service.json("status", APP)["state"] == "asleep", "its sleep")

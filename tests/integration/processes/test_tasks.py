@@ -164,7 +164,6 @@ class TaskTests(SynchronousTestCase):
         self.ood("restart", APP)
         self.await_log("did not exit within killTimeout (1 s) after SIGTERM and was killed")
         self.await_problem("background worker busy did not exit within killTimeout")
-        print("SEEN", self.ood("why", APP))
         self.assertIn("-s killTimeout", self.ood("why", APP))
 
     def test_run_that_a_service_restart_interrupts_is_a_problem(self) -> None:
@@ -172,7 +171,6 @@ class TaskTests(SynchronousTestCase):
         self.service.stop()
         self.service.start()
         self.await_problem("cron job long failed: was interrupted")
-        print("SEEN", self.ood("why", APP))
         self.assertIn("the ood service stopped or restarted", self.ood("why", APP))
 
     def test_updates_move_the_worker_and_keep_the_release_of_a_running_job(self) -> None:
