@@ -33,6 +33,7 @@ from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
+from ood.procmon.script_ports import ScriptPorts
 from ood.procmon.upgrade import program_key
 from ood.procmon.worker_count import WorkerCount
 
@@ -117,6 +118,7 @@ class BaseApp(ABC):
         self.handing_over = False
         self._when_gone = when_gone
         self._unsupported: App | None = None
+        self.script_ports = ScriptPorts(needs_new_workers)
         self._converged = False
 
     def _file(self, directory: str) -> Path:

@@ -8,7 +8,6 @@ from collections.abc import Container
 from contextlib import suppress
 from typing import NamedTuple
 
-from ood.common.userfiles import UserIdentity, acting_as
 from ood.net.connect import LOOPBACK, LOOPBACK_6
 from ood.net.socketowners import listening_inode
 from ood.system import processes
@@ -30,22 +29,25 @@ def find_listener(port: int, programs: Container[str]) -> ListeningProcess | Non
 
     Return None if there is none, or if ood may not inspect it.
     """
-    sockets = set()
-    for family, address in ((socket.AF_INET, LOOPBACK), (socket.AF_INET6, LOOPBACK_6)):
-        with suppress(OSError):
-            sockets.add(f"socket:[{listening_inode(family, address, port)}]")
     servers = {
         pid: process for pid, process in processes.read_table().items() if process.name in programs
     }
     for pid, process in servers.items():
-        if process.parent in servers:
-            continue
-        with suppress(OSError, ValueError):
-            uid, gid = (int(processes.status_field(pid, field)) for field in ("Uid", "Gid"))
-            with acting_as(UserIdentity(uid, gid, ())):
-                if any(_target(pid, name) in sockets for name in os.listdir(f"/proc/{pid}/fd")):
-                    return ListeningProcess(process, os.readlink(f"/proc/{pid}/cwd"))
+        if process.parent not in servers and listens_on(pid, port):
+            with suppress(OSError, ValueError), processes.acting_as_owner(pid):
+                return ListeningProcess(process, os.readlink(f"/proc/{pid}/cwd"))
     return None
+
+
+def listens_on(pid: int, port: int) -> bool:
+    """Whether a process has the socket that gets the loopback connections to ``port``."""
+    sockets = set()
+    for family, address in ((socket.AF_INET, LOOPBACK), (socket.AF_INET6, LOOPBACK_6)):
+        with suppress(OSError):
+            sockets.add(f"socket:[{listening_inode(family, address, port)}]")
+    with suppress(OSError, ValueError), processes.acting_as_owner(pid):
+        return any(_target(pid, name) in sockets for name in os.listdir(f"/proc/{pid}/fd"))
+    return False
 
 
 def _target(pid: int, descriptor: str) -> str:

@@ -6,7 +6,7 @@ import os
 import re
 import signal
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
 import msgspec
@@ -84,11 +84,21 @@ def connected_ports(processes: Iterable[Process]) -> set[int]:
 def _ports(processes: Iterable[Process], status: str) -> set[int]:
     pids = {process.pid for process in processes}
     try:
-        found = psutil.net_connections("tcp")
-    except (psutil.Error, OSError):
+        with acting_as_owner(min(pids)):
+            found = psutil.net_connections("tcp")
+    except (psutil.Error, OSError, ValueError):
         return set()
     own = (one.raddr or one.laddr for one in found if one.status == status and one.pid in pids)
     return {address.port for address in own if address}
+
+
+def acting_as_owner(pid: int) -> AbstractContextManager[None]:
+    """Access files as a process's user: without CAP_SYS_PTRACE, root can't see its descriptors.
+
+    :raises ValueError: the process is gone.
+    """
+    uid, gid = (int(status_field(pid, field)) for field in ("Uid", "Gid"))
+    return userfiles.acting_as(userfiles.UserIdentity(uid, gid, ()))
 
 
 def catches_signal(pid: int, signum: signal.Signals) -> bool:

@@ -58,7 +58,7 @@ class ReplacementWorker(WorkerOwner):
         self._failure = self._app.error_for(death, was_online=worker.was_online)
         self._app.log(self._failure.message)
 
-    def retry_without_preload(self) -> None:
+    def retry_in_other_mode(self) -> None:
         self.worker = None
         try:
             self.start()

@@ -47,7 +47,8 @@ first.
 
 def start_timeout_seconds(app: App) -> float:
     """Return how long to wait for a new worker to listen and pass its health check."""
-    return (app.listen_timeout + app.health_timeout) / 1000 + START_SLACK_SECONDS
+    attempts = 2 if app.interpreter == "npm" else 1  # see ScriptPorts
+    return attempts * (app.listen_timeout + app.health_timeout) / 1000 + START_SLACK_SECONDS
 
 
 class RollingRestart:

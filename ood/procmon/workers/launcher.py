@@ -229,10 +229,11 @@ class Launcher:
         return self._join_listener(settings).join_path.parent
 
     def _record(self, instance: int, settings: App, *, held: bool = False) -> SavedWorker:
+        mode = connection_mode(settings, self.app.preload_unsupported(settings))
         return SavedWorker(
             name=self.app.name,
             app=settings,
-            mode=connection_mode(settings, self.app.preload_unsupported(settings)),
+            mode="port" if self.app.script_ports.needs_own_port(settings) else mode,
             instance=instance,
             number=self._number_for(instance),
             serial=self.serial,
@@ -365,7 +366,8 @@ class Launcher:
         npm_variables = _npm_variables(resolved.cwd)
         env |= npm_variables | app_env
         env.update(OOD_APP=record.name, OOD_RUN=str(context.run), OOD_TOKEN=record.token)
-        package_programs = os.path.join(resolved.cwd, OWN_PROGRAMS) if npm_variables else ""
+        has_programs = npm_variables or settings.release
+        package_programs = os.path.join(resolved.cwd, OWN_PROGRAMS) if has_programs else ""
         for directory in (package_programs, resolved.program_directory):
             env["PATH"] = environment.prepend_path(env["PATH"], directory)
         if settings.wait_ready:
@@ -373,7 +375,8 @@ class Launcher:
         options = env.get("NODE_OPTIONS", "")
         if settings.node_args and settings.interpreter != "node":
             env["NODE_OPTIONS"] = options = environment.with_arguments(options, settings.node_args)
-        if port is not None and "HOST" not in app_env and not _takes_preload(settings):
+        is_node = _takes_preload(settings) and not self.app.script_ports.needs_own_port(settings)
+        if port is not None and "HOST" not in app_env and not is_node:
             env["HOST"] = LOOPBACK  # only here: some apps take it for their public name
         for preload in _preloads(record, resolved.cwd):
             required = ("--require", str(Path(context.preload_path).with_name(preload)))

@@ -94,7 +94,7 @@ class SpareWorker(WorkerOwner):
 
     # -- the worker's events
 
-    def retry_without_preload(self) -> None:
+    def retry_in_other_mode(self) -> None:
         """Start another spare at the next call to :meth:`keep`."""
         self.worker = None
 
@@ -262,8 +262,7 @@ class Slot(WorkerOwner):
     def online(self, worker: Worker) -> None:
         self.reason, self.proven = "", worker.settings
 
-    def retry_without_preload(self) -> None:
-        """Start another worker, without the preload module."""
+    def retry_in_other_mode(self) -> None:
         self.worker = None
         self.fill()
 

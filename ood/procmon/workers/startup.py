@@ -15,11 +15,14 @@ from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.ending import Ending, WorkerFailure
 from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.workers.endpoints import WorkerEndpoints
+from ood.system.listeners import listens_on
 from ood.system.processes import listening_ports
 from ood.system.processtree import ProcessTree
 
 PORT_POLL_SECONDS = 0.05
 """Interval between checks whether a port accepts connections; each takes microseconds."""
+BIND_POLL_SECONDS = 1.0
+"""Interval between checks whether an npm script has bound PORT; each reads the process table."""
 MAIN_SERVER_SECONDS = 5.0
 """Time allowed for the visitors' server to open after other servers, such as one for mail."""
 MIN_UPTIME_SECONDS_MAX = 10.0
@@ -88,6 +91,8 @@ class ReadinessCheck:
             return self._ready and self._listens
 
         deadline = clock.seconds() + settings.listen_timeout / 1000
+        if self._mode == "guard" and await self._binds_port(deadline):
+            return self._timeout_failure()
         if await until(is_up, deadline) and not settings.wait_ready:
             # A server for visitors may still open; the app may also have none.
             await until(
@@ -99,6 +104,17 @@ class ReadinessCheck:
         if settings.health_path is None:
             return None
         return await self._check_health(settings.health_path, settings.health_timeout / 1000)
+
+    async def _binds_port(self, deadline: float) -> bool:
+        """Whether an npm script's program binds the port that all workers have in PORT."""
+        settings, clock = self._settings, self._clock
+        while self._app.script_ports.may_bind(settings) and clock.seconds() < deadline:
+            next_check = min(clock.seconds() + BIND_POLL_SECONDS, deadline)
+            if await self._changes.until(lambda: self._listens, next_check):
+                break
+            if any(listens_on(process.pid, settings.env_port) for process in self._tree.alive()):
+                return True
+        return False
 
     @property
     def _listens(self) -> bool:
@@ -112,7 +128,7 @@ class ReadinessCheck:
         ports = tuple(listening_ports(self._tree.alive()))
         reason = f"did not listen on a port {within}"
         if ports:
-            reason += f"; it listens on {', '.join(map(str, ports))}"
+            reason += f"; it listens on {', '.join(map(str, ports))}, not on the port in PORT"
         return WorkerFailure(Ending.NOT_LISTENING, reason, ports)
 
     async def _check_health(self, path: str, seconds: float) -> WorkerFailure | None:

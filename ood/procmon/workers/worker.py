@@ -61,8 +61,8 @@ class WorkerOwner(ABC):
     def failed(self, worker: Worker, death: WorkerDeath) -> None:
         """Handle a dead or unusable worker, which is being stopped and no longer has an owner."""
 
-    def retry_without_preload(self) -> None:  # noqa: B027 - jobs have no preload module
-        """Start another worker without the preload module; the failed one loses its owner."""
+    def retry_in_other_mode(self) -> None:  # noqa: B027 - jobs have no preload module
+        """Start another worker, which connections reach differently; this one loses its owner."""
 
 
 class Worker:
@@ -119,6 +119,7 @@ class Worker:
         app.data_files.add(self.files)
         self._startup = ReadinessCheck(app, self.settings, self.mode, self.endpoints, self.tree)
         self._record = record
+        self._tries_own_port = app.script_ports.needs_own_port(self.settings)
         self._gone = gone
         self._flush_timer: IDelayedCall | None = None
         self._persisted: SavedWorker | None = None
@@ -161,10 +162,16 @@ class Worker:
     async def _await_start(self, port: PortEndpoint | None) -> None:
         fault = await self._startup.watch(port)
         if fault:
-            self._on("failed", fault)
+            self._fail(fault)
+        elif self._has_needless_port():
+            self._relaunch()
         else:
             self.answered = self.app.context.clock.seconds()
             self._on("started")
+
+    def _has_needless_port(self) -> bool:
+        """Whether an npm script was given a port of its own, but its server is Node after all."""
+        return self._tries_own_port and not self.app.script_ports.may_bind(self.settings)
 
     def _run(self, activity: str, work: Coroutine[Any, Any, None]) -> None:
         self.app.context.background.run(
@@ -237,6 +244,8 @@ class Worker:
     # -- the endpoints' events
 
     def endpoint_changed(self) -> None:
+        if self.state == "launching" and any(process.serves for process in self.joined()):
+            self.app.script_ports.node_listens(self.settings)
         self._startup.recheck()
         self._update_accepting()
         self._persist()
@@ -286,13 +295,28 @@ class Worker:
 
     def preload_failed(self, why: str) -> None:
         """Retry the start without the preload module, which doesn't work in this Node."""
-        owner = self.owner
-        if self.state != "launching" or self.mode != "guard" or owner is None:
-            return
-        if self.app.preload_failed(self.settings, why):
-            self._reported = self.root.exited
+        if self._can_change_mode() and self.app.preload_failed(self.settings, why):
+            self._relaunch()
+
+    def _can_change_mode(self) -> bool:
+        return self.state == "launching" and self.mode == "guard" and self.owner is not None
+
+    def _fail(self, failure: WorkerFailure) -> None:
+        """Report a failure, unless an npm script's program may only have lacked a free port."""
+        ports = self.app.script_ports
+        if self._can_change_mode() and ports.may_bind(self.settings):
+            self.log("the start script opened no Node.js server; retrying with a free port in PORT")
+            ports.use_own_ports()
+            self._relaunch()
+        else:
+            self._on("failed", failure)
+
+    def _relaunch(self) -> None:
+        """Have the owner replace this worker, without counting that as a crash."""
+        if (owner := self.owner) is not None:
+            self._reported = True
             self.stop(drain=False)
-            owner.retry_without_preload()
+            owner.retry_in_other_mode()
             self.app.changed()
 
     def misbehaved(self, why: str) -> None:
@@ -331,7 +355,7 @@ class Worker:
         if node and node_ipc.needs_cluster_worker(self._output.tail.err):
             self.preload_failed("the app reads cluster.worker")
         reason = describe_exit(self.root.code, self.root.signal)
-        self._on("failed", WorkerFailure(Ending.EXITED, reason))
+        self._fail(WorkerFailure(Ending.EXITED, reason))
 
     # -- life cycle
 
