@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 
 DECLARED = "declared"
@@ -128,6 +130,15 @@ def fill_pending_entries(plan: Plan, earlier: Plan) -> Plan:
     return msgspec.structs.replace(plan, entries=tuple(entries))
 
 
+def _is_same(old: PlanEntry, new: PlanEntry) -> bool:
+    """Whether two entries agree; only a build resolves ``node dist/main`` to its file."""
+    short, long = sorted((old.value, new.value), key=len)
+    if short == long or new.kind != START or not short.startswith("node "):
+        return short == long
+    words = (re.escape(word.rstrip("/")) + r"(?:(?:/\S+)?\.[cm]?js)?" for word in short.split())
+    return re.fullmatch(" ".join(words), long) is not None
+
+
 def diff_plans(before: Plan, after: Plan) -> PlanChanges:
     """Compare two plans. Evidence that has moved is no change, nor is a value that is pending."""
     old, new = ({entry.key: entry for entry in plan.entries} for plan in (before, after))
@@ -137,7 +148,7 @@ def diff_plans(before: Plan, after: Plan) -> PlanChanges:
         entries=tuple(
             entry
             for key, entry in new.items()
-            if key not in old or (old[key].value != entry.value and not entry.pending)
+            if key not in old or not (entry.pending or _is_same(old[key], entry))
         ),
         removed=tuple(entry for key, entry in old.items() if key not in new),
         suggestions=suggestions[:SUGGESTIONS_PRINTED],

@@ -664,9 +664,7 @@ class OtherRuntimeTests(SynchronousTestCase):
 
     def test_missing_runtime_is_reported_before_anything_is_installed(self) -> None:
         for files, name in (
-            ({"package.json": package(scripts={"start": "bun index.ts"})}, "Bun"),
-            ({"package.json": package(scripts={"start": "A=1 bun run --hot src/x.ts"})}, "Bun"),
-            ({"package.json": package(scripts={"start": "bun run serve"})}, ""),
+            ({"package.json": package(scripts={"start": "bun index.ts"})}, ""),
             ({"deno.json": {"tasks": {"start": "deno run -A main.ts"}}, "main.ts": ""}, "Deno"),
             ({"package.json": package(), "deno.json": "{}"}, ""),
         ):

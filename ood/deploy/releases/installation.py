@@ -18,6 +18,7 @@ from ood.deploy.planning.serving import OLD_OPENSSL
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import install_scripts
 from ood.deploy.releases.managers import (
+    BUN,
     add_to_path,
     compile_with_python_3,
     manager_command,
@@ -27,7 +28,7 @@ from ood.deploy.releases.mirrors import RegistryMirrors
 from ood.deploy.releases.package_cache import PackageCache
 from ood.deploy.releases.steps import StepRunner
 from ood.deploy.releases.tarball import platform
-from ood.detect.building.managers import without_lock
+from ood.detect.building.managers import RUNS_BUN, without_lock
 from ood.detect.core.plan import BuildCommand
 from ood.detect.directory import DiskFiles
 from ood.errors import ReleaseError, WorkerError
@@ -138,13 +139,29 @@ class Installation:
         self.type_errors: ReleaseError | None = None
 
     async def run(self) -> None:
-        if not self.job.tasks:
-            return
+        bun = await self._provide_bun()
+        if self.job.tasks:
+            await self._run_tasks()
+        await self._link(BUN.name, bun)
+        if manager := self.job.recipe.manager:
+            await self._link(manager.name, self._manager[-1])
+
+    async def _provide_bun(self) -> str:
+        """Return the path of Bun, if the app needs it other than as its package manager."""
+        situation, manager = self._situation, self.job.recipe.manager
+        jobs = (job.command for job in situation.app.cron_jobs.values())
+        tasks = "\n".join((*jobs, *situation.app.background_workers.values()))
+        is_needed = situation.facts.build.runs_bun or RUNS_BUN.search(tasks)
+        if not is_needed or (manager and manager.name == BUN.name):
+            return ""
+        use_node(self._steps, self._runtime)
+        return (await manager_command(BUN, "", self._steps, self._runtime))[0]
+
+    async def _run_tasks(self) -> None:
         while not await self._install() and self.job.fallback is not None:
             self.job = self.job.fallback
         if builds := [task for task in self.job.builds if task.entry.value != NONE]:
             await self._build_all(builds)
-        await self._link_manager()
 
     async def _install(self) -> bool:
         """Install the dependencies; return False if the job's fallback has to take over."""
@@ -333,10 +350,12 @@ class Installation:
         uses_yarn = has_lock or (manager is not None and manager.name == "yarn")
         return {**BUILD_ENV, **YARN_BUILD_ENV} if uses_yarn else BUILD_ENV
 
-    async def _link_manager(self) -> None:
-        """Let release commands and servers find a package manager that isn't installed."""
-        context, program, recipe = self._steps.context, self._manager[-1], self.job.recipe
-        if recipe.manager and program.startswith((f"{context.cache}/", f"{context.target}/")):
-            await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), directory=recipe.directory)
-            link = ("ln", "-sf", "--", program, f"{OWN_PROGRAMS}/{recipe.manager.name}")
-            await self._steps.run(link, directory=recipe.directory)
+    async def _link(self, name: str, program: str) -> None:
+        """Let release commands, servers and jobs find a program that the server doesn't have."""
+        context, directory = self._steps.context, self.job.recipe.directory
+        if not program.startswith((f"{context.cache}/", f"{context.target}/")):
+            return
+        await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), directory=directory)
+        for alias in (name, "bunx") if name == BUN.name else (name,):
+            link = ("ln", "-sf", "--", program, f"{OWN_PROGRAMS}/{alias}")
+            await self._steps.run(link, directory=directory)

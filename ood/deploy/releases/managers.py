@@ -16,7 +16,7 @@ from ood.detect.directory import DiskFiles
 from ood.system.command import NodeRuntime, read_manifest
 
 FETCH_SECONDS_MAX = 300.0
-"""Timeout for downloading a package manager: several megabytes."""
+"""Timeout for downloading a package manager; Bun, the largest, has over 100 MB."""
 VERSION_SECONDS_MAX = 30.0
 NPM_KNOWS_INCLUDE = 7
 """The first version of npm with ``--include=dev``; older ones need another setting."""
@@ -24,6 +24,8 @@ STRICT_NPM = 12
 """The first version of npm that skips install scripts, git dependencies and shrinkwrap files."""
 NODE_GYP = PackageManager("node-gyp", "8")
 """The last version that runs on Node 10 to 15."""
+BUN = PackageManager("bun")
+"""For a project that runs on Bun, but installs with another manager or none."""
 MODERN_YARN = "@yarnpkg/cli-dist"
 """The npm package of yarn 2 and later."""
 
@@ -156,6 +158,8 @@ async def fetch_manager(manager: PackageManager, steps: StepRunner, runtime: Nod
             (*runtime.npm(), *arguments),
             FETCH_SECONDS_MAX,
             directory=steps.context.cache,
+            # Bun's install script selects its program for this CPU.
+            env=_allowing_scripts(PackageManager("npm"), runtime),
             installing=True,
         )
     steps.context = steps.context.with_program_directories(str(program.parent))

@@ -30,7 +30,7 @@ from ood.detect.building.start import expected_serving
 from ood.detect.core.plan import BuildCommand, BuildPlan, Server
 from ood.detect.core.plugins import plugin_directories
 from ood.detect.core.project import PACKAGE, Files, Project
-from ood.detect.core.scripts import expand_command
+from ood.detect.core.scripts import expand_command, start_command
 from ood.detect.orms.analysis import missing_generators
 from ood.detect.orms.prisma import GENERATES
 from ood.detect.request import AnalysisRequest, StartScript
@@ -67,6 +67,7 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
         base=recipe.base,
         command_directory="" if at_top else recipe.directory,
         lacking=plan.lacking,
+        runs_bun=_runs_bun(project, plan, request),
         recipe=recipe,
         is_built=request.start is not None and _is_built(project, request.start),
         edits=tuple(editor.edits.values()),
@@ -82,6 +83,19 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
         unused_commands=dict(_unused_commands(project, request)),
     )
     return editor.files, _with_api(facts, project, request)
+
+
+def _runs_bun(project: Project, plan: BuildPlan, request: AnalysisRequest) -> bool:
+    lines = [*request.commands.values(), *serving.procfile_commands(project).values()]
+    lines += (f"npm {' '.join(build.arguments)}" for build in plan.build)
+    lines += (project.scripts.get(name, "") for name in managers.LIFECYCLE)
+    if isinstance(start := request.start or plan.expected, Server) and start.command_line:
+        lines.append(start.command_line)
+    elif isinstance(start, Server | StartScript):
+        lines += (f"{start.interpreter} ", start_command(project, start.interpreter, start.script))
+    return any(
+        managers.RUNS_BUN.search(f"{line} {expand_command(project, line)}") for line in lines
+    )
 
 
 def _directory_by_commands(

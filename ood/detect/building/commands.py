@@ -75,6 +75,7 @@ _BRANCHES = re.compile(r"""[;|\n"'`]""")
 """Signs that ``&&`` may not separate a command's steps."""
 _MOVES = re.compile(r"cd ([\w.][\w./-]*)")
 _CALL = re.compile(r"(?:npm|pnpm|yarn|bun) (?:run )?([\w:.-]+)")
+_RUNS_FILE_WITH_BUN = re.compile(r"(?:\w+=\S+ )*bun(?: run| -\S+)* [\w./-]+\.[cm]?[jt]sx?")
 _STEP = re.compile(r"(?:^|(?<=&&))\s*(?:\([^()]*\)\s*(?=&&|\Z)|(?:(?!&&).)+)", re.DOTALL)
 """A command between ``&&``, or a whole subshell."""
 _FILE_SERVERS = frozenset({"serve", "http-server", "sirv"})
@@ -151,6 +152,8 @@ def start_of_script(project: Project, name: str, depth: int = 0) -> StartTarget:
         return found
     line = f"({before}) && {command}" if before else command
     rest = without_builds(project, line)
+    if _RUNS_FILE_WITH_BUN.fullmatch(rest.rpartition("&&")[2].strip()):  # npm would only use memory
+        return StartTarget(shell_start(with_exec(rest)).serving)
     return through_npm if rest == line else StartTarget(shell_start(rest).serving)
 
 
@@ -366,7 +369,8 @@ def start_of_node_call(project: Project, words: list[str]) -> StartTarget | None
     if call is None:
         return None
     options, name, args = call
-    script = project.script_file(name) or name.removeprefix("./")
+    unbuilt = string_entries(project.package).get("main", name) if name == "." else name
+    script = project.script_file(name) or unbuilt.removeprefix("./")
     if script.endswith(TYPESCRIPT) and not options:
         options = next((_LOADERS[one] for one in _LOADERS if project.uses(one)), ())
     server = Server(script, args=args, node_args=tuple(_usable_options(project, options)))

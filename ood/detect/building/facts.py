@@ -177,7 +177,8 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar base: the directory to install in: the workspace's root, or the app's own.
     :ivar command_directory: where ``buildCommand`` runs.
     :ivar question: a choice that the user must make first; the other fields are then unset.
-    :ivar lacking: a required runtime that isn't installed, such as Bun.
+    :ivar lacking: a required runtime that isn't installed, such as Deno.
+    :ivar runs_bun: whether a command that installs, builds or starts it calls Bun.
     :ivar is_built: whether the configured start script can run without a build.
     :ivar local_calls: the localhost ports that the front end's code calls.
     :ivar api: how the app calls its API, if that is a separate app.
@@ -193,6 +194,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     command_directory: str = ""
     question: Question | None = None
     lacking: str = ""
+    runs_bun: bool = False
     recipe: BuildRecipe = BuildRecipe()
     is_built: bool = False
     edits: tuple[SourceEdit, ...] = ()

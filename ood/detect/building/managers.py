@@ -29,6 +29,7 @@ _YARN_OF_LOCK = {"4": "2", "5": "3", "6": "3"}
 MODERN_YARN = "4"
 NEWEST_KNOWN = {"npm": 12, "pnpm": 12, "yarn": 4, "bun": 1}
 """The last major version of each manager whose commands ood knows."""
+RUNS_BUN = re.compile(r"""(?<![^\s;&|("'])bunx?\s""")
 
 LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "postprepare")
 """Scripts of a package that run when its dependencies are installed."""
@@ -51,6 +52,8 @@ class InstallArguments:
 _QUIET = ("--no-audit", "--no-fund")
 _NETWORK_TIMEOUT = "--network-timeout=300000"
 """npm's timeout in ms; by default Yarn 1 gives up on a slow connection after 30 s."""
+_COPY = "--backend=copyfile"
+"""With hard links to Bun's cache, a build could change the files of the running release."""
 _CLASSIC = InstallArguments(
     ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=false"),
     ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=true"),
@@ -76,8 +79,8 @@ ARGUMENTS: Mapping[str, InstallArguments] = {
         {"--frozen-lockfile": "--no-frozen-lockfile"},
     ),
     "bun": InstallArguments(
-        ("install", "--frozen-lockfile"),
-        ("install", "--frozen-lockfile", "--production"),
+        ("install", _COPY, "--frozen-lockfile"),
+        ("install", _COPY, "--frozen-lockfile", "--production"),
         {"--frozen-lockfile": "--no-save"},
     ),
 }
@@ -99,7 +102,7 @@ def manager_of(project: Project, programs: Collection[str] = ()) -> PackageManag
     """Return the project's package manager; None if it has no package.json.
 
     :param project: the root of the sources, where lock files are.
-    :param programs: the installed programs; Bun's lock file is ignored unless Bun is among them.
+    :param programs: the installed programs; without Bun, npm's lock file wins over Bun's.
     """
     if not project.has("package.json"):
         return None
@@ -111,10 +114,8 @@ def manager_of(project: Project, programs: Collection[str] = ()) -> PackageManag
         return _versioned(project, pinned, version, "package.json")
     found = next(((name, file) for name, file in locks if name == pinned), None)
     name, file = found or next(iter(locks), (_by_settings(project), "package.json"))
-    if name == "bun" and "bun" not in programs:
-        # Yarn and pnpm refuse a project that names another manager.
-        others = (one for one in locks if one[0] == "npm" or (one[0] != "bun" and not pinned))
-        name, file = next(others, ("npm", "package.json"))
+    if name == "bun" and "bun" not in (pinned, *programs):
+        name, file = next((lock for lock in locks if lock[0] == "npm"), (name, file))
     return _versioned(project, name, version if name == pinned else "", file)
 
 
@@ -238,5 +239,5 @@ def program_arguments(manager: PackageManager, command: tuple[str, ...]) -> tupl
 
 def command_line(manager: PackageManager, arguments: tuple[str, ...]) -> str:
     """Format a package manager's command for display, without inessential options."""
-    shown = (word for word in arguments if word not in {*_QUIET, _NETWORK_TIMEOUT})
+    shown = (word for word in arguments if word not in {*_QUIET, _NETWORK_TIMEOUT, _COPY})
     return shlex.join((manager.name, *shown))

@@ -41,7 +41,7 @@ PUBLISHED = (
 )
 """Usual output directories of static site generators."""
 _TITLES = {
-    "express": "Express", "fastify": "Fastify", "koa": "Koa", "hono": "Hono",
+    "express": "Express", "fastify": "Fastify", "koa": "Koa", "hono": "Hono", "elysia": "Elysia",
     "@hapi/hapi": "hapi", "restify": "Restify", "polka": "Polka", "sails": "Sails",
     "@feathersjs/feathers": "Feathers", "@loopback/core": "LoopBack", "socket.io": "Socket.IO",
 }  # fmt: skip
@@ -51,7 +51,7 @@ _ROUTERS = (
     *("preact-router", "preact-iso", "@vaadin/router", "navigo", "universal-router", "@ionic/core"),
 )
 """Packages for routing in the browser, where one page answers all paths."""
-_OTHER_RUNTIME = re.compile(r"\b(bun|deno)(?:\s+run)?(?:\s+-\S+)*\s+\S+\.[cm]?[jt]sx?(?:\s|$)")
+_RUNS_DENO = re.compile(r"\bdeno(?:\s+run)?(?:\s+-\S+)*\s+\S+\.[cm]?[jt]sx?(?:\s|$)")
 _DENO_FILES = ("deno.json", "deno.jsonc")
 _AS_WRITTEN = re.compile(r"(?!.*(?:^|[\s'\"=])/)(?:sh -c ['\"])?(?:node|npm|npx|pnpm|yarn)\s.*")
 """Container commands that also work outside a container, because their paths are relative."""
@@ -59,7 +59,7 @@ _INSTALLS = re.compile(r"(?:npm|pnpm|yarn)(?: +(?:install|i|ci))?(?: +--\S+)*")
 """Installs the project's packages, which a release has already."""
 _WATCHES = re.compile(r"\b(?:dev|develop|debug|watch)\b")
 _OWN_STEPS = re.compile(r"&&|;|\.sh\b")
-_PROCESS = re.compile(r"^([\w-]+):[ \t]*(\S.*)$", re.M)
+_PROCESS = re.compile(r"(?<![^\r\n])([\w-]+):[ \t]*(\S[^\r\n]*)")
 WEB, RELEASE = "web", "release"
 """Entries of a Procfile: the server, and a command for each deployment."""
 
@@ -238,14 +238,10 @@ def started_file(project: Project) -> Serving | None:
 
 
 def missing_runtime(project: Project, programs: Collection[str]) -> str:
-    """Return "Bun" or "Deno" if the project needs it and it isn't installed; else empty.
-
-    :param programs: the names of the installed programs.
-    """
+    """Return "Deno" if the project needs it and it isn't among the installed ``programs``."""
     start = next((project.scripts[name] for name in STARTS if name in project.scripts), "")
-    other = _OTHER_RUNTIME.search(start)
-    found = other[1] if other else "deno" if _is_deno(project) else ""
-    return "" if found in {"", *programs} else found.capitalize()
+    needs_deno = _RUNS_DENO.search(start) or _is_deno(project)
+    return "Deno" if needs_deno and "deno" not in programs else ""
 
 
 def _is_deno(project: Project) -> bool:
@@ -306,8 +302,12 @@ def _by_convention(project: Project, title: str) -> Iterator[Result]:
     if entry is not None and _serves(project):
         yield Result(title, Server(entry), project.directory)
     if entry is None and server_framework(project):
-        names = (name for name in DEVELOPMENT if name in project.scripts)
-        yield from (Result(title, Server(name, "npm"), project.directory) for name in names)
+        for name in filter(project.scripts.get, DEVELOPMENT):
+            direct = start_of_script(project, name).serving
+            is_shell = isinstance(direct, Server) and direct.command_line
+            yield Result(
+                title, direct if direct and is_shell else Server(name, "npm"), project.directory
+            )
     for directory in PUBLISHED if project.package else ("", *PUBLISHED):
         site = Site(directory, "index.html" if project.uses(*_ROUTERS) else "")
         if exists(project, site) and not _is_source(project, site):

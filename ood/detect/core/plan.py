@@ -166,7 +166,7 @@ class BuildPlan:
     :ivar build: build commands, in order.
     :ivar env: variables for the build.
     :ivar files: content by name of files to create first, relative to ``directory``.
-    :ivar lacking: a program that the app runs on and that is not installed, such as Bun.
+    :ivar lacking: a program that the app runs on and that is not installed, such as Deno.
     :ivar frontend: the directory of a front end that ood has to serve itself.
     :ivar expected: the likely result, as far as it is known before the build.
     :ivar question: has to be answered before anything is done.

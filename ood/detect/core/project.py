@@ -118,8 +118,14 @@ class Project:
             name = posixpath.normpath(main) if isinstance(main, str) and main else "index"
         if not name or name.startswith("/"):
             return None
-        ends = ("", *ENDINGS, *(f"/index{end}" for end in ENDINGS))
-        return next((name + end for end in ends if self.has(name + end)), None)
+        if file := self._with_ending(name):
+            return file
+        main = string_entries(self.settings(f"{name}/{PACKAGE}")).get("main", "index")
+        inner = (posixpath.normpath(f"{name}/{path}") for path in (main, f"{main}/index", "index"))
+        return next(filter(None, map(self._with_ending, inner)), None)
+
+    def _with_ending(self, name: str) -> str | None:
+        return next((name + end for end in ("", *ENDINGS) if self.has(name + end)), None)
 
     def configuration(self, *stems: str) -> str:
         """Return the text of the first configuration file with one of these stems."""

@@ -35,7 +35,7 @@ _PRODUCTION = {"development": "production", "dev": "prod"}
 _RUNS_PROGRAM = re.compile(
     r"\S+ +(?:p?np[mx]|yarn|node|nodemon|bunx?|deno|tsx|ts-node|pm2|docker|make|sh|bash)\b"
 )
-_TEXT = re.compile(r"\S*|[A-Z][a-z].*|\S+(?:, \S+)+")
+_TEXT = re.compile(r"\S*|(?:[A-Z][a-z]|[A-Z]?[^\x00-\x7f]).*|\S+(?:, \S+)+")
 """A word, a title or a list. In other unquoted values, a shell would run the second word."""
 _OWN_URL = re.compile(
     r"(?:(?:(?:NEXTAUTH|AUTH|BETTER_AUTH|APP|BASE|SITE|PUBLIC)_)?URL|ORIGIN)="
