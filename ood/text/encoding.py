@@ -113,11 +113,16 @@ def decode(data: bytes) -> str:
 
 
 def decode_leniently(data: bytes) -> str:
-    """Decode ``data``, replacing invalid characters; for callers that can't report errors."""
+    """Decode ``data``, replacing invalid characters; for callers that can't report errors.
+
+    If most lines end with a bare CR, those become LF. In other texts a bare CR may be data.
+    """
     try:
-        return decode(data)
+        text = decode(data)
     except TextError:
-        return data.decode("utf-8", "replace")
+        text = data.decode("utf-8-sig", "replace")
+    converted, count = re.subn(r"\r(?!\n)", "\n", text)
+    return converted if count >= text.count("\n") else text
 
 
 def decode_line(data: bytes) -> str:

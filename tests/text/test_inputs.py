@@ -21,6 +21,9 @@ from ood.cli.console.prompts import read_password
 from ood.cli.lb.options import read_json
 from ood.cli.pm2 import files as pm2file
 from ood.deploy.nodes.requirements import read_requirements
+from ood.detect.building.dockerfile import parse_dockerfile
+from ood.detect.building.serving import procfile_commands
+from ood.detect.core.project import Project
 from ood.detect.directory import DiskFiles
 from ood.model.document import Settings
 from ood.model.project_config import read_project_config
@@ -53,6 +56,14 @@ INPUTS: dict[str, tuple[str, Callable[[Path], object]]] = {
     "config.json": (
         f'{{"apps": {{"a.test": {APP[:-2]}, "port": 3001}}}}}}',
         lambda path: read_document(path.read_bytes()),
+    ),
+    "Procfile": (
+        "web: node käse.js\nrelease: node migrate.js\n",
+        lambda path: procfile_commands(Project(DiskFiles(path.parent))),
+    ),
+    "Dockerfile": (
+        "FROM node\n# Käse\nCMD node \\\n  server.js\n",
+        lambda path: parse_dockerfile(Project(DiskFiles(path.parent)).text(path.name)).start(),
     ),
     "ood.json": (
         '{\n  "env": {"GREETING": "Grüße"}\n}\n',

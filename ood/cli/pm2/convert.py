@@ -19,7 +19,7 @@ from ood.cli.pm2.scripts import FindProgram, interpreter_of, normalize_entry, pa
 from ood.model.apps.types import JOB, STATIC
 from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
-from ood.model.values.placeholders import INSTANCE
+from ood.model.values.placeholders import INSTANCE, escape
 
 RENAMED: Mapping[str, str] = {
     "script": "script",
@@ -121,7 +121,7 @@ def _environment(
         elif value is None:
             result.notes.append(f"env.{name}: has no value")
         else:
-            found[name] = format_env_value(value)
+            found[name] = escape(format_env_value(value))
     return found
 
 

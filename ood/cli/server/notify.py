@@ -23,6 +23,7 @@ from ood.cli.session import CommandContext, Invocation
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX, NO_TLS, TLS_MODES, is_loopback
 from ood.model.monitoring.notify import mask_url
+from ood.text.encoding import decode_leniently
 
 TO_ADD = "ood notify add you@example.org"
 NOBODY = "No notification channels are configured, so nobody is notified of problems."
@@ -107,7 +108,7 @@ async def _test(session: CommandContext) -> None:
 )
 @click.option(
     "--ca-file",
-    type=click.File(errors="replace"),
+    type=click.File("rb"),
     metavar="FILE",
     help="Trust this private CA, in PEM format, for the mail server.",
 )
@@ -182,7 +183,7 @@ def _given_server(output: Output, options: Mapping[str, Any]) -> dict[str, Any]:
     server = _server(options["smtp"])
     server |= {key: options[key] for key in ("tls", "user") if options[key]}
     if options["ca_file"]:
-        server["ca"] = options["ca_file"].read(CA_CHARACTERS_MAX + 1)
+        server["ca"] = decode_leniently(options["ca_file"].read(CA_CHARACTERS_MAX + 1))
     if options["password_file"]:
         server["password"] = read_line(options["password_file"])
     elif options["user"] and is_interactive(output):

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import click
+
 from ood.cli.console.input import read_text
 from ood.errors import Fault, InvalidError
+from ood.model.values.placeholders import escape, find_placeholders
 from ood.text.dotenv import DotenvError, parse_dotenv
 
 
 def read_env_file(path: str) -> dict[str, str]:
-    """Return the variables that a file sets.
+    """Return the variables that a file sets, and report their placeholders on stderr.
 
     :param path: the file; ``-`` is standard input.
     :raises NotFoundError: the file can't be read.
     :raises InvalidError: a line is invalid, or the file sets no variables.
     """
-    return parse_env_file(read_text(path), path)
+    variables = parse_env_file(read_text(path), path)
+    for name, value in variables.items():
+        if found := ", ".join(find_placeholders(value)):
+            note = f"ood replaces {found} in {name}; to keep it as text, write {escape(found)}"
+            click.echo(f"note: {note}", err=True)
+    return variables
 
 
 def parse_env_file(content: str, path: str) -> dict[str, str]:

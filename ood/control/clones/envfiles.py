@@ -17,6 +17,7 @@ from ood.snapshots.saved_app import SavedAppDirectory
 from ood.system.accounts import find_account
 from ood.system.redaction import TEXT_BYTES_MAX, is_env_file, source_paths
 from ood.text.dotenv import parse_dotenv
+from ood.text.encoding import decode_leniently
 
 
 def keep_env_files(saved: SavedAppDirectory, home: Path, clone: App) -> set[str]:
@@ -68,5 +69,5 @@ def _own_files(saved: SavedAppDirectory, home: Path, clone: App) -> dict[str, se
 def _variables(path: Path) -> dict[str, str]:
     if path.is_symlink() or not path.is_file():
         return {}
-    with path.open(encoding="utf-8", errors="replace") as file:
-        return parse_dotenv(file.read(TEXT_BYTES_MAX))
+    with path.open("rb") as file:
+        return parse_dotenv(decode_leniently(file.read(TEXT_BYTES_MAX)))

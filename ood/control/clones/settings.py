@@ -73,7 +73,8 @@ class CloneBlueprint:
 
     @cached_property
     def _env(self) -> dict[str, str]:
-        return {**self.from_files, **self.app.env}
+        escaped = {name: placeholders.escape(value) for name, value in self.from_files.items()}
+        return {**escaped, **self.app.env}
 
     @cached_property
     def _databases(self) -> dict[str, str]:

@@ -15,6 +15,7 @@ from ood.model.values.node_versions import Version
 from ood.system.accounts import temporary_user
 from ood.system.programs.protocol import HelperProgramError
 from ood.system.runner import Runner
+from ood.text.encoding import decode_leniently
 
 NODEJS_ORG = "https://nodejs.org/dist"
 MIRROR_VARIABLE = "NVM_NODEJS_ORG_MIRROR"
@@ -41,7 +42,7 @@ def npm_registry(inherited: Mapping[str, str]) -> str:
             text = userfiles.read_file(path, NPMRC_BYTES_MAX)
         except OSError:
             continue
-        if found := _REGISTRY.search(text.decode("utf-8", "replace")):
+        if found := _REGISTRY.search(decode_leniently(text)):
             return found[1]
     return NPM_REGISTRY
 

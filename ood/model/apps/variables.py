@@ -23,9 +23,11 @@ _OF_SYSTEM = re.compile(
     r"(?:NODE|npm|OOD|LD)_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
     r"|TMPDIR|TEMP|NO_COLOR|FORCE_COLOR|APPDATA|(?:\w+_)?(?:TEST|TESTING|SHADOW)(?:_\w+)?"
 )
+_NOT_ASCII = r"\xa0-\u2027\u202f-\u2065\u2070-\ud7ff\ue000-\ufffc\U00010000-\U0010ffff"
+"""Any script, with its marks and punctuation, and emoji; no controls or undecodable bytes."""
 _PLAIN = re.compile(
     r"(?!(?:true|false|on|off|yes|no|0|enabled?|disabled)$)(?!.*(?:localhost|127\.|example))"
-    r"[A-Za-z0-9][\w., -]{0,60}",
+    rf"[A-Za-z0-9{_NOT_ASCII}][\w., {_NOT_ASCII}-]{{0,60}}",
     re.IGNORECASE,
 )
 _CREDENTIAL = re.compile(

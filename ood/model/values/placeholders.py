@@ -25,8 +25,9 @@ def fill_placeholders(text: str, known: Mapping[str, str]) -> str:
     return text
 
 
-DATABASE = re.compile(r"\{\w+\.(?:url|host|port|database|user|password)\}")
-"""A part of the app's database credentials, such as ``{postgres.url}``.
+_LOGIN_PART = "(?:url|host|port|database|user|password)"
+DATABASE = re.compile(rf"\{{\w+\.{_LOGIN_PART}\}}")
+"""The form of a placeholder such as ``{postgres.url}``, for any engine that a plugin may add.
 
 It is replaced only in the environment of processes, so that no setting contains a password.
 """
@@ -37,12 +38,37 @@ def database_port(known: Mapping[str, str], engine: str) -> str:
     return known.get(f"{{{engine}.port}}", "")
 
 
+_BUILT_IN_DATABASE = re.compile(rf"\{{(?:postgres|mariadb|redis|mongodb)\.{_LOGIN_PART}\}}")
+_ANY = re.compile(
+    "|".join((*map(re.escape, (DATA, PORT, HOSTS, URL, INSTANCE)), _BUILT_IN_DATABASE.pattern))
+)
+_ESCAPE = "{literal:"
+"""Unusual enough not to occur in stored values, unlike a backslash or doubled braces."""
+_ESCAPED = re.compile(r"\{literal:([\w.:]+\})")
+
+
+def find_placeholders(text: str) -> list[str]:
+    """Return the placeholders in ``text``, except those of plugins' database engines."""
+    return [*dict.fromkeys(_ANY.findall(text))]
+
+
+def escape(text: str) -> str:
+    """Return the value to store so that the app gets ``text`` unchanged."""
+    return re.sub(f"{_ANY.pattern}|{_ESCAPED.pattern}", lambda found: _ESCAPE + found[0][1:], text)
+
+
+def unescape(text: str) -> str:
+    """Turn ``{literal:url}`` into ``{url}``; call this once, after all replacements."""
+    return _ESCAPED.sub(r"{\1", text)
+
+
 def with_databases(env: Mapping[str, str], known: Mapping[str, str]) -> dict[str, str]:
-    """Substitute database credentials into ``env``, dropping variables that refer to a database the
-    app doesn't have.
+    """Return ``env`` as a process gets it: with database credentials, and unescaped.
+
+    Variables that refer to a database which the app doesn't have are left out.
     """
-    filled = {
-        name: fill_placeholders(value, known) if "{" in value else value
+    return {
+        name: unescape(fill_placeholders(value, known))
         for name, value in env.items()
+        if all(placeholder in known for placeholder in _BUILT_IN_DATABASE.findall(value))
     }
-    return {name: value for name, value in filled.items() if not DATABASE.search(value)}

@@ -19,7 +19,7 @@ from ood.errors import OodError
 from ood.model.data.persistent_files import CODE
 from ood.model.document import App
 from ood.model.values.node_versions import Version, supported_lts
-from ood.model.values.placeholders import DATABASE, database_port
+from ood.model.values.placeholders import DATABASE, database_port, find_placeholders
 from ood.procmon.core.advice import AppFacts
 from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
 from ood.system.accounts import find_account, name_of
@@ -125,7 +125,8 @@ def collect_app_facts(
 
 def _database_ports(app: App, logins: Mapping[str, str]) -> dict[str, str]:
     """Return the ports of the databases in an app's variables, by engine."""
-    placeholders = DATABASE.findall(" ".join(app.env.values()))
+    text = " ".join(app.env.values())
+    placeholders = {*DATABASE.findall(text)} & {*logins, *find_placeholders(text)}
     engines = sorted({placeholder[1:].partition(".")[0] for placeholder in placeholders})
     return {engine: database_port(logins, engine) for engine in engines}
 

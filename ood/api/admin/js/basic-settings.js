@@ -2,7 +2,7 @@
 
 import { appPath, request } from "./api.js";
 import { h, show } from "./dom.js";
-import { readEnv } from "./envfile.js";
+import { placeholderNote, readEnv } from "./envfile.js";
 import { SIZES, shortest } from "./format.js";
 import { isSite } from "./live.js";
 import { DOTS, revealButton, veiled } from "./secrets.js";
@@ -74,6 +74,7 @@ function secretValue(name, value, label) {
 /** An editor for an object; `paste(text)` parses pasted text into rows, or throws. */
 function pairs([first, second], add, { valueField = plainValue, paste = () => [] } = {}) {
   const refusal = h("p.error", { role: "alert", hidden: true });
+  const note = h("p", { role: "status", hidden: true });
   const editor = rows(([name = "", value = ""]) => {
     const key = h("input", { type: "text", class: "code", spellcheck: "false", autocomplete: "off", placeholder: first, "aria-label": first, value: name });
     const text = valueField(name, value, second);
@@ -94,10 +95,12 @@ function pairs([first, second], add, { valueField = plainValue, paste = () => []
       editor.node.value = JSON.stringify([...editor.all().filter(([item]) => item && !names.has(item)), ...found]);
       editor.node.focus();
       editor.notify();
+      note.textContent = found.map(placeholderNote).filter(Boolean).join(" ");
+      show(note, note.textContent !== "");
     });
     return { nodes: [key, text.node], get: () => [key.value.trim(), text.get()] };
   }, add);
-  editor.node.append(refusal);
+  editor.node.append(refusal, note);
   editor.node.addEventListener("input", () => show(refusal, false));
   return {
     ...editor,

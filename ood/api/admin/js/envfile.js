@@ -19,6 +19,16 @@ function valueOf(written, known) {
   return text[0] === '"' ? expanded(text.slice(1, -1), known) : text.slice(1, -1);
 }
 
+/** As in ood/model/values/placeholders.py. */
+const PLACEHOLDER =
+  /\{(?:data|port|hosts|url|instance|(?:postgres|mariadb|redis|mongodb)\.(?:url|host|port|database|user|password))\}/g;
+
+/** Say which placeholders a variable contains; empty if it has none. */
+export function placeholderNote([name, value]) {
+  const found = [...new Set(value.match(PLACEHOLDER))].join(", ");
+  return found && `ood replaces ${found} in ${name}; to keep it as text, write ${found.replaceAll("{", "{literal:")}.`;
+}
+
 /** Return the `[name, value]` pairs; none for a mere name. Throws if a line is invalid. */
 export function readEnv(content) {
   if (/^\s*[\w.-]*\s*$/.test(content)) return [];
