@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
 from ood.model.data.snapshots import Snapshot
-from ood.model.data.storage import AppStorage
+from ood.model.data.storage import AppStorage, LastBackup
 
 
 class ISnapshotCommands(Interface):
@@ -27,3 +27,6 @@ class IStorageReports(Interface):
 
     def of(app: str) -> Deferred[AppStorage]:
         """Return the latest figures promptly, and measure again if they are out of date."""
+
+    def last_backup(app: str) -> LastBackup:
+        """Return the state of an app's backups, in a form that its viewers may see."""

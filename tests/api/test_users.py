@@ -42,6 +42,7 @@ FOR_VIEWERS = {
     "get_profile",
     "get_session",
     "get_terms",
+    "get_last_backup",
     "get_routes",
     "get_traffic",
     "get_version",

@@ -15,7 +15,7 @@ from ood.common.background import deferred
 from ood.common.clock import MonotonicClock
 from ood.common.home import StateDirectory
 from ood.control.housekeeping.storage import FRESH_SECONDS, WAIT_SECONDS, StorageReports
-from ood.model.data.backups import BackupStatus
+from ood.model.data.backups import AppBackup, BackupStatus
 from ood.model.data.storage import AppStorage
 from ood.system.runner import Runner
 from tests.snapshots.support import OLD, Machine
@@ -36,12 +36,13 @@ class StorageTests(TestCase):
         self.machine = machine = Machine(home)
         machine.make()
         self.clock, self.locked = Clock(), set()
+        self.backups: dict[str, AppBackup] = {}
         self.reports = StorageReports(
             StateDirectory(machine.home),
             make_dependencies(home, machine.store, clock=self.clock),
             Runner(reactor, MonotonicClock(reactor)),
             is_locked=self.locked.__contains__,
-            backups=lambda: BackupStatus(state="off", place=""),
+            backups=lambda: BackupStatus(state="off", place="", apps=self.backups),
         )
         self.reports.startService()
         self.addCleanup(self.reports.stopService)
@@ -77,6 +78,13 @@ class StorageTests(TestCase):
         self.clock.advance(WAIT_SECONDS)
         stale = self.successResultOf(asked)
         self.assertEqual((stale.uses, stale.measuring), (first.uses, True))
+
+    def test_last_backup_omits_errors_that_may_name_the_repository(self) -> None:
+        self.assertIsNone(self.reports.last_backup("shop").backup)
+        good = "2026-01-02T03:04:05Z"
+        self.backups["shop"] = AppBackup(state="failed", good=good, error="sftp:a", hint="ssh a")
+        found = self.reports.last_backup("shop").backup
+        self.assertEqual(found, AppBackup(state="failed", good=good))
 
     def test_nothing_is_measured_while_a_command_works_on_the_app(self) -> None:
         self.locked.add("shop")

@@ -42,6 +42,7 @@ const LOADING_DELAY_MS = 250;
 
 const main = document.getElementById("main");
 const nav = document.getElementById("nav");
+const fold = document.getElementById("fold");
 const offlineBanner = document.getElementById("away");
 const linkState = document.getElementById("link");
 let view = null;
@@ -55,9 +56,12 @@ let bannerTimer = 0;
 
 nav.append(...NAV.map(([path, label]) => h("a", { href: `#/${path}`, "data-view": path }, label)));
 
+// On a phone, the navigation is folded behind a button.
+fold.addEventListener("click", () => { fold.ariaExpanded = fold.ariaExpanded !== "true"; });
+
 /** Focus the title after navigation, or the selected tab within the same app. */
 function focusTitle(sameApp) {
-  const title = (sameApp && main.querySelector(".tabs [aria-current]"))
+  const title = (sameApp && [...main.querySelectorAll("nav:not([hidden]) [aria-current]:not([hidden])")].at(-1))
     || ([...main.querySelectorAll("h1")].find((item) => !item.closest("[hidden]")) ?? main);
   title.focus({ preventScroll: true });
 }
@@ -87,6 +91,7 @@ async function route() {
     if (current) item.setAttribute("aria-current", "page");
     else item.removeAttribute("aria-current");
   }
+  fold.ariaExpanded = false;
   // Open dialogs belong to the previous view.
   for (const item of document.querySelectorAll("dialog")) item.close();
   let next = null;
@@ -114,7 +119,6 @@ async function route() {
   document.title = view?.title ? `${view.title} – ood` : "ood";
   view?.draw?.();
   if (!sameApp) scrollTo(0, 0);
-  for (const item of document.querySelectorAll("nav [aria-current]")) item.scrollIntoView({ block: "nearest", inline: "nearest" });
   if (routed) focusTitle(sameApp);
   routed = true;
 }
@@ -145,6 +149,7 @@ live.addEventListener("link", () => {
 
 function showChrome(open) {
   show(nav, open);
+  show(fold, open);
   show(linkState, open);
   show(document.getElementById("logout"), open);
 }

@@ -32,7 +32,7 @@ from ood.model.data.backups import (
 )
 from ood.model.data.moves import MemberMoveOrder, MemberMoveResult, MoveOrder, MoveState, MoveStep
 from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot
-from ood.model.data.storage import AppStorage
+from ood.model.data.storage import AppStorage, LastBackup
 from ood.model.death import DeathList
 from ood.model.deployment.clones import CloneOrder, CloneResult, RehearsalResult
 from ood.model.deployment.release import BUILD_STATES, Build, DeployOrder, Release, Step
@@ -70,6 +70,7 @@ def struct_schemas() -> Schema:
             AppDiagnostics,
             AppStatus,
             AppStorage,
+            LastBackup,
             AuditReport,
             ClusterBackup,
             BackupRepository,

@@ -144,6 +144,19 @@ class SnapshotHandlers(AppChangeHandlers):
         self._controller.status(app)  # raises if there is no such app
         return await require_subsystem(self._storage, "doesn't measure disk usage").of(app)
 
+    @operation(
+        "GET /apps/{app}/backup",
+        "LastBackup",
+        role=Role.VIEWER,
+        errors=(503,),
+        scope=Scope.APP,
+        place=RunsOn.DATA,
+    )
+    async def get_last_backup(self, _request: WebRequest, app: str) -> object:
+        """The time of an app's last good backup, and the state of its backups."""
+        self._controller.status(app)  # raises if there is no such app
+        return require_subsystem(self._storage, "doesn't report on backups").last_backup(app)
+
     async def _respond(
         self, request: WebRequest, app: str, work: Callable[[], Awaitable[object]]
     ) -> object:

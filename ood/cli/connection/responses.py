@@ -769,6 +769,9 @@ if TYPE_CHECKING:
         intervalReason: NotRequired[str]
         durationMs: NotRequired[int]
 
+    class LastBackup(TypedDict):
+        backup: AppBackup | None
+
     class BuildList(TypedDict):
         builds: list[Build]
 

@@ -159,6 +159,10 @@ def get_storage(app: str) -> Request[responses.AppStorage]:
     return Request("GET", app_path(app, "storage"))
 
 
+def get_last_backup(app: str) -> Request[responses.LastBackup]:
+    return Request("GET", app_path(app, "backup"))
+
+
 def list_builds(app: str) -> Request[responses.BuildList]:
     return Request("GET", app_path(app, "builds"))
 

@@ -22,7 +22,7 @@ from ood.errors import OodError, UnavailableError
 from ood.interfaces.data import IMeasuringEngine
 from ood.interfaces.storage import IStorageReports
 from ood.model.data.backups import BackupStatus
-from ood.model.data.storage import AppStorage, SpaceUse
+from ood.model.data.storage import AppStorage, LastBackup, SpaceUse
 from ood.model.logins import Login
 from ood.persistent_files.records import persistent_paths_in_release
 from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
@@ -97,6 +97,11 @@ class StorageReports(BackgroundService):
         deadline = cached.asked_at + WAIT_SECONDS
         await self._changes.until(lambda: not cached.storage.measuring, deadline)
         return replace(cached.storage, backup=self._backups().apps.get(name))
+
+    def last_backup(self, name: str) -> LastBackup:
+        backup = self._backups().apps.get(name)
+        # An error may name the repository, or the app's files.
+        return LastBackup(backup=replace(backup, error="", hint="") if backup else None)
 
     async def measured(self, name: str) -> AppStorage:
         """Return an app's disk usage, waiting for any measurement in progress."""

@@ -24,6 +24,15 @@ class SpaceUse(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     largest: Mapping[str, int] = {}
 
 
+class LastBackup(msgspec.Struct, frozen=True, kw_only=True):
+    """The state of an app's backups, without the texts of errors.
+
+    :ivar backup: null if backups don't cover the app.
+    """
+
+    backup: AppBackup | None = None
+
+
 class AppStorage(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An app's disk usage, and its backup.
 

@@ -158,9 +158,8 @@ class ProgramSettings(
             group=Group.PROGRAM,
             basic=BasicRow(
                 Group.PROGRAM,
-                "Variables",
-                "The app's environment variables. You can paste a whole .env file.",
-                types=PROGRAMS,
+                "Environment variables",
+                "To add many at once, paste a whole .env file into a name field.",
             ),
             secret=True,
         ),
@@ -215,12 +214,6 @@ class ProgramSettings(
             in_project=True,
             forwarded=True,
             group=Group.ADDRESSES,
-            basic=BasicRow(
-                Group.ADDRESSES,
-                "Host names",
-                "In addition to {app}. Certificates are obtained once the names point to this "
-                "server.",
-            ),
         ),
     ] = ()
     default: Annotated[

@@ -76,7 +76,7 @@ function resultContent(name, job, title, tone, whyTab) {
   const { app, notStarted } = job;
   if (tone === "bad") {
     return [h("h2", title), notStarted && h("p.error", explanation(notStarted)),
-      h("div.actions", link("See why", whyTab), link("Environment variables", "settings"), isProgram(app) && link("Database", "database"))];
+      h("div.actions", link("See why", whyTab), link("Environment variables", "env"), isProgram(app) && link("Database", "database"))];
   }
   return [h("h2", title), ...(app.trouble ?? []).map((line) => h("p.warn", line)),
     app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),

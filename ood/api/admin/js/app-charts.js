@@ -1,13 +1,13 @@
 // The charts of an app's traffic and resources, for its Overview tab and its report.
 
 import { chart } from './charts.js';
-import { bytes, dateTime, ms, number, percent } from './format.js';
+import { bytes, commitId, dateTime, ms, number, percent } from './format.js';
 
 /**
  * @typedef {Record<string, number>} HistoryPoint
  * @typedef {{ stepSeconds: number, points: HistoryPoint[], current?: HistoryPoint }} StatsHistory
  * @typedef {{ time: string, elapsedMs: number, release: string }} Build
- * @typedef {{ name: string, commit?: { message: string } }} Release
+ * @typedef {{ name: string, commit?: { name: string, message: string } }} Release
  */
 
 /** The field of the history API for each series. */
@@ -86,6 +86,7 @@ export function deploymentMarks(builds = [], releases = []) {
     .map(({ time: began, elapsedMs, release }) => {
       const time = Date.parse(began) + elapsedMs;
       const commit = releases.find(({ name }) => name === release)?.commit;
-      return { time, label: `Deployed ${dateTime(time)}: ${commit?.message || release}` };
+      const label = `Deployed ${dateTime(time)}: ${commit?.message || release}`;
+      return { time, label, tag: commit ? commitId(commit) : 'deployed' };
     });
 }

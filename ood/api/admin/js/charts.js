@@ -4,6 +4,8 @@ import { List, attribute, h, svg, text } from "./dom.js";
 
 const WIDTH = 300;
 const HEIGHT = 80;
+/** The share of a narrow chart's width that a mark's tag takes. */
+const TAG_SHARE = 0.2;
 
 /** Return the SVG path of a series, with gaps where values are NaN. */
 function path(at, samples, width, height, top) {
@@ -39,13 +41,25 @@ function roundUp(value, minimum, unit) {
   return [1, 1.5, 2, 3, 4, 5, 7.5, 10].map((step) => step * power).find((step) => step >= value);
 }
 
-/** Return a vertical line for each of a range's `marks`, `{ time, label }`, that lies within it. */
+/** Return a vertical line for each of a range's `marks`, `{ time, label, tag }`, that lies within it. */
 function markLines({ marks = [], samples, time: timeAt }) {
   const [begin, end] = [timeAt(samples - 1), timeAt(0)];
-  return marks.filter(({ time }) => time >= begin).map(({ time, label }) => {
-    const d = `M${(Math.min((time - begin) / (end - begin), 1) * (WIDTH - 1)).toFixed(1)} 0V${HEIGHT}`;
-    return { time, label, d };
+  return marks.filter(({ time }) => time >= begin).map((mark) => {
+    const share = Math.min((mark.time - begin) / (end - begin), 1);
+    return { ...mark, share, d: `M${(share * (WIDTH - 1)).toFixed(1)} 0V${HEIGHT}` };
   });
+}
+
+/** Return the marks, newest first, that have room for their tag on their left. */
+function withRoom(marks) {
+  const kept = [];
+  for (const mark of marks) if (mark.share > TAG_SHARE && (kept.at(-1)?.share ?? Infinity) - mark.share > TAG_SHARE) kept.push(mark);
+  return kept;
+}
+
+function markTag() {
+  const node = h("code.mark-tag");
+  return { node, update: ({ tag, share }) => { text(node, tag).style.right = `${((1 - share) * 100).toFixed(1)}%`; } };
 }
 
 function markLine() {
@@ -70,6 +84,7 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
   const area = svg("path", { class: `area ${lines[0][1]}` });
   const rule = svg("path", { class: "rule", visibility: "hidden" });
   const marks = new List(svg("g"), markLine);
+  const tags = new List(h("div"), markTag);
   const plot = svg("svg", {
     viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img", tabindex: "0",
   }, svg("path", { class: "grid", d: `M0 .5H${WIDTH}M0 ${HEIGHT / 2}H${WIDTH}M0 ${HEIGHT - 0.5}H${WIDTH}` }), area,
@@ -80,7 +95,7 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
   const node = h("section.card.chart", {},
     h("div.legend", h("h3", title),
       h("p", values.map(({ label, kind, readout }) => h("span", { class: kind }, label && `${label} `, readout)))),
-    h("div.plot", plot, top),
+    h("div.plot", plot, top, tags.parent),
     h("div.axis", { "aria-hidden": "true" }, oldest, age));
   let span = null;
   let cursor = null;
@@ -120,7 +135,9 @@ export function chart(title, lines, format, minimum, unit = 1, onSelect = () => 
       span = range;
       series = data;
       text(oldest, span.from);
-      marks.update(markLines(span), ({ time }) => time);
+      const marked = markLines(span);
+      marks.update(marked, ({ time }) => time);
+      tags.update(withRoom(marked), ({ time }) => time);
       highest = Math.max(...data.map((at) => maximum(at, span.samples)));
       const scale = roundUp(highest, minimum, unit);
       text(top, format(scale));

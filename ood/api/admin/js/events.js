@@ -19,9 +19,9 @@ export function who({ via, name }) {
   return { page: [name || "admin", "web interface"], command: [name, "command line"], api: name ? [name, "API token"] : ["API token"], push: ["git push"] }[via] ?? ["ood", "automatic"];
 }
 
-/** Link the app's name, but only where it isn't part of a longer one, such as a host name. */
+/** Link the app's name, except on its own page and where it is part of a longer one, such as a host name. */
 function withLink({ text: words, apps: [app] }) {
-  const at = apps.has(app) ? words.search(`(?<![\\w.-])${escapeRegExp(app)}(?![\\w-]|\\.\\w)`) : -1;
+  const at = apps.has(app) && location.hash !== appLink(app) ? words.search(`(?<![\\w.-])${escapeRegExp(app)}(?![\\w-]|\\.\\w)`) : -1;
   return at < 0 ? words : [words.slice(0, at), h("a", { href: appLink(app) }, app), words.slice(at + app.length)];
 }
 
@@ -62,16 +62,16 @@ export function feed(query) {
   };
 }
 
-export async function eventsView(root) {
+export async function eventsView(root, app) {
   const search = searchInput("Search the history");
   let limit = LINES_AT_FIRST;
-  const list = feed(() => ({ limit, search: search.value.trim() }));
+  const list = feed(() => ({ limit, search: search.value.trim(), ...app && { app } }));
   const older = button("Show older", () => {
     limit *= 2;
     redraw();
   });
   search.addEventListener("input", redraw);
-  root.append(heading("History", search, h("a.btn.changes", { href: "#/notifications" }, "Notifications")), list.node, h("div.actions", older));
+  root.append(heading(app ? `History of ${app}` : "History", search, h("a.btn.changes", { href: "#/notifications" }, "Notifications")), list.node, h("div.actions", older));
   await list.ready;
   return { title: "History", draw: () => show(older, list.draw() === limit && limit < LINES_MAX) };
 }

@@ -93,6 +93,11 @@ export function sorted() {
   return [...apps.values()].sort((a, b) => a.name.localeCompare(b.name));
 }
 
+export const problemsOf = (name) => problems.filter((problem) => problem.apps.includes(name));
+
+/** The name of the app that a clone or preview belongs to. */
+export const originalOf = ({ previewOf, cloneOf }) => previewOf || cloneOf;
+
 /** Programs are run by ood, workers are kept running, and sites take requests. */
 export const isProgram = ({ type }) => ["node", "worker", "job"].includes(type);
 export const hasWorkers = ({ type }) => ["node", "worker"].includes(type);

@@ -6,7 +6,7 @@ import { attention } from "./attention.js";
 import { attribute, h, icon, show, svg, text } from "./dom.js";
 import { feed } from "./events.js";
 import { appLink, bytes, count, number, percent, whole } from "./format.js";
-import { apps, builds, isProgram, isSite, link, polled, sorted } from "./live.js";
+import { apps, builds, isProgram, isSite, link, originalOf, polled, sorted } from "./live.js";
 import { server } from "./server.js";
 import { termsNotice } from "./terms.js";
 import { ariaDisable, customCell, grid, heading, hostName, iconButton, searchInput, stateCell } from "./ui.js";
@@ -42,11 +42,13 @@ export function shownState({ name, state, maintenance, problems = [] }) {
 /** Static apps have no workers to replace, and restarting a job would run it. Developers start an app by restarting it. */
 export const canRestart = (app) => (app.running || !rights.isAdmin) && app.type !== "static" && !app.job;
 
+export const hostOf = (url) => url.split(/:\/*/)[1];
+
 /** Return a site's addresses for visitors: each host once, with HTTPS where it has that, and public names first. */
 export function siteUrls({ urls }) {
   const byHost = new Map();
   for (const url of urls) {
-    const host = url.split(/:\/*/)[1];
+    const host = hostOf(url);
     if (!byHost.get(host)?.startsWith("https:")) byHost.set(host, url);
   }
   const rank = (url) => (url.includes("//127.0.0.1:") ? 3 : /\.localhost(:|$)/.test(url) ? 2 : url.startsWith("https:") ? 0 : 1);
@@ -54,16 +56,16 @@ export function siteUrls({ urls }) {
 }
 
 /** A link that opens a site in a new tab; `update(app)` sets its address. */
-export function siteLink(kind, label) {
+export function siteLink() {
   const words = h("span");
-  const node = h(`a.${kind}`, { target: "_blank", rel: "noopener noreferrer" }, words, icon("open"));
+  const node = h("a.site", { target: "_blank", rel: "noopener noreferrer" }, words, icon("open"));
   return {
     node,
     update(app) {
       const [url = ""] = siteUrls(app);
       show(node, url);
       attribute(node, "href", url);
-      text(words, label ?? url.replace(/^https:\/\//, ""));
+      text(words, url.replace(/^https:\/\//, ""));
     },
   };
 }
@@ -79,10 +81,29 @@ function stepOf({ name, build = builds.find((item) => item.app === name && item.
   return build ? build.reason || `${build.step} …` : "";
 }
 
+/** Sort apps by name, with clones and previews under their original if that is listed too. */
+export function grouped(list) {
+  const byName = new Map(list.map((app) => [app.name, app]));
+  function groupOf(app) {
+    const seen = new Set(); // an original can be deleted, and its name given to a clone of its clone
+    let top = app;
+    for (; byName.has(originalOf(top)); top = byName.get(originalOf(top))) {
+      if (seen.has(top)) return app.name;
+      seen.add(top);
+    }
+    return top.name;
+  }
+  return list.map((app) => {
+    const group = groupOf(app);
+    return { ...app, group, isNested: group !== app.name };
+  }).sort((a, b) => a.group.localeCompare(b.group) || a.isNested - b.isNested || a.name.localeCompare(b.name));
+}
+
 export const nameCell = customCell(({ name }) => {
-  const version = h("small"), site = siteLink("site");
+  const version = h("small"), site = siteLink();
   return [[h("a", { href: appLink(name) }, hostName(name)), version, site.node], (app) => {
-    text(version, [app.previewOf ? "preview" : app.cloneOf && "clone", app.type !== "node" && KINDS[app.type], app.version && `v${app.version}`].filter(Boolean).join(" "));
+    text(version, [app.previewOf ? `preview of ${app.previewBranch}` : app.cloneOf && "clone", app.type !== "node" && KINDS[app.type], app.version && `v${app.version}`].filter(Boolean).join(" · "));
+    version.parentNode.classList.toggle("nested", Boolean(app.isNested));
     site.update(app);
   }];
 });
@@ -155,11 +176,11 @@ export async function overview(root) {
     const allApps = sorted();
     const query = search.value.trim().toLowerCase();
     const totals = new Map(traffic.get(apps.size)?.apps.map((site) => [site.app, site]));
-    const found = [...allApps, ...pendingApps()].sort((a, b) => a.name.localeCompare(b.name))
+    const found = [...allApps, ...pendingApps()]
       .filter((app) => !query || app.name.toLowerCase().includes(query)
         || app.urls.some((url) => url.includes(query)) || app.state.includes(query));
     for (const app of found) app.traffic = isSite(app) ? totals.get(app.name) : undefined;
-    table.update(found);
+    table.update(grouped(found));
     show(none, !found.length);
     text(none, !link.loaded ? "Loading …" : query ? `No app matches ${query}.`
       : rights.isLimited ? "You don't have access to any apps. Ask the server's administrator." : "No apps yet. Add one here, or run: ood init NAME SOURCE");

@@ -1,7 +1,7 @@
-// What takes an app's disk space, and its last good backup.
+// What takes an app's disk space, and what it would lose with its server.
 
-import { appPath, rights } from "./api.js";
-import { h, show, text } from "./dom.js";
+import { appPath } from "./api.js";
+import { h, text } from "./dom.js";
 import { ago, bytes, dateTime } from "./format.js";
 import { apps, polled } from "./live.js";
 import { grid } from "./ui.js";
@@ -9,7 +9,6 @@ import { grid } from "./ui.js";
 /** ood answers from its cache, so asking is cheap. */
 const RELOAD_MS = 5000;
 const KINDS = { data: "Data", directory: "App directory", databases: "Databases", releases: "Releases", snapshots: "Snapshots", caches: "Build caches", logs: "Logs" };
-const BACKUP_NOTES = { failed: "; the last attempt failed", late: "; the next one is overdue", off: "; backups are off" };
 const NIGHTLY_REASONS = { slow: ", because a backup takes too long to run hourly", delays: ", because a backup has delayed requests", unmeasured: ", until a backup has been timed" };
 export const STANDBY_LOSS = "no rows; up to 30s of other changes";
 const NAMED_INTERVALS = { 3600000: "hourly", 86400000: "nightly" };
@@ -35,25 +34,18 @@ function total({ uses, measured, measuring }) {
 }
 
 /** Only for administrators: others may not see the names of the app's directories. */
-export function storageView(name) {
-  const source = rights.isAdmin ? polled(() => appPath(name, "storage"), RELOAD_MS) : null;
+export async function storageTab(root, name) {
+  const source = polled(() => appPath(name, "storage"), RELOAD_MS);
   const summary = h("small");
   const table = grid("Disk space", "", [["Used by", "name", (use) => KINDS[use.kind]], ["Size", "n", (use) => bytes(use.bytes)],
     ["Largest", "whole", largest]], (use) => use.kind);
-  const node = h("section.stack", { hidden: true }, h("div.heading", h("h2", "Disk space"), summary), table.node);
+  root.append(h("div.heading", h("h2", "Disk space"), summary), table.node);
+  await source.ready;
   return {
-    node,
-    lastBackup() {
-      const backup = source?.get()?.backup;
-      return backup && (backup.good ? `${dateTime(backup.good)}, ${ago(backup.good)}` : "none yet") + (BACKUP_NOTES[backup.state] ?? "");
-    },
-    serverLoss: () => serverLoss(name, source?.get()?.backup ?? {}),
     draw() {
-      const storage = source?.get();
-      show(node, storage);
-      if (!storage) return;
-      text(summary, [total(storage), storage.error].filter(Boolean).join("; "));
-      table.update(storage.uses);
+      const storage = source.get();
+      text(summary, source.error || [total(storage), storage.error].filter(Boolean).join("; "));
+      table.update(storage?.uses ?? []);
     },
   };
 }

@@ -1,15 +1,16 @@
-// An app's Overview tab: its requests of today and of the week, charts and facts.
+// An app's Overview tab: its findings and summary, then traffic, charts and details.
 
 import { appPath, request, rights } from "./api.js";
 import { appCharts, deploymentMarks, storedRange, storedSeries } from "./app-charts.js";
+import { appSummary } from "./app-summary.js";
+import { attention } from "./attention.js";
 import { diagnosisCard } from "./diagnoses.js";
 import { h, rendered, show, text } from "./dom.js";
-import { feed } from "./events.js";
-import { appLink, commitId, databaseName, dateTime, day, lastRun, percent, whole } from "./format.js";
-import { SAMPLES, builds as runningBuilds, isProgram, isSite, polled, redraw, series } from "./live.js";
-import { logLink, siteUrls } from "./overview.js";
-import { storageView } from "./storage.js";
-import { grid, showError } from "./ui.js";
+import { appLink, databaseName, percent, whole } from "./format.js";
+import { SAMPLES, apps, builds as runningBuilds, isProgram, isSite, link, originalOf, polled, redraw, series, sorted } from "./live.js";
+import { logLink, nameCell, siteUrls, stateColumn } from "./overview.js";
+import { serverLoss } from "./storage.js";
+import { factRows, grid, showError } from "./ui.js";
 
 /** A chart's time range: the number of samples, and their labels and times. */
 const LIVE = { samples: SAMPLES, from: "5 min ago", ago: (age) => `${age} s ago`, time: (age) => Date.now() - age * 1000, description: "the last five minutes" };
@@ -36,9 +37,15 @@ function liveRange(name, history) {
   };
 }
 
+/** Return the shortest period that shows the latest deployment, but at most a day. */
+function periodWith([latest]) {
+  const seconds = latest ? (Date.now() - latest.time) / 1000 : 0;
+  return seconds < SAMPLES ? "" : seconds < 3 * 3600 ? 3 : 24;
+}
+
 /** The time range selector, and `shown()`, which returns the range and its series. */
-function period(name) {
-  const choice = h("select", { "aria-label": "Time range" }, PERIODS.map(([value, label]) => h("option", { value }, label)));
+function period(name, initial) {
+  const choice = h("select", { "aria-label": "Time range" }, PERIODS.map(([value, label]) => h("option", { value, selected: value === initial }, label)));
   const load = () => polled(() => `${appPath(name, "history")}?hours=${choice.value || 1}`, RELOAD_MS);
   let history = load();
   choice.addEventListener("change", () => { history = load(); });
@@ -72,10 +79,11 @@ function requestTotals(name) {
     [[`Requests${when}`, key, "requests", () => span], [`Errors${when}`, key, "errors", errorShare]])
     .map(([label, key, kind, explain]) => ({ label, key, kind, explain, value: h("p"), detail: h("small") }));
   const table = grid("Paths that fail most", "failing", FAILING_COLUMNS, (row) => `${row.status} ${row.path}`);
-  const failing = h("section", h("div.heading", h("h2", "Paths that fail most"), h("small", "Responses with a status of 500 or more.")), table.node);
-  const node = h("div.stack", h("ul.tiles", figures.map(({ label, value, detail }) => h("li.card.tile", h("h2", label), value, detail))), failing);
+  const failing = h("section.stack", { hidden: true }, h("div.heading", h("h2", "Paths that fail most"), h("small", "Responses with a status of 500 or more.")), table.node);
+  const node = h("ul.tiles", figures.map(({ label, value, detail }) => h("li.card.tile", h("h3", label), value, detail)));
   return {
     node,
+    failing,
     ready: source.ready,
     draw(app) {
       const traffic = isSite(app) && source.get();
@@ -92,85 +100,80 @@ function requestTotals(name) {
   };
 }
 
-const NO_CERTIFICATE = {
-  terms: "no certificate yet: the certificate authority's terms are not accepted",
-  pending: "no certificate yet: it is being obtained",
-  failed: "no certificate: it can't be obtained",
-};
+const detailsOf = (app, release) => ({
+  [release?.commit ? "Repository" : "Source"]: release?.source,
+  Release: app.release,
+  Type: app.type !== "node" && app.type,
+  "Node.js": app.node,
+  Servers: app.machines?.map(({ name, online, wanted, state }) => `${name} ${wanted ? `${online}/${wanted}` : state}`).join(", "),
+  Directory: app.cwd,
+  Port: app.type === "node" && app.port,
+  User: app.user,
+  Schedule: app.job?.schedule,
+  "Requests pass through ood": app.proxiedBecause.length > 0 && `to apply these settings: ${app.proxiedBecause.join(", ")}`,
+});
 
-function https(certificate) {
-  if (!certificate || certificate.state === "none") return "";
-  const until = certificate.notAfter ? `, until ${day(certificate.notAfter)}` : "";
-  return `${NO_CERTIFICATE[certificate.state] ?? certificate.state}${until}`;
+function detailsView({ urls, ...facts }) {
+  const links = urls.map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url));
+  return h("dl.card.facts.details", factRows({ Addresses: urls.length > 0 && h("span.urls", links), ...facts }));
 }
 
-function codeFacts({ node }, { source, commit } = {}) {
+function cloneList(name) {
+  const table = grid("Clones and previews", "", [["App", "name", nameCell], stateColumn], (app) => app.name);
+  const node = h("section.stack", h("div.heading", h("h2", "Clones and previews"), h("a.more", { href: appLink(name, "clones") }, "See all")), table.node);
   return {
-    [commit ? "Repository" : "Source"]: source,
-    Commit: commit && `${commitId(commit)} ${commit.message} (${commit.author})`,
-    "Node.js": node,
+    node,
+    draw() {
+      const clones = sorted().filter((app) => originalOf(app) === name);
+      show(node, clones.length);
+      table.update(clones);
+    },
   };
 }
 
 export async function overviewTab(root, name) {
   const charts = appCharts((at) => { location.hash = logLink(name, at); });
   const diagnostics = polled(() => appPath(name, "diagnostics"), TRAFFIC_MS);
+  const [builds, releases, backups] = ["builds", "releases", "backup"].map((part) => polled(() => appPath(name, part), RELOAD_MS));
   const diagnoses = rendered((found) => diagnosisCard(found, h("a.more", { href: appLink(name, "deaths") }, "See details")));
-  const builds = polled(() => appPath(name, "builds"), RELOAD_MS);
-  const urls = h("dd.urls");
-  let known = "";
-  const values = Object.fromEntries(["Repository", "Source", "Commit", "Node.js", "Servers", "Directory", "Port", "User", "Schedule", "Next run", "Last run", "Databases", "Last good backup", "Losing its server costs", "HTTPS", "Requests pass through ood"].map((label) => [label, h("dd")]));
-  const pairs = Object.entries(values).map(([label, node]) => h("div", h("dt", label), node));
   let databases = "";
   if (!rights.isLimited) request("GET", "/databases").then((known) => {
     databases = known.databases.filter(({ app }) => app === name).map(databaseName).join(", ");
     redraw();
   }, showError);
-  const last = feed(() => ({ limit: 8, app: name }));
-  const releases = polled(() => appPath(name, "releases"), RELOAD_MS);
-  const time = period(name);
+  const findings = attention(name);
+  const summary = appSummary(apps.get(name));
   const totals = requestTotals(name);
-  const storage = storageView(name);
+  const clones = cloneList(name);
+  const details = rendered(detailsView);
+  await builds.ready;
+  const time = period(name, periodWith(deploymentMarks(builds.get()?.builds)));
+  const [problems, remarks] = findings.nodes;
   root.append(
-    diagnoses.node,
-    totals.node,
-    h("div.heading", h("h2", "Traffic and resources"), h("small", "Dashed lines are deployments. Click a chart to see the log at that time."), h("div.actions", time.node)),
+    problems, summary.node, diagnoses.node, remarks,
+    h("div.heading", h("h2", "Traffic and load"), h("small.optional", "Dashed lines are deployments. Click a chart to see the log at that time."), h("div.actions", time.node)),
     h("div.charts", charts.map((item) => item.node)),
-    h("div.halves", {},
-      h("section", h("h2", "About"), h("dl.card.facts", h("div", h("dt", "Addresses"), urls), pairs)),
-      h("section", h("h2", "History"), last.node)),
-    storage.node);
-  await Promise.all([time.ready, totals.ready, last.ready, diagnostics.ready]);
+    totals.node, totals.failing, clones.node,
+    h("section.stack", h("h2", "Details"), details.node));
+  await Promise.all([time, totals, summary, diagnostics, releases].map(({ ready }) => ready));
   return {
     draw(app) {
       const { range, series: seriesOf } = time.shown();
-      const isBuilding = runningBuilds.some((build) => build.app === name);
-      const marks = deploymentMarks(builds.get(`${app.release} ${isBuilding}`)?.builds, releases.get(app.release)?.releases);
-      diagnoses.update(diagnostics.get()?.diagnoses);
-      totals.draw(app);
+      const revision = `${app.release} ${runningBuilds.some((build) => build.app === name)}`;
+      const known = releases.get(revision)?.releases;
+      const release = known?.find(({ current }) => current);
+      const marks = deploymentMarks(builds.get(revision)?.builds, known);
+      const backup = backups.get(link.actions)?.backup;
+      const found = diagnostics.get()?.diagnoses;
+      diagnoses.update(found);
+      summary.draw(app, { release, backup, diagnoses: found });
+      for (const part of [findings, totals, clones]) part.draw(app);
       for (const item of charts) {
         const visible = measured(app, item.kinds[0]);
         show(item.node, visible);
         if (visible) item.update({ ...range, marks }, ...item.kinds.map(seriesOf));
       }
-      const joined = app.urls.join(" ");
-      if (joined !== known || !urls.firstChild) {
-        known = joined;
-        urls.replaceChildren(...siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url)));
-        if (!joined) urls.append("–");
-      }
-      const facts = { Servers: app.machines?.map(({ name, online, wanted, state }) => `${name} ${wanted ? `${online}/${wanted}` : state}`).join(", "), Directory: app.cwd, Port: app.type === "node" ? app.port : "", User: app.user, HTTPS: https(app.certificate),
-        Schedule: app.job?.schedule, "Next run": app.job?.nextRun && dateTime(app.job.nextRun), "Last run": lastRun(app.job?.lastRun), Databases: databases,
-        ...codeFacts(app, releases.get(app.release)?.releases.find(({ current }) => current)),
-        "Last good backup": storage.lastBackup(),
-        "Losing its server costs": storage.serverLoss(),
-        "Requests pass through ood": app.proxiedBecause.length ? `to apply these settings: ${app.proxiedBecause.join(", ")}` : "" };
-      for (const [label, node] of Object.entries(values)) {
-        text(node, facts[label]);
-        show(node.parentNode, facts[label]);
-      }
-      last.draw();
-      storage.draw();
+      details.update({ urls: siteUrls(app), ...detailsOf(app, release), Databases: databases, "Losing its server costs": serverLoss(name, backup ?? {}) });
     },
   };
 }

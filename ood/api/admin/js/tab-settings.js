@@ -7,9 +7,11 @@ import { same } from "./changes.js";
 import { h, moveFocus, show, text } from "./dom.js";
 import { count } from "./format.js";
 import { apps, reloadOn } from "./live.js";
-import { appLink } from "./overview.js";
 import { settingRow } from "./setting-row.js";
 import { button, clearErrors, heading, newId, searchInput, showError, showFaults, toast } from "./ui.js";
+
+/** Basic settings that are on the pages Environment and Domains. */
+const ON_OTHER_PAGES = ["env", "redirects"];
 
 let cachedDescriptions = null;
 /** Unsaved edits by form, kept across navigation and a new login. */
@@ -24,27 +26,34 @@ async function descriptions() {
 
 /**
  * Return the keys that `app` has among its basic settings, each with its label, description and editor. Developers get
- * those that they may change instead, except for the lists that the Jobs tab edits.
+ * those that they may change instead, except for the lists that the Jobs page edits. `only` selects one key.
  */
-function basicRows(declared, app) {
+function basicRows(declared, app, only) {
   const editors = basicEditors(app);
   const isOffered = ({ basic, forDevelopers, parts }) => (rights.isAdmin ? basic?.types.includes(app.type) : forDevelopers && (basic || !parts));
   return Object.entries(declared)
-    .filter(([, layout]) => isOffered(layout) && layout.types.includes(app.type))
-    .map(([key, { basic }]) => [key, basic && { ...basic, doc: basic.doc.replace("{app}", app.name), make: editors[key] }]);
+    .filter(([key, layout]) => (only ? key === only : isOffered(layout) && !ON_OTHER_PAGES.includes(key)) && layout.types.includes(app.type))
+    .map(([key, { basic }]) => [key, basic && { ...basic, make: editors[key] }]);
+}
+
+/** Change settings, with a question if that is risky and a toast for any warnings. Returns all values. */
+export async function saveSettings(path, body) {
+  const values = await unlessUnsafe("Save", (overwrite) => request("PATCH", path, overwrite ? { ...body, overwrite } : body));
+  if (values.warnings?.length) toast("machines" in body ? "Check where its data is" : "Check who has access now", "bad", values.warnings.join(" "));
+  return values;
 }
 
 /**
  * A form for all settings of `app` or, without one, of the service; or for the basic ones of the app `basicOf`.
  * `done(changed)` gets the saved keys' layouts.
  */
-async function form(root, { app = "", done, basicOf }) {
+async function form(root, { app = "", done, basicOf, only = "" }) {
   const [current, changes] = app ? ["App", "AppChanges"] : ["Settings", "SettingsChanges"];
   const path = app ? appPath(app) : "/settings";
   const { schemas, layout } = await descriptions();
   const declared = layout[current];
   // The basic form has other editors, so its drafts are separate.
-  const draftKey = `${path}${basicOf ? " basic" : ""}`;
+  const draftKey = `${path}${basicOf ? ` basic ${only}` : ""}`;
   let saving = false;
   const update = () => {
     for (const item of entries) item.updateState();
@@ -54,7 +63,7 @@ async function form(root, { app = "", done, basicOf }) {
     save.disabled = discard.disabled = saving || !edits;
     filter();
   };
-  const rows = basicOf ? basicRows(declared, basicOf) : Object.keys(declared).map((key) => [key]);
+  const rows = basicOf ? basicRows(declared, basicOf, only) : Object.keys(declared).map((key) => [key]);
   const entries = rows.map(([key, basic]) => settingRow({
     key, schema: schemas[changes].properties[key], defaultValue: schemas[current].properties[key].default, layout: declared[key], basic, changed: update,
   }));
@@ -72,7 +81,7 @@ async function form(root, { app = "", done, basicOf }) {
   const bar = h("div.savebar", { hidden: true }, summary, discard, save);
   const groups = layout.groups.map((title) => {
     const members = entries.filter(({ name }) => ((basicOf && declared[name].basic) || declared[name]).group === title);
-    const node = h("section.card.group", h("h2", title), members.map((item) => item.node));
+    const node = h(only ? "section.card.group.single" : "section.card.group", !only && h("h2", title), members.map((item) => item.node));
     return members.length ? { node, members } : null;
   }).filter(Boolean);
   // Hide settings that only apply to other types of app.
@@ -119,8 +128,7 @@ async function form(root, { app = "", done, basicOf }) {
     if (faults.length) throw Object.assign(new Error("invalid values"), { faults });
     if (edited.some(({ item }) => item.clashes)) return false;
     const byKey = (part) => Object.fromEntries(found.map((change) => [change.key, change[part]]));
-    const body = { ...byKey("value"), ifUnchanged: byKey("stored") };
-    const values = await unlessUnsafe("Save", (overwrite) => request("PATCH", path, overwrite ? { ...body, overwrite } : body));
+    const values = await saveSettings(path, { ...byKey("value"), ifUnchanged: byKey("stored") });
     for (const { item, draft } of edited) {
       const now = item.draft;
       // Keep what was typed while the request was under way.
@@ -132,7 +140,6 @@ async function form(root, { app = "", done, basicOf }) {
     const back = found.filter(({ key, value }) => value === null && key.includes(".")).map(({ key }) => key.split(/\.(.*)/s))
       .filter(([key, name]) => Object.hasOwn(values[key], name)).map(([, name]) => name);
     if (back.length) toast(`Still set: ${back.join(", ")}`, "bad", "The app's release has a value for it; remove it there.");
-    if (values.warnings?.length) toast("machines" in body ? "Check where its data is" : "Check who has access now", "bad", values.warnings.join(" "));
     return true;
   }
   async function submit(event) {
@@ -190,7 +197,8 @@ async function form(root, { app = "", done, basicOf }) {
 }
 
 const saved = (name) => (changed) => {
-  if (changed.some((item) => item.needsBuild)) return "Saved; some settings take effect only with the next deployment";
+  const onlyBuilds = apps.get(name)?.type === "static";
+  if (changed.some((item) => item.needsBuild || (onlyBuilds && item.key === "env"))) return "Saved; some settings take effect only with the next deployment";
   return `Saved${apps.get(name)?.running && changed.some((item) => item.needsRestart) ? "; restart the app to apply it" : ""}`;
 };
 
@@ -199,19 +207,19 @@ function serviceSaved(changed) {
   return later.length ? `Saved; ood has to restart for ${later.join(", ")}` : "Saved";
 }
 
-export function allSettings(root, name) {
-  root.append(h("a.more", { href: appLink(name, "settings") }, "Back to the basic settings"));
-  return form(root, { app: name, done: saved(name) });
-}
+export const allSettings = (root, name) => form(root, { app: name, done: saved(name) });
+
+/** A form for an app's basic settings, or for `only` one of them. */
+export const basicForm = (root, name, only) => form(root, { app: name, done: saved(name), basicOf: apps.get(name), only });
+
+export const environmentTab = (root, name) => basicForm(root, name, "env");
 
 export async function settingsTab(root, name) {
-  const app = apps.get(name);
-  const basicForm = () => form(root, { app: name, done: saved(name), basicOf: app });
-  if (!rights.isAdmin) return basicForm();
-  const more = extras(app);
+  if (!rights.isAdmin) return basicForm(root, name);
+  const more = extras(apps.get(name));
   await more.load();
-  const made = await basicForm();
-  root.append(more.node, h("a.more", { href: appLink(name, "all") }, "All settings"));
+  const made = await basicForm(root, name);
+  root.append(more.node);
   // The app's page reports a deleted app.
   const unsubscribe = reloadOn("configured", name, () => more.load().catch(() => {}));
   return { close: () => { unsubscribe(); made.close(); } };

@@ -1,10 +1,11 @@
-// The Workers tab: an app's workers, or its upstream servers.
+// The Workers page: an app's workers, or its upstream servers.
 
+import { scale, work } from "./actions.js";
 import { appPath, request } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, duration, ms, number, percent } from "./format.js";
-import { cluster } from "./live.js";
-import { button, dialog, empty, field, grid, stateCell, toast } from "./ui.js";
+import { cluster, hasWorkers } from "./live.js";
+import { ariaDisable, button, dialog, empty, field, grid, iconButton, stateCell, toast } from "./ui.js";
 
 const WAYS = { guard: "directly", cluster: "through the Node.js cluster module", port: "on its port" };
 const STATE = ["State", "", stateCell((row) => row.state, (row) => row.reason)];
@@ -45,20 +46,41 @@ function signal(name) {
   });
 }
 
+/** Buttons that change the number of workers per machine. */
+function scaler(name) {
+  const amount = h("b");
+  const fewer = iconButton("minus", "Remove a worker", () => scale(name, "-1"));
+  const more = iconButton("plus", "Add a worker", () => scale(name, "+1"));
+  const node = h("div.scaler", { role: "group", "aria-label": "Number of workers" }, fewer, amount, more);
+  return {
+    node,
+    draw(app) {
+      const wanted = Math.max(...(app.machines ?? [app]).map((item) => item.wanted));
+      // The number of workers is unknown while the app is stopped.
+      show(node, hasWorkers(app) && app.running);
+      text(amount, wanted);
+      for (const item of [fewer, more]) ariaDisable(item, work.has(name));
+      fewer.disabled = wanted < 2;
+    },
+  };
+}
+
 export function workersTab(root, name) {
   const columns = cluster.machines.length ? [["Server", "name", (row) => row.machine], ...WORKER_COLUMNS] : WORKER_COLUMNS;
   const workers = grid("Workers", "", columns, (row) => `${row.machine} ${row.instance} ${row.pid}`);
   const upstreams = grid("Servers", "", UPSTREAM_COLUMNS, (row) => row.address);
   const none = empty();
   const send = button("Send a signal", () => signal(name), { class: "btn changes" });
-  const rowActions = h("div.actions", send);
-  root.append(workers.node, upstreams.node, none, rowActions);
+  const title = h("h2"), size = scaler(name);
+  root.append(h("div.heading", title, h("div.actions", send, size.node)), workers.node, upstreams.node, none);
   return {
     draw(app) {
       workers.update(app.workers);
       upstreams.update(app.upstreams);
       text(none, app.running ? "No workers are running." : "The app is stopped.");
-      show(rowActions, app.workers.length);
+      text(title, app.type === "proxy" ? "Servers" : "Workers");
+      size.draw(app);
+      show(send, app.workers.length);
       show(none, !app.workers.length && !app.upstreams.length);
     },
   };

@@ -1,0 +1,98 @@
+// The top of an app's page: its name and state, one primary action, and a menu with the others.
+
+import * as actions from './actions.js';
+import { lazy, rights } from './api.js';
+import { h, rendered, show, text } from './dom.js';
+import { appLink } from './format.js';
+import { apps, isSite, originalOf } from './live.js';
+import { menu } from './menu.js';
+import { canRestart, shownState, siteLink } from './overview.js';
+import { rename } from './rename.js';
+import { ariaDisable, badge, button, hostName, showError } from './ui.js';
+
+const deployDialog = lazy('./deploy-dialog.js', 'deployDialog');
+
+/**
+ * Returns what the user may do with an app now. The first is the primary action.
+ * @param {any} app its status
+ * @returns {import('./menu.js').MenuItem[]}
+ */
+function actionsOn(app) {
+  const { name, running } = app;
+  const { isAdmin, mayDevelop } = rights;
+  if (!mayDevelop) return [];
+  const hasAlerts = app.findings?.some(
+    (/** @type {{ kind: string }} */ { kind }) => kind === 'intrusion'
+  );
+  return [
+    { label: 'Start', when: !running && isAdmin, run: () => actions.start(name) },
+    { label: 'Deploy', when: app.type !== 'proxy', run: () => deployDialog(name).catch(showError) },
+    {
+      label: running ? 'Restart' : 'Start',
+      when: canRestart(app),
+      run: () => actions.restart(name),
+    },
+    {
+      label: 'Run now',
+      when: isAdmin && running && app.job && app.state !== 'online',
+      run: () => actions.start(name),
+    },
+    {
+      label: app.maintenance ? 'End maintenance' : 'Start maintenance',
+      when: isAdmin && isSite(app),
+      run: () => actions.maintain(name, app.maintenance),
+    },
+    {
+      label: 'Dismiss intrusion alerts',
+      when: isAdmin && hasAlerts,
+      run: () => actions.dismissSigns(name),
+    },
+    { label: 'Rename', when: isAdmin, run: () => rename(name) },
+    { label: 'Stop', when: isAdmin && running, danger: true, run: () => actions.confirmStop(name) },
+    { label: 'Delete', when: isAdmin, danger: true, run: () => actions.remove(name) },
+  ].filter(({ when }) => when);
+}
+
+/** @param {{ original: string, isKnown: boolean, branch: string }} origin */
+const originLine = ({ original, isKnown, branch }) =>
+  h(
+    'p.doc',
+    branch ? `Preview of the branch ${branch} of ` : 'Clone of ',
+    isKnown ? h('a', { href: appLink(original, 'clones') }, original) : original
+  );
+
+/** @param {string} name */
+export function appHeader(name) {
+  const state = badge('stopped');
+  const site = siteLink();
+  const origin = rendered(originLine);
+  /** @type {import('./menu.js').MenuItem[]} */
+  let offered = [];
+  const primary = button('', () => offered[0].run(), { class: 'btn primary' });
+  const more = menu('More actions', () => offered.slice(1));
+  return {
+    node: h(
+      'div.app-header',
+      h(
+        'div.named',
+        h('h1', { tabindex: '-1' }, hostName(name)),
+        state.node,
+        h('div.byline', site.node, origin.node)
+      ),
+      h('div.actions', primary, more)
+    ),
+    /** @param {any} app its status */
+    draw(app) {
+      const original = originalOf(app);
+      state.set(shownState(app));
+      site.update(app);
+      origin.update(
+        original && { original, isKnown: apps.has(original), branch: app.previewBranch }
+      );
+      offered = actionsOn(app);
+      show(text(primary, offered[0]?.label ?? ''), offered.length);
+      ariaDisable(primary, actions.work.has(name));
+      show(more, offered.length > 1);
+    },
+  };
+}

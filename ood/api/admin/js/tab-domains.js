@@ -1,0 +1,166 @@
+// The Domains page: an app's host names with the state of their certificates, and its redirects.
+
+import { appPath } from './api.js';
+import { watchConfig } from './app-config.js';
+import { attribute, h, show, text } from './dom.js';
+import { hostOf, siteUrls } from './overview.js';
+import { basicForm, saveSettings } from './tab-settings.js';
+import { termsNotice } from './terms.js';
+import {
+  badge,
+  button,
+  customCell,
+  dialog,
+  field,
+  grid,
+  hostName,
+  textInput,
+  toast,
+} from './ui.js';
+
+/**
+ * @typedef {[state: string, words: string, reason?: string]} Https
+ * @typedef {{ host: string, url?: string, isAdded: boolean, note: string, https: Https }} Domain
+ * @typedef {(edit: (domains: string[]) => string[]) => Promise<unknown>} ChangeDomains
+ */
+
+/**
+ * @param {any} app its status
+ * @param {string} host
+ * @returns {Https}
+ */
+function httpsOf({ certificate, running }, host) {
+  if (host.endsWith('.localhost')) return ['stopped', 'local name'];
+  if (!running) return ['stopped', 'app is stopped'];
+  if (!certificate) return ['stopped', 'off'];
+  /** @type {string | undefined} */
+  const trouble = certificate.trouble.find((/** @type {string} */ line) =>
+    line.split(/[\s:,;]/).includes(host)
+  );
+  if (certificate.names.includes(host))
+    return [trouble ? 'due' : 'valid', 'has a certificate', trouble];
+  return [trouble ? 'missing' : 'stopped', 'no certificate', trouble];
+}
+
+/**
+ * @param {any} app its status
+ * @param {{ domains: string[], redirects: Record<string, { to: string }> }} settings
+ * @returns {Domain[]}
+ */
+function domainsOf(app, { domains, redirects }) {
+  const urls = new Map(siteUrls(app).map((url) => [hostOf(url), url]));
+  urls.delete('127.0.0.1');
+  const own = app.name.includes('.') ? [app.name] : [];
+  return [...new Set([...own, ...domains, ...urls.keys()])].map((host) => {
+    const isAdded = domains.includes(host);
+    const target = redirects[host]?.to;
+    const note = target ? `redirects to ${target}` : isAdded ? '' : "from the app's name";
+    return { host, url: urls.get(host), isAdded, note, https: httpsOf(app, host) };
+  });
+}
+
+/** @param {ChangeDomains} change */
+function addDialog(change) {
+  const domain = field(
+    'domains',
+    'Domain',
+    textInput('www.example.com'),
+    'Point its A or AAAA record at this server, so that ood can obtain a certificate.'
+  );
+  const typed = () => domain.control.value.trim().toLowerCase();
+  dialog({
+    title: 'Add a domain',
+    ok: 'Add',
+    fields: [domain],
+    allowed: typed,
+    async submit() {
+      await change((domains) => [...new Set([...domains, typed()])]);
+      toast(`${typed()} added`);
+    },
+  });
+}
+
+/**
+ * @param {ChangeDomains} change
+ * @param {string} host
+ */
+function removeDialog(change, host) {
+  dialog({
+    title: `Remove ${host}?`,
+    ok: 'Remove',
+    tone: 'danger',
+    body: h('p', 'Links to this domain may stop working. Its DNS records are not changed.'),
+    async submit() {
+      await change((domains) => domains.filter((other) => other !== host));
+      toast(`${host} removed`);
+    },
+  });
+}
+
+const hostCell = customCell((/** @type {Domain} */ { host }) => {
+  const link = h('a', { target: '_blank', rel: 'noopener noreferrer' }, hostName(host));
+  const remark = h('small');
+  const update = (/** @type {Domain} */ { url, note }) => {
+    attribute(link, 'href', url);
+    text(remark, note);
+  };
+  return [[link, remark], update];
+});
+
+const httpsCell = customCell(() => {
+  const shown = badge('stopped');
+  const remark = h('small.reason');
+  const update = (/** @type {Domain} */ { https: [state, words, reason = ''] }) => {
+    shown.set(state, words);
+    text(remark, reason);
+  };
+  return [[shown.node, remark], update];
+});
+
+/** @param {ChangeDomains} change */
+const removeCell = (change) =>
+  customCell((/** @type {Domain} */ { host }) => {
+    const remove = button('Remove', () => removeDialog(change, host), {
+      class: 'btn danger',
+      'aria-label': `Remove ${host}`,
+    });
+    return [[remove], (/** @type {Domain} */ { isAdded }) => show(remove, isAdded)];
+  });
+
+/**
+ * @param {HTMLElement} root
+ * @param {string} name
+ */
+export async function domainsTab(root, name) {
+  /** @type {any} */
+  const config = await watchConfig(name);
+  /** @type {ChangeDomains} */
+  const change = (edit) => {
+    const { domains } = config.values;
+    return saveSettings(appPath(name), { domains: edit(domains), ifUnchanged: { domains } });
+  };
+  const columns = [
+    ['Domain', 'name', hostCell],
+    ['HTTPS', 'whole', httpsCell],
+    ['', 'acts', removeCell(change)],
+  ];
+  const table = grid('Domains', '', columns, (/** @type {Domain} */ { host }) => host);
+  const add = button('Add domain', () => addDialog(change), { picture: 'plus' });
+  const terms = termsNotice();
+  root.append(terms.node, h('div.heading', h('h2', 'Domains'), h('div.actions', add)), table.node);
+  const redirects = await basicForm(root, name, 'redirects').catch((problem) => {
+    config.close();
+    throw problem;
+  });
+  return {
+    /** @param {object} app its status */
+    draw(app) {
+      terms.draw();
+      table.update(domainsOf(app, config.values));
+    },
+    close() {
+      config.close();
+      redirects.close();
+    },
+  };
+}
