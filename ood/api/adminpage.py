@@ -14,10 +14,9 @@ from pathlib import Path
 from urllib.parse import parse_qsl
 
 import msgspec
-from twisted.internet.address import IPv4Address
 from twisted.python.failure import Failure
 
-from ood.api.browser import session_cookie_of, set_cookie
+from ood.api.browser import login_source, session_cookie_of, set_cookie
 from ood.api.responses import (
     MethodNotAllowedError,
     NoRouteError,
@@ -34,7 +33,6 @@ from ood.api.users import UserStore
 from ood.common.html_report import FILES, report_template
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
-from ood.net.socketowners import connected_user
 
 TYPES = {
     ".html": "text/html; charset=utf-8",
@@ -181,7 +179,7 @@ class AdminPage(LeafResource):
     async def _log_in_by_name(self, request: WebRequest, name: str, password: str) -> bytes:
         gone: list[Failure] = []
         _ = request.notifyFinish().addErrback(gone.append)
-        user = await self._users.check(name, password, _source(request))
+        user = await self._users.check(name, password, login_source(request))
         login = self._sessions.begin(user) if user and not gone else None
         return self._logged_in(request, login, "the name or the password is wrong")
 
@@ -223,16 +221,6 @@ def _report() -> Asset:
 def form_fields(request: WebRequest) -> dict[str, str]:
     """Parse a request's URL-encoded form body."""
     return dict(parse_qsl(request.content.read().decode("ascii", "replace")))
-
-
-def _source(request: WebRequest) -> str:
-    """Return the system user who has opened a request's connection, or else its address."""
-    peer, own = request.getClientAddress(), request.getHost()
-    if isinstance(peer, IPv4Address) and isinstance(own, IPv4Address):
-        user = connected_user((peer.host, peer.port), (own.host, own.port))
-        if user is not None:
-            return f"user ID {user}"
-    return str(getattr(peer, "host", "this server"))
 
 
 def _redirect(request: WebRequest, target: str) -> bytes:

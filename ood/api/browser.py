@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from urllib.parse import quote, unquote
 
+from twisted.internet.address import IPv4Address
 from twisted.logger import Logger
 
 from ood.api.access.authorizer import insufficient_role_error
@@ -25,11 +26,14 @@ from ood.api.types import (
     USER_HEADER,
 )
 from ood.model.monitoring.actions import API, CHANNELS, COMMAND, PAGE, Actor
+from ood.net.socketowners import connected_user
 
 EVENTS_PATH = f"{PREFIX}/events".encode()
 """Read with EventSource, which can't send additional headers, so its key is in the query."""
 ACTOR_HEADER = "Ood-Actor"
 """Names the sender of a request that a cluster member passes on; it grants nothing."""
+CREDENTIALS_PATH = f"{PREFIX}/credentials/"
+"""Below this path, even read-only users change their own login. It is rate-limited like logins."""
 SAFE_METHODS = (b"GET", b"HEAD")
 PUBLIC_COOKIE = "__Host-ood"
 """With this prefix, browsers let no other host set the cookie, not even a sibling subdomain."""
@@ -43,6 +47,24 @@ _log = Logger(namespace="ood.api")
 def is_public(request: WebRequest) -> bool:
     """Whether a request arrived on the listener for the public domain."""
     return getattr(request, "is_public", False)
+
+
+def is_from_page(request: WebRequest) -> bool:
+    """Whether a request was authenticated by a session rather than a token."""
+    actor = actor_of(request)
+    return actor is not None and actor.via == PAGE
+
+
+def login_source(request: WebRequest) -> str:
+    """Return the system user who has opened a request's connection, or else its address."""
+    if is_public(request):
+        return request.getHeader("x-real-ip") or ""  # the proxy processes always replace it
+    peer, own = request.getClientAddress(), request.getHost()
+    if isinstance(peer, IPv4Address) and isinstance(own, IPv4Address):
+        user = connected_user((peer.host, peer.port), (own.host, own.port))
+        if user is not None:
+            return f"user ID {user}"
+    return str(getattr(peer, "host", "this server"))
 
 
 def cookie_name(request: WebRequest) -> str:
@@ -95,7 +117,8 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
     request.who = who
     request.actor = Actor(PAGE, who.login if isinstance(who, SystemUser) else who.name)
     sessions.track_request(cookie, request)
-    if request.method not in SAFE_METHODS:
+    is_own_login = request.path.startswith(CREDENTIALS_PATH.encode())
+    if request.method not in SAFE_METHODS and not is_own_login:
         check_role(request, Role.DEVELOPER)
     if who.name and request.method not in SAFE_METHODS:
         _log.info(

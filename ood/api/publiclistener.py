@@ -13,6 +13,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from ood.api.authentication import BODY_BYTES_MAX, LimitedRequest
+from ood.api.browser import CREDENTIALS_PATH
 from ood.api.public.page import LOGIN_PATH
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
@@ -48,7 +49,10 @@ WEB_INTERFACE_APP = App(
     rate_limit_burst=REQUEST_BURST,
     body_limit=BODY_BYTES_MAX,
     request_buffering=True,  # slow senders hold no connection of the service
-    rules={LOGIN_PATH: PathRule(rate_limit=LOGIN_RATE, body_limit=ANONYMOUS_BYTES_MAX)},
+    rules=dict.fromkeys(
+        (LOGIN_PATH, CREDENTIALS_PATH),
+        PathRule(rate_limit=LOGIN_RATE, body_limit=ANONYMOUS_BYTES_MAX),
+    ),
     headers={"X-Accel-Buffering": "no", "X-Robots-Tag": "noindex"},
 )
 

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
 KEY_BYTES = 20
 """Length of a key, as RFC 4226 recommends."""
+HMAC_BLOCK_BYTES = 64
+"""HMAC-SHA-1 pads a key with zeros to this length (RFC 2104)."""
 DIGITS, STEP_SECONDS = 6, 30
 """With SHA-1, the parameters that every authenticator app supports."""
 DRIFT_STEPS = 1
@@ -69,9 +71,20 @@ class SecondFactor(msgspec.Struct, frozen=True, rename="camel", omit_defaults=Tr
             max(self.wrong + other.wrong - common, 0),
         )
 
+    def with_new_recovery_codes(self) -> tuple[SecondFactor, list[str]]:
+        """Return the factor with other recovery codes, and those codes.
+
+        Of two copies with the same key, cluster members of every version keep only the codes that
+        both have. So the key gets another zero of padding, which changes no one-time code.
+        """
+        key = self.key + b"\0" if len(self.key) < HMAC_BLOCK_BYTES else self.key[:KEY_BYTES]
+        factor, codes = new_factor(key)
+        return replace(factor, used_step=self.used_step, wrong=self.wrong), codes
+
     def code_id(self, used: SecondFactor) -> str:
         """Identify the code for which :meth:`use` has returned ``used``, however it was typed."""
-        return f"{self.key.hex()} {b''.join(self.recovery - used.recovery).hex() or used.used_step}"
+        code = b"".join(self.recovery - used.recovery).hex() or used.used_step
+        return f"{self.key[:KEY_BYTES].hex()} {code}"
 
     def use(self, code: str, now: float) -> SecondFactor | None:
         """Return the factor with ``code`` used up; None if the code is refused."""

@@ -165,14 +165,16 @@ class Sessions:
     def end(self, cookie: str) -> None:
         self._end(digest_of(cookie))
 
-    def end_all_of(self, name: str, answering: WebRequest = None) -> None:
+    def end_all_of(self, name: str, answering: WebRequest = None, *, keep: str = "") -> None:
         """Log a user out everywhere.
 
         :param answering: the request that asks for it, which still gets its response.
+        :param keep: the cookie of a session that goes on.
         """
         self._codes = {code: held for code, held in self._codes.items() if held[1].name != name}
         for digest in self._of(name):
-            self._end(digest, answering)
+            if digest != digest_of(keep):
+                self._end(digest, answering)
 
     def _of(self, name: str) -> list[bytes]:
         return [digest for digest, session in self._sessions.items() if session.who.name == name]

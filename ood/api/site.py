@@ -26,6 +26,7 @@ from ood.api.eventstream import EventStreams
 from ood.api.openapi import openapi_document
 from ood.api.operation import Dispatcher, Operation, Role
 from ood.api.operations import OPERATIONS
+from ood.api.operations.account import AccountHandlers
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
 from ood.api.operations.certificates import CertificateHandlers
@@ -177,6 +178,9 @@ class Api:
         self.cluster_handlers = ClusterHandlers(cluster)
         self.diagnostics_handlers = DiagnosticsHandlers(controller, diagnostics)
         self.move_handlers = MoveHandlers(moves)
+        web_handlers = WebInterfaceHandlers(
+            sessions, users, self._uploads, self.grants, accounts=self.accounts, web_url=web_url
+        )
         self._groups = (
             MonitoringHandlers(
                 controller,
@@ -196,10 +200,9 @@ class Api:
             ProfileHandlers(controller, profiles),
             RenameHandlers(controller, renames),
             build_handlers,
-            ServiceHandlers(controller, openapi_document),
-            WebInterfaceHandlers(
-                sessions, users, self._uploads, self.grants, accounts=self.accounts, web_url=web_url
-            ),
+            ServiceHandlers(controller, store, openapi_document),
+            web_handlers,
+            AccountHandlers(sessions, users, web_handlers.describe, web_url),
             TokenHandlers(self.tokens, self.grants),
             CertificateHandlers(certificates, self._uploads),
             DatabaseHandlers(controller, databases, self._downloads),

@@ -41,6 +41,7 @@ from tests.api.test_sessions import BrowserCase
 V1, SHOP, OTHER = "/api/v1", "shop.example", "shoe.example"
 APP = f"/apps/{SHOP}"
 FOR_VIEWERS = {
+    *("get_account", "change_password", "replace_recovery_codes"),
     *("get_session", "get_version", "watch_events", "get_last_backup"),
     *("list_apps", "list_actions", "list_problems", "list_traffic", "get_profile"),
     *("get_app", "get_audit", "get_history", "get_traffic", "get_routes", "read_log", "search_log"),

@@ -78,8 +78,8 @@ class PublicCase(ApiCase):
         protocol.dataReceived(f"{line} HTTP/1.1\r\n{head}\r\n".encode("latin-1") + body)
         return protocol, transport
 
-    def public(self, line: str, headers: Any = None, **form: str) -> Answer:
-        _, transport = self.connect(line, headers or {}, urlencode(form).encode())
+    def public(self, line: str, headers: Any = None, content: str = "", /, **form: str) -> Answer:
+        _, transport = self.connect(line, headers or {}, (content or urlencode(form)).encode())
         self.clock.advance(WRONG_SECONDS)
         head, _, body = transport.value().partition(b"\r\n\r\n")
         status, *lines = head.split(b"\r\n")

@@ -32,6 +32,8 @@ APPS = "/api/v1/apps"
 SHOP = f"{APPS}/shop.example"
 PUBLIC = {"get_health", "get_openapi"}
 FOR_VIEWERS = {
+    "change_password",
+    "get_account",
     "get_app",
     "get_audit",
     "get_backups",
@@ -61,6 +63,7 @@ FOR_VIEWERS = {
     "list_releases",
     "list_users",
     "read_log",
+    "replace_recovery_codes",
     "search_log",
     "show_machine",
     "watch_events",

@@ -1,6 +1,6 @@
 // Entry point: login, routing by URL fragment, and the theme switch.
 
-import { KEY, lazy, logOut, postForm, request, rights, session, sessionKey, storeKey } from "./js/api.js";
+import { IS_PUBLIC, KEY, lazy, logOut, postForm, request, rights, session, sessionKey, storeKey } from "./js/api.js";
 import { h, icon, keepFocus, show, text } from "./js/dom.js";
 import { apps, builds, cluster, connect, disconnect, link, live, problems } from "./js/live.js";
 import { overview } from "./js/overview.js";
@@ -15,6 +15,7 @@ const VIEWS = {
   machines: lazy("./machines.js", "machinesView"),
   services: lazy("./services.js", "servicesView"),
   backups: lazy("./backups.js", "backupsView"),
+  account: lazy("./account.js", "accountView"),
   users: lazy("./users.js", "usersView"),
   notifications: lazy("./notifications.js", "notificationsView"),
   events: lazy("./events.js", "eventsView"),
@@ -22,7 +23,7 @@ const VIEWS = {
   about: lazy("./about.js", "aboutView"),
   add: lazy("./add.js", "addView"),
 };
-const LIMITED_VIEWS = ["", "apps", "events"];
+const LIMITED_VIEWS = ["", "apps", "events", "account"];
 const ADMIN_VIEWS = ["add", "users", "settings", "notifications"];
 const mayOpen = (name) => (rights.isLimited ? LIMITED_VIEWS.includes(name) : rights.isAdmin || !ADMIN_VIEWS.includes(name));
 const LOGIN_ERRORS = {
@@ -30,7 +31,6 @@ const LOGIN_ERRORS = {
   wrong: "Wrong name or password.",
   refused: "Wrong token. It is in the file api-token in ood's state directory.",
 };
-const IS_PUBLIC = "public" in document.documentElement.dataset;
 const INVITATION = "invitation=";
 const LOGIN_PROMPT = IS_PUBLIC ? "Log in with your name, password and second factor."
   : "Log in with your name and password, or with the link that this command prints on the server: sudo ood web";
@@ -45,6 +45,7 @@ const nav = document.getElementById("nav");
 const fold = document.getElementById("fold");
 const offlineBanner = document.getElementById("away");
 const linkState = document.getElementById("link");
+const accountLink = document.getElementById("who");
 let view = null;
 let lastRouteId = 0;
 let routed = false;
@@ -151,6 +152,7 @@ function showChrome(open) {
   show(nav, open);
   show(fold, open);
   show(linkState, open);
+  show(accountLink, open && lastUser);
   show(document.getElementById("logout"), open);
 }
 
@@ -165,7 +167,7 @@ async function startSession() {
   Object.assign(rights, { isAdmin: !user.readOnly && !user.apps, mayDevelop: !user.readOnly, isLimited: Boolean(user.apps) });
   document.documentElement.dataset.access = rights.isAdmin ? "write" : rights.mayDevelop ? "develop" : "read";
   for (const item of nav.children) if (item !== machines) show(item, mayOpen(item.dataset.view));
-  text(document.getElementById("who"), name);
+  text(accountLink, name).setAttribute("aria-label", `Your account: ${name}`);
   showChrome(true);
   connect();
   route();

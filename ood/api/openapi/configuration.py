@@ -82,12 +82,11 @@ def _changes(table: Mapping[str, Key]) -> Schema:
         "description": "Values by KEY or KEY.ENTRY, as they were read; null for an absent entry. "
         "If one is different now, nothing is changed, and the error is `changed`.",
     }
-    if "machines" in table:
-        properties[OVERWRITE] = {
-            "type": "boolean",
-            "description": "Change the setting machines despite the error `unsafe`, which lists "
-            "the data that the app would lose access to.",
-        }
+    properties[OVERWRITE] = {
+        "type": "boolean",
+        "description": "Make the change despite the error `unsafe`, which lists the data that an "
+        "app would lose access to, or warns the web interface's user of a lock-out.",
+    }
     patterns = _entries(table)
     more: Schema = {"patternProperties": patterns} if patterns else {}
     return object_of(properties, [], additionalProperties=False, **more)

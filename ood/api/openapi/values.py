@@ -8,7 +8,9 @@ import msgspec
 
 from ood.api.jsonschema import Schema, reference
 from ood.api.openapi.schema_names import with_released_names
+from ood.api.operations.account import Account, RecoveryCodes
 from ood.api.operations.tokens import Token
+from ood.api.public.accounts import User
 from ood.api.sessions import Caller
 from ood.events.bus import KINDS, Event
 from ood.model.cluster.addresses import AddressStatus
@@ -123,6 +125,9 @@ def struct_schemas() -> Schema:
             Step,
             Token,
             Caller,
+            User,
+            Account,
+            RecoveryCodes,
         ],
         ref_template="#/components/schemas/{name}",
     )
@@ -141,7 +146,7 @@ def struct_schemas() -> Schema:
     first = {**order["properties"], "config": config, "start": start}
     return {
         **found,
-        "User": {**found["Who"], "title": "User", "description": "A user.", "required": ["name"]},
+        "User": {**found["User"], "required": ["name"]},
         "Order": order,
         "PlanOrder": {**order, "properties": {**order["properties"], "config": config}},
         "FirstOrder": {**order, "properties": first, "required": ["source"]},

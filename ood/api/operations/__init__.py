@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ood.api.operations.account import AccountHandlers
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
 from ood.api.operations.certificates import CertificateHandlers
@@ -36,6 +37,7 @@ GROUPS = (
     RenameHandlers,
     ServiceHandlers,
     WebInterfaceHandlers,
+    AccountHandlers,
     TokenHandlers,
     CertificateHandlers,
     DatabaseHandlers,

@@ -11,11 +11,12 @@ import twisted
 import ood
 from ood.api import outcomes
 from ood.api.jsonschema import Schema, nullable, string_schema
+from ood.api.lockout import check_lockout
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
 from ood.api.requests import RequestBody, json_body, json_type
 from ood.api.responses import WebRequest
 from ood.errors import UnavailableError
-from ood.interfaces import IController
+from ood.interfaces import IController, IStore
 
 _APP = json_type(
     nullable(string_schema("An app; all apps if absent.")), "an app's name; all apps if absent"
@@ -33,9 +34,12 @@ class ServiceHandlers(OperationGroup):
     :param document: returns the OpenAPI document.
     """
 
-    def __init__(self, controller: IController, document: Callable[[], Schema]) -> None:
+    def __init__(
+        self, controller: IController, store: IStore | None, document: Callable[[], Schema]
+    ) -> None:
         super().__init__()
         self._controller = controller
+        self._store = store
         self._document = document
 
     @operation("GET /settings", "Settings", place=RunsOn.ANY)
@@ -54,6 +58,8 @@ class ServiceHandlers(OperationGroup):
     async def change_settings(self, request: WebRequest) -> object:
         """Change settings, all or none of them; null restores a default."""
         changes = json_body(request)
+        if self._store is not None:
+            check_lockout(request, self._store.document.settings, changes)
         return await self._run(lambda: self._controller.configure(None, changes))
 
     @operation(

@@ -12,7 +12,7 @@ from ood.api.access.grants import AppGrants
 from ood.api.browser import caller_of
 from ood.api.jsonschema import nullable, schema_of, string_schema
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
-from ood.api.public.accounts import INVITATION_SECONDS, PublicAccounts
+from ood.api.public.accounts import INVITATION_SECONDS, PublicAccounts, User
 from ood.api.requests import (
     ANY_TEXT,
     QueryParameter,
@@ -88,6 +88,9 @@ class WebInterfaceHandlers(OperationGroup):
             name=who.name, read_only=who.read_only, apps=self._grants.app_names(who.grants)
         )
 
+    def describe(self, who: Caller) -> User:
+        return self._accounts.describe(self._shown(who), has_domain=bool(self._web_url()))
+
     async def _grants_for(
         self, user: str, changes: Mapping[str, Any]
     ) -> tuple[str, ...] | msgspec.UnsetType | None:
@@ -114,9 +117,10 @@ class WebInterfaceHandlers(OperationGroup):
         return self._shown(caller_of(request))
 
     @operation("GET /users", "UserList", role=Role.VIEWER, place=RunsOn.THIS)
-    async def list_users(self, _request: WebRequest) -> object:
-        """The users of the web interface."""
-        return {"users": [self._shown(who) for who in self._users.listed()]}
+    async def list_users(self, request: WebRequest) -> object:
+        """The users of the web interface; for administrators, with their second factors."""
+        show = self.describe if caller_of(request).is_admin else self._shown
+        return {"users": [show(who) for who in self._users.listed()]}
 
     @operation(
         "PUT /users/{user}",
@@ -132,7 +136,7 @@ class WebInterfaceHandlers(OperationGroup):
         await self._users.peers.sync()
         changed = await self._put(request, user, values)
         await self._users.peers.sync()
-        return changed
+        return self.describe(changed)
 
     @operation(
         "POST /users/{user}/invitation",
@@ -156,7 +160,7 @@ class WebInterfaceHandlers(OperationGroup):
         invited = await self._put(request, user, {**values, "password": password})
         link = f"{url}{UI_PATH}#invitation={self._accounts.invite(user)}"
         await self._users.peers.sync()
-        return {"user": invited, "url": link, "seconds": INVITATION_SECONDS}
+        return {"user": self.describe(invited), "url": link, "seconds": INVITATION_SECONDS}
 
     async def _put(self, request: WebRequest, user: str, values: Mapping[str, Any]) -> Caller:
         grants = await self._grants_for(user, values)
@@ -164,7 +168,7 @@ class WebInterfaceHandlers(OperationGroup):
             user, values.get("password"), values.get("readOnly"), grants
         )
         self._sessions.end_all_of(user, request)
-        return self._shown(changed)
+        return changed
 
     @operation(
         "DELETE /users/{user}",

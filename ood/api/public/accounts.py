@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Callable
-from datetime import datetime
+from datetime import datetime, timezone
 
+from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 from twisted.logger import Logger
 
@@ -13,7 +14,7 @@ from ood.api.responses import TooManyRequestsError, UnauthorizedError
 from ood.api.second_factor import UserInvitation, new_factor
 from ood.api.sessions import SECRET_BYTES, Caller, digest_of
 from ood.api.users import UserStore, check_user
-from ood.common.clock import wall_time
+from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Fault, InvalidError, NotFoundError
 
 INVITATION_SECONDS = 3 * 86_400
@@ -22,6 +23,26 @@ LOGINS_MAX = 64
 """Logins in progress. Each holds a connection, and the rest are for those who are logged in."""
 ASK_FOR_INVITATION = "ask an administrator for a new invitation"
 NEXT_CODE = "the next code of your authenticator app"
+
+
+class User(Caller, frozen=True, kw_only=True):
+    """A user of the web interface. Fields that don't apply are absent.
+
+    :ivar name: the name for logging in.
+    :ivar read_only: whether they may not change anything.
+    :ivar apps: the apps that they are limited to.
+    :ivar recovery_codes_left: unused recovery codes, if the user has a second factor.
+    :ivar codes_blocked: after too many wrong codes, only a recovery code works.
+    :ivar invitation_expires: when an unused invitation expires, RFC 3339.
+    :ivar invitation_expired: that time has passed.
+    :ivar needs_invitation: there is a public domain, and the user can't log in there yet.
+    """
+
+    recovery_codes_left: int | UnsetType = UNSET
+    codes_blocked: bool | UnsetType = UNSET
+    invitation_expires: str | UnsetType = UNSET
+    invitation_expired: bool | UnsetType = UNSET
+    needs_invitation: bool | UnsetType = UNSET
 
 
 class PublicAccounts:
@@ -36,6 +57,18 @@ class PublicAccounts:
         self.now: Callable[[], datetime] = wall_time
         self._users = users
         self._logins = 0
+
+    def describe(self, who: Caller, *, has_domain: bool) -> User:
+        """Return a user with the state of their second factor or invitation."""
+        user = User(name=who.name, read_only=who.read_only, apps=who.apps)
+        if factor := self._users.factor(who.name):
+            blocked = factor.is_blocked or UNSET
+            return replace(user, recovery_codes_left=len(factor.recovery), codes_blocked=blocked)
+        if invitation := self._users.invitations().get(who.name):
+            end = datetime.fromtimestamp(invitation.expires, timezone.utc)
+            expired = end <= self.now() or UNSET
+            user = replace(user, invitation_expires=to_rfc3339(end), invitation_expired=expired)
+        return replace(user, needs_invitation=has_domain or UNSET)
 
     def invite(self, name: str) -> str:
         """Cancel a user's second factor and invitation; return the secret of a new invitation."""

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from twisted.logger import Logger
 
 from ood.api.adminpage import AdminPage, Asset, form_fields, make_asset
-from ood.api.browser import set_cookie
+from ood.api.browser import login_source, set_cookie
 from ood.api.public.accounts import PublicAccounts
 from ood.api.responses import (
     BadRequestError,
@@ -61,7 +61,7 @@ class PublicPage(AdminPage):
 
     async def _log_in_with_code(self, request: WebRequest, form: Mapping[str, str]) -> bytes:
         name = form["user"].strip()
-        who = await self._accounts.log_in(name, form["token"], form["otp"], _client(request))
+        who = await self._accounts.log_in(name, form["token"], form["otp"], login_source(request))
         return json_response(request, 200, {"key": self._begin_session(request, who)})
 
     async def _open_invitation(self, request: WebRequest, form: Mapping[str, str]) -> bytes:
@@ -84,12 +84,7 @@ class PublicPage(AdminPage):
 
     def _begin_session(self, request: WebRequest, who: Caller) -> str:
         """Set a new session's cookie, and return its key."""
-        self.log.info("login as {name} from {client}", name=who.name, client=_client(request))
+        self.log.info("login as {name} from {client}", name=who.name, client=login_source(request))
         login = self._sessions.begin(who, public=True)
         set_cookie(request, login.cookie)
         return login.key
-
-
-def _client(request: WebRequest) -> str:
-    """Return the client's address, from a header that the proxy processes always replace."""
-    return request.getHeader("x-real-ip") or ""

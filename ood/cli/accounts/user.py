@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from shlex import quote
 from typing import Any
 
 import click
@@ -46,10 +47,23 @@ async def list_users(session: CommandContext) -> None:
     if session.output.json:
         session.output.value(answer)
     elif answer["users"]:
-        rows = [[one["name"], describe_access(one)] for one in answer["users"]]
-        session.output.table(("user", "access"), rows)
+        rows = [[one["name"], describe_access(one), _second_factor(one)] for one in answer["users"]]
+        session.output.table(("user", "access", "second factor"), rows)
     else:
         session.output.advise("There are no users yet. To add one: ood user add NAME")
+
+
+def _second_factor(user: responses.User) -> str:
+    if "recoveryCodesLeft" in user:
+        return "blocked" if user.get("codesBlocked") else "set up"
+    if "invitationExpires" in user:
+        return "invitation expired" if user.get("invitationExpired") else "invitation pending"
+    return "-"
+
+
+def _warn_of_full_access(session: CommandContext, user: responses.User) -> None:
+    if "apps" not in user and not user["readOnly"]:
+        session.output.remark(f"{user['name']} is an administrator, with as much power as root.")
 
 
 def describe_access(user: responses.User | responses.Token) -> str:
@@ -95,16 +109,21 @@ def add(
         if session.output.json:
             session.output.value(saved)
         else:
+            needs_invitation = saved.get("needsInvitation")
+            where = " on loopback only" if needs_invitation else ""
             session.output.say(
-                f"{saved['name']} can log in to the web interface "
+                f"{saved['name']} can log in to the web interface{where} "
                 f"(access: {describe_access(saved)})."
             )
+            _warn_of_full_access(session, saved)
             port = session.client.port
             session.output.remark(
                 f"The address is http://{LOOPBACK}:{port:d}{UI_PATH} on this server. To open it "
                 "on your computer, first run this there, with any SSH account:"
             )
             session.output.remark(f"  ssh -N -L {port:d}:{LOOPBACK}:{port:d} USER@SERVER")
+            if needs_invitation:
+                session.output.remark(f"For the public domain: ood user invite {quote(name)}")
 
     invocation.run(work)
 
@@ -130,6 +149,7 @@ async def invite(
             f"Send this link privately to {name} (access: {describe_access(answer['user'])}). "
             f"It works once, within {answer['seconds'] // 3600} hours."
         )
+        _warn_of_full_access(session, answer["user"])
 
 
 @subcommand("remove", "ood user remove ann")

@@ -992,6 +992,11 @@ if TYPE_CHECKING:
         name: str
         readOnly: bool
         apps: NotRequired[list[str]]
+        recoveryCodesLeft: NotRequired[int]
+        codesBlocked: NotRequired[bool]
+        invitationExpires: NotRequired[str]
+        invitationExpired: NotRequired[bool]
+        needsInvitation: NotRequired[bool]
 
     class UserInvitation(TypedDict):
         user: User
@@ -1007,6 +1012,20 @@ if TYPE_CHECKING:
 
     class UploadProgress(TypedDict):
         received: int
+
+    class Account(TypedDict):
+        name: str
+        readOnly: bool
+        apps: NotRequired[list[str]]
+        recoveryCodesLeft: NotRequired[int]
+        codesBlocked: NotRequired[bool]
+        invitationExpires: NotRequired[str]
+        invitationExpired: NotRequired[bool]
+        needsInvitation: NotRequired[bool]
+        webUrl: str
+
+    class RecoveryCodes(TypedDict):
+        codes: list[str]
 
     class TokenList(TypedDict):
         tokens: list[Token]

@@ -303,6 +303,18 @@ def remove_upload(upload: str) -> Request[None]:
     return Request("DELETE", f"/uploads/{segment(upload)}")
 
 
+def get_account() -> Request[responses.Account]:
+    return Request("GET", "/account")
+
+
+def change_password() -> Request[None]:
+    return Request("POST", "/credentials/password")
+
+
+def replace_recovery_codes() -> Request[responses.RecoveryCodes]:
+    return Request("POST", "/credentials/recovery-codes")
+
+
 def list_tokens() -> Request[responses.TokenList]:
     return Request("GET", "/tokens")
 

@@ -14,7 +14,7 @@ from ood.model.settings.key import Key
 IF_UNCHANGED = "ifUnchanged"
 """Key among changes: values by ``KEY`` or ``KEY.ENTRY``, as the client last read them."""
 OVERWRITE = "overwrite"
-"""Key among changes: true accepts that ``machines`` starts an app without its data."""
+"""Key among changes: true accepts a lock-out, or that ``machines`` starts an app without data."""
 
 
 def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[str, Any]]:

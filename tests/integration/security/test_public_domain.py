@@ -97,6 +97,10 @@ class ProxyTests(PublicCase):
         self.assertIn(429, (status("192.0.2.1") for _ in range(LOGINS_TRIED_MAX)))
         self.assertEqual(status("192.0.2.2"), 404)
 
+    def test_password_changes_are_rate_limited_like_logins(self) -> None:
+        url = f"{self.url}/api/v1/credentials/password"
+        self.assertIn(429, (self.curl(url, body=b"")[0] for _ in range(LOGINS_TRIED_MAX)))
+
 
 DEPLOY = """
 async (archive) => {
@@ -145,8 +149,8 @@ class PublicBrowserCase(PublicCase):
 
 
 class BrowserTests(PublicBrowserCase):
-    def log_in(self, page: Page, code: str) -> None:
-        for label, value in (("Name", "ann"), ("Password", PASSWORD), ("Code", code)):
+    def log_in(self, page: Page, code: str, password: str = PASSWORD) -> None:
+        for label, value in (("Name", "ann"), ("Password", password), ("Code", code)):
             page.locator("#login").get_by_label(label, exact=True).fill(value)
         page.get_by_role("button", name="Log in").click()
 
@@ -167,6 +171,62 @@ class BrowserTests(PublicBrowserCase):
         page.get_by_role("button", name="Save", exact=True).click()
         page.locator(".toast.ok", has_text="Saved").wait_for()
         self.assertEqual(self.service.json("config", "-a", "blog", "-g")["buildCommand"], "make")
+
+    def test_read_only_user_changes_the_password_and_downloads_new_recovery_codes(self) -> None:
+        page = self.invited("--read-only")
+        page.get_by_role("link", name="Your account").click()
+        page.get_by_role("button", name="Change password").click()
+        for label in ("Current password", "New password", "Repeat the password"):
+            page.get_by_label(label).fill("battery staple")
+        page.keyboard.press("Enter")
+        page.get_by_text("is wrong").wait_for()
+        page.get_by_label("Current password").fill(PASSWORD)
+        page.keyboard.press("Enter")
+        page.get_by_role("button", name="New recovery codes").click()
+        page.get_by_label("Current password").fill("battery staple")
+        page.keyboard.press("Enter")
+        with page.expect_download() as download:
+            page.get_by_role("button", name="Download").click()
+        self.assertEqual(inaccessible(page), [])
+        page.get_by_role("button", name="I have saved them").click()
+        page.get_by_role("button", name="Log out").click()
+        self.log_in(page, download.value.path().read_text().split()[-1], "battery staple")
+        page.get_by_text("9 recovery codes left").wait_for()
+
+    def test_added_user_needs_a_role_and_is_not_promised_a_public_login(self) -> None:
+        page = self.invited()
+        page.get_by_role("link", name="Users").click()
+        page.locator(".primary", has_text="Invite").wait_for()
+        page.get_by_role("button", name="Add user").click()
+        dialog = page.get_by_role("dialog")
+        dialog.get_by_text("equals root").wait_for()
+        dialog.get_by_label("Name").fill("carl")
+        dialog.get_by_label("Password").fill(PASSWORD)
+        page.keyboard.press("Enter")
+        dialog.get_by_text("Choose a role").wait_for()
+        dialog.get_by_label("Administrator").check()
+        dialog.get_by_role("button", name="Add").click()
+        page.get_by_text("carl can log in only through an SSH tunnel").wait_for()
+        page.get_by_role("row", name="carl").get_by_text("needs an invitation").wait_for()
+
+    def test_actions_that_would_lock_the_user_out_warn_first(self) -> None:
+        page = self.invited()
+        for view, action, warning in (
+            ("Users", "Remove ann", "your own account"),
+            ("Users", "Change role of ann", "your own account"),
+            ("Certificates", f"Remove {self.domain}", "serves the web interface itself"),
+        ):
+            page.get_by_role("link", name=view).click()
+            page.get_by_role("button", name=action).click()
+            page.get_by_role("dialog").get_by_text(warning).wait_for()
+            page.keyboard.press("Escape")
+        page.get_by_role("link", name="Settings").click()
+        page.get_by_label("webAllow", exact=True).fill("192.0.2.0/24")
+        page.get_by_role("button", name="Save", exact=True).click()
+        page.get_by_text("doesn't include your address").wait_for()
+        self.assertEqual(self.curl(f"{self.url}/ui/")[0], 200)
+        page.get_by_role("button", name="Save anyway").click()
+        wait_until(lambda: self.curl(f"{self.url}/ui/")[0] == 403, "the address is refused")
 
     def test_openapi_document_opens_only_after_a_login(self) -> None:
         self.assertEqual(self.curl(f"{self.url}/openapi.json")[0], 401)
@@ -205,6 +265,7 @@ class BrowserTests(PublicBrowserCase):
         page.get_by_role("link", name="Users").click()
         page.get_by_role("button", name="Invite", exact=True).click()
         page.get_by_role("dialog").get_by_label("Name").fill("bob")
+        page.get_by_role("dialog").get_by_label("Read-only user").check()
         page.get_by_role("dialog").get_by_role("button", name="Invite").click()
         self.assertIn(f"{self.url}/ui/#invitation=", page.get_by_label("Link").input_value())
         page.keyboard.press("Escape")

@@ -220,6 +220,8 @@ class Commands(WebPageCase):
         page.get_by_role("link", name="shop", exact=True).first.wait_for()
         self.show(BACKUPS, page)
         page.get_by_label("Restore from 20260102-030405").click()
+        self.assertTrue(self.button("Restore", page.get_by_role("dialog")).is_disabled())
+        page.get_by_role("dialog").get_by_label("App").select_option("shop")
         page.get_by_role("dialog").get_by_label("Data").select_option(label="Only the database")
         page.get_by_role("dialog").get_by_role("button", name="Restore", exact=True).click()
         page.get_by_text("no copy can be kept", exact=True).wait_for()

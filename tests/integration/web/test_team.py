@@ -271,7 +271,7 @@ class LimitedAccessTests(TeamCase):
         admin = self.page
         self.show("#/users")
         self.button("Add user").click()
-        self.dialog().get_by_label("Access").select_option("Only some apps")
+        self.dialog().get_by_label("Developer").check()
         self.submit("Add", name="dev", password=PASSWORD)
         self.dialog().get_by_text("Choose at least one app").wait_for()
         self.dialog().get_by_label("blog").check()
@@ -305,8 +305,8 @@ class LimitedAccessTests(TeamCase):
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
 
         self.page = admin
-        self.button("Change access of dev").click()
-        self.dialog().get_by_label("Read-only").check()
+        self.button("Change role of dev").click()
+        self.dialog().get_by_label("Viewer").check()
         self.submit("Change")
         self.row("viewer of blog").wait_for()
         self.page = self.log_in("dev")
@@ -316,8 +316,8 @@ class LimitedAccessTests(TeamCase):
     def test_token_works_until_it_is_revoked(self) -> None:
         self.show("#/users")
         self.button("Add token").click()
+        self.dialog().get_by_label("Viewer").check()
         self.dialog().get_by_label("shop").check()
-        self.dialog().get_by_label("Read-only").check()
         self.submit("Add", name="github")
         token = self.page.get_by_label("Token", exact=True).input_value()
         self.row("viewer of shop").wait_for()

@@ -101,10 +101,10 @@ export async function backupsView(root) {
   });
 
   function restore({ name, time, machine, sites }) {
-    const site = field("site", "App", h("select", sites.map((item) => h("option", item.name))), `ood takes a snapshot, then restores the app as of ${dateTime(time)}. Its components are not restored.`);
+    const site = field("site", "App", h("select", h("option", { value: "" }, "Choose an app"), sites.map((item) => h("option", item.name))), `ood takes a snapshot, then restores the app as of ${dateTime(time)}. Its components are not restored.`);
     const scope = field("only", "Data", h("select", Object.entries(SCOPES).map(([value, label]) => h("option", { value }, label))));
     dialog({
-      title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site, scope],
+      title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site, scope], allowed: () => site.control.value !== "",
       submit: async () => {
         const only = scope.control.value || undefined;
         const body = { sites: [site.control.value], at: name, machine, only };

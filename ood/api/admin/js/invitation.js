@@ -1,5 +1,6 @@
 // Accepting an invitation: password, second factor, recovery codes.
 
+import { newPassword, recoveryCodes } from "./account.js";
 import { postForm, storeKey } from "./api.js";
 import { h, svg } from "./dom.js";
 import { button, errorText, field, showError, showFaults } from "./ui.js";
@@ -19,31 +20,27 @@ function showCard(main, title, ...content) {
   return form;
 }
 
-function showRecoveryCodes(main, codes) {
+function showRecoveryCodes(main, user, codes) {
   history.replaceState(null, "", location.pathname);
-  showCard(main, "Save your recovery codes",
-    h("p", "If you lose your phone, log in with your password and one of these. Each works once. They won't be shown again."),
-    h("pre", codes.join("\n")), button("I have saved them", () => location.reload(), { class: "btn primary" }));
+  showCard(main, "Save your recovery codes", recoveryCodes(user, codes), button("I have saved them", () => location.reload(), { class: "btn primary" }));
 }
 
 function showSetup(main, invitation, { user, key, qr }) {
   const name = field("user", "Name", h("input", { type: "text", autocomplete: "username", readonly: true, value: user }));
-  const password = field("password", "New password", h("input", { type: "password", autocomplete: "new-password", required: true }), "At least 8 characters.");
-  const again = field("again", "Repeat the password", h("input", { type: "password", autocomplete: "new-password", required: true }));
+  const password = newPassword();
   const code = field("otp", "Code from the app", h("input", { type: "text", inputmode: "numeric", autocomplete: "one-time-code", required: true }));
   const submit = h("button.btn.primary", "Finish");
-  showCard(main, "Set up your login", name.node, password.node, again.node,
+  showCard(main, "Set up your login", name.node, password.fields.map(({ node }) => node),
     h("p", "Scan this with an authenticator app, or enter the key below it."), qrCode(qr), h("code", key), code.node, submit,
   ).addEventListener("submit", async (event) => {
     event.preventDefault();
-    if (password.control.value !== again.control.value) return void showFaults([again], [{ key: "again", problem: "The passwords don't match." }]);
     submit.disabled = true;
     try {
-      const accepted = await postForm("login/accept", { invitation, key, password: password.control.value, otp: code.control.value });
+      const accepted = await postForm("login/accept", { invitation, key, password: password.get(), otp: code.control.value });
       storeKey(accepted.key);
-      showRecoveryCodes(main, accepted.recoveryCodes);
+      showRecoveryCodes(main, user, accepted.recoveryCodes);
     } catch (problem) {
-      if (!problem.faults?.length || showFaults([password, code], problem.faults).length) showError(problem);
+      if (!problem.faults?.length || showFaults([...password.fields, code], problem.faults).length) showError(problem);
     }
     submit.disabled = false;
   });

@@ -1,6 +1,6 @@
 // The Cluster view: members and floating IPs.
 
-import { request } from "./api.js";
+import { IS_PUBLIC, request } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime, number, percent } from "./format.js";
 import { apps, cluster } from "./live.js";
@@ -56,13 +56,15 @@ const removeCell = customCell(({ name }) => {
   return [[remove], (row) => show(remove, !row.answers)];
 });
 
+const ADDRESS_WARNING = `The address is taken down, so visitors who use it get no response.${IS_PUBLIC ? ` If ${location.hostname} points to it, you are locked out too.` : ""}`;
+
 /** Floating IPs, which move to another machine when theirs fails. */
 function addresses() {
   const table = grid("Floating IPs", "", [
     ["Address", "name", (row) => row.address],
     ["Server", "", (row) => row.machines.join(", ") || "none"],
     ["Problems", "", (row) => Object.entries(row.troubles).map(([name, { reason }]) => `${name}: ${reason}`).join("; ") || "–"],
-    ["", "acts", customCell(({ address }) => [[removeButton(address, "The address is taken down, so visitors who use it get no response.",
+    ["", "acts", customCell(({ address }) => [[removeButton(address, ADDRESS_WARNING,
       `/cluster/addresses/${encodeURIComponent(address)}`, load)], null])],
   ], (row) => row.address);
   const add = button("Add floating IP", () => {

@@ -2,31 +2,43 @@
 
 import { h, show } from "./dom.js";
 import { sorted } from "./live.js";
-import { checkField, field } from "./ui.js";
+import { newId } from "./ui.js";
 
-export function accessText({ apps, readOnly }) {
-  if (!apps) return readOnly ? "read-only" : "full";
-  return `${readOnly ? "viewer" : "developer"} of ${apps.join(", ") || "no app"}`;
+const ROLES = [
+  { name: "Viewer", isLimited: true, readOnly: true, doc: "Sees the status and logs of the apps that you choose." },
+  { name: "Developer", isLimited: true, readOnly: false, doc: "Also deploys those apps and sets their variables, and so can read all their data." },
+  { name: "Read-only user", isLimited: false, readOnly: true, doc: "Sees the status and logs of all apps and the server, but no settings." },
+  { name: "Administrator", isLimited: false, readOnly: false, doc: "Can do everything. This equals root access to the server." },
+];
+
+const roleOf = ({ apps, readOnly }) => ROLES.find((role) => role.isLimited === Boolean(apps) && role.readOnly === Boolean(readOnly));
+
+export function accessText(access) {
+  return roleOf(access).name.toLowerCase() + (access.apps ? ` of ${access.apps.join(", ") || "no app"}` : "");
 }
 
-/** Fields for `{ apps, readOnly }`, which `get()` returns. `apps` is null for the whole server. */
-export function accessFields({ apps = null, readOnly = false } = {}, { alwaysLimited = false } = {}) {
-  const names = new Set([...apps ?? [], ...sorted().filter((app) => !app.previewOf).map((app) => app.name)]);
-  const boxes = [...names].map((value) => h("input", { type: "checkbox", value, checked: apps?.includes(value) }));
-  const scope = field("scope", "Access", h("select", !alwaysLimited && h("option", { value: "" }, "The whole server"),
-    h("option", { value: "apps", selected: Boolean(apps) }, "Only some apps")));
-  const choices = h("div", h("div.choices", { role: "group", "aria-label": "Apps" }, boxes.map((box) => h("label.inline", box, box.value))),
-    h("p.doc", "A developer can deploy, restart, and set environment variables and commands, and can therefore read all of an app's data."));
-  const viewer = checkField("readOnly", "Read-only: can't see settings or change anything", readOnly);
-  const showChoices = () => show(choices, scope.control.value);
-  scope.control.addEventListener("change", showChoices);
-  scope.node.append(showChoices());
+/** A field for `{ apps, readOnly }`, which `get()` returns. `apps` is null for the whole server. Only a `current` role is preselected. */
+export function roleField(current, { alwaysLimited = false } = {}) {
+  let chosen = current && roleOf(current);
+  const names = new Set([...current?.apps ?? [], ...sorted().filter((app) => !app.previewOf).map((app) => app.name)]);
+  const boxes = [...names].map((value) => h("input", { type: "checkbox", value, checked: current?.apps?.includes(value) }));
+  const appList = h("fieldset.roles", { hidden: !chosen?.isLimited }, h("legend", "Apps"),
+    h("div.choices", boxes.map((box) => h("label.inline", box, box.value))));
+  const options = ROLES.filter((role) => role.isLimited || !alwaysLimited).map((role) => {
+    const id = newId("role");
+    const onchange = () => show(appList, (chosen = role).isLimited);
+    return h("div.field.check", h("input", { type: "radio", name: "role", id, checked: role === chosen, "aria-describedby": `${id}-doc`, onchange }),
+      h("label", { for: id }, role.name), h("p.doc", { id: `${id}-doc` }, role.doc));
+  });
   return {
-    fields: [scope, viewer],
+    name: "role",
+    node: h("div.stack", h("fieldset.roles", h("legend", "Role"), options), appList),
+    fault() {}, // the API has no such key
     get() {
-      const chosen = scope.control.value ? boxes.filter((box) => box.checked).map((box) => box.value) : null;
-      if (chosen?.length === 0) throw new Error("Choose at least one app.");
-      return { apps: chosen, readOnly: viewer.control.checked };
+      if (!chosen) throw new Error("Choose a role.");
+      const apps = chosen.isLimited ? boxes.filter((box) => box.checked).map((box) => box.value) : null;
+      if (apps?.length === 0) throw new Error("Choose at least one app.");
+      return { apps, readOnly: chosen.readOnly };
     },
   };
 }

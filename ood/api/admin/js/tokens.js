@@ -3,7 +3,7 @@
 import { request } from "./api.js";
 import { h, show } from "./dom.js";
 import { count, day } from "./format.js";
-import { accessFields, accessText } from "./roles.js";
+import { accessText, roleField } from "./roles.js";
 import { copyDialog } from "./secrets.js";
 import { button, customCell, dialog, empty, field, grid, textInput, toast } from "./ui.js";
 
@@ -12,11 +12,11 @@ const DEFAULT_DAYS = 90;
 
 function add(load) {
   const name = field("name", "Name", textInput("github"), "The history shows it.");
-  const access = accessFields({}, { alwaysLimited: true });
+  const access = roleField(null, { alwaysLimited: true });
   const lifetime = field("seconds", "Expires", h("select",
     LIFETIMES_DAYS.map((days) => h("option", { value: days * 86400, selected: days === DEFAULT_DAYS }, `in ${count(days, "day")}`)), h("option", { value: "" }, "never")));
   dialog({
-    title: "Add an API token", ok: "Add", fields: [name, ...access.fields, lifetime],
+    title: "Add an API token", ok: "Add", fields: [name, access, lifetime],
     submit: async () => {
       const added = await request("POST", "/tokens", { name: name.control.value.trim(), seconds: Number(lifetime.control.value) || undefined, ...access.get() });
       copyDialog(`API token ${added.name}`, "Token", added.token, "Copy it now: ood stores only its hash. To deploy with it, see: ood help ci");
@@ -37,7 +37,7 @@ const confirmRevocation = (name, load) => dialog({
 export function tokenList() {
   const table = grid("API tokens", "", [
     ["Name", "name", (token) => token.name],
-    ["Access", "source", accessText],
+    ["Role", "source", accessText],
     ["Created", "", (token) => day(token.created)],
     ["Expires", "", (token) => (token.expired ? "expired" : token.expires ? day(token.expires) : "never")],
     ["", "acts", customCell(({ name }) => [button("Revoke", () => confirmRevocation(name, load), { class: "btn danger", "aria-label": `Revoke ${name}` })])],
