@@ -36,7 +36,7 @@ def _registry_answers() -> bool:
     return _npm(_cache(), "ping", "--fetch-retries=1", "--fetch-timeout=20000").returncode == 0
 
 
-def installed(name: str) -> Path:
+def installed(name: str, parent: Path = SOURCES) -> Path:
     """Return a directory with the app ``name``, ready to run.
 
     The directory is outside the source tree, so that other users can read it. Its name includes a
@@ -44,7 +44,7 @@ def installed(name: str) -> Path:
 
     :raises SkipTest: npm is missing or can't reach a registry.
     """
-    source = SOURCES / name
+    source = parent / name
     directory = _cache() / f"{name}-{_hash(source)}"
     with directory.with_suffix(".lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another test process may be installing it

@@ -6,6 +6,7 @@ import os
 import shutil
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from twisted.trial.unittest import SkipTest
@@ -107,6 +108,7 @@ class Browser:
 def inaccessible(page: Page) -> list[str]:
     """Return the accessibility violations that axe-core finds."""
     if not page.evaluate("typeof axe === 'object'"):
-        page.evaluate((installed("axe") / "node_modules/axe-core/axe.min.js").read_text())
+        tools = installed("javascript", Path(__file__).parents[2] / "scripts")
+        page.evaluate((tools / "node_modules/axe-core/axe.min.js").read_text())
     found: list[str] = page.evaluate(AXE)
     return found

@@ -54,13 +54,13 @@ export function recoveryCodes(user, codes) {
   const lines = codes.join('\n');
   const file = `Recovery codes of ${user} for ${location.origin}\n\n${lines}\n`;
   const copy = button('Copy', () =>
-    navigator.clipboard.writeText(lines).then(() => (copy.textContent = 'Copied'), showError),
+    navigator.clipboard.writeText(lines).then(() => (copy.textContent = 'Copied'), showError)
   );
   const download = () => saveFile(`${location.hostname}-recovery-codes.txt`, [file], 'text/plain');
   return [
     h(
       'p',
-      "If you lose your phone, log in with your password and one of these. Each works once. They won't be shown again.",
+      "If you lose your phone, log in with your password and one of these. Each works once. They won't be shown again."
     ),
     h('pre', lines),
     h('div.actions', button('Download', download), copy),
@@ -114,7 +114,7 @@ export async function accountView(root) {
     const user = await request('GET', '/account');
     const factor = user.name && user.webUrl && secondFactorText(user);
     facts.replaceChildren(
-      ...factRows({ Name: user.name, Role: accessText(user), 'Second factor': factor }),
+      ...factRows({ Name: user.name, Role: accessText(user), 'Second factor': factor })
     );
     return user;
   }
@@ -122,7 +122,7 @@ export async function accountView(root) {
   const actions = h(
     'div.actions',
     button('Change password', changePassword),
-    IS_PUBLIC && button('New recovery codes', () => replaceRecoveryCodes(name, load)),
+    IS_PUBLIC && button('New recovery codes', () => replaceRecoveryCodes(name, load))
   );
   const hasCodesElsewhere = !IS_PUBLIC && Boolean(webUrl) && recoveryCodesLeft !== undefined;
   root.append(
@@ -131,8 +131,8 @@ export async function accountView(root) {
       'div.card.stack',
       facts,
       name ? actions : h('p.doc', 'You logged in with the root token or a link, not a password.'),
-      hasCodesElsewhere && h('p.doc', `For new recovery codes, log in at ${webUrl}.`),
-    ),
+      hasCodesElsewhere && h('p.doc', `For new recovery codes, log in at ${webUrl}.`)
+    )
   );
   return { title: 'Your account' };
 }

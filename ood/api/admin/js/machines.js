@@ -1,6 +1,6 @@
 // The Cluster view: members and floating IPs.
 
-import { IS_PUBLIC, request } from "./api.js";
+import { IS_PUBLIC, request, rights } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime, number, percent } from "./format.js";
 import { apps, cluster } from "./live.js";
@@ -114,14 +114,14 @@ function risks() {
   async function refresh() {
     const state = JSON.stringify([cluster.machines.map((machine) => machine.answers),
       [...apps.values()].map((app) => [app.name, app.standby?.inSync, app.machines?.map((machine) => machine.name)])]);
-    if (state === shown || !cluster.machines.length || !cluster.majority) return;
+    if (state === shown || !rights.isAdmin || !cluster.machines.length || !cluster.majority) return;
     shown = state;
     try {
       const found = (await request("GET", "/cluster/risks")).risks;
       table.update(found);
       show(node, found.length > 0);
     } catch (problem) {
-      if (problem.status !== 403) showError(problem);
+      showError(problem);
     }
   }
   return { node, refresh };
