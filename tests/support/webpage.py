@@ -50,7 +50,10 @@ VIEWS = (
     "#/apps/shop/clones",
     "#/apps/shop/log",
     "#/apps/shop/settings",
+    "#/apps/shop/env",
+    "#/apps/shop/domains",
     "#/apps/shop/all",
+    "#/apps/shop/storage",
     "#/apps/shop/database",
     "#/apps/shop/plan",
     "#/apps/shop/releases",
@@ -170,6 +173,12 @@ class WebPageCase(SynchronousTestCase):
 
     def button(self, name: str, within: Locator | None = None) -> Locator:
         return (within or self.page).get_by_role("button", name=name, exact=True)
+
+    def choose(self, action: str, page: Page | None = None) -> None:
+        """Choose an action from the menu of the app that is shown."""
+        page = page or self.page
+        page.get_by_role("button", name="More actions").click()
+        page.get_by_role("menuitem", name=action, exact=True).click()
 
     def dialog(self) -> Locator:
         return self.page.get_by_role("dialog")

@@ -54,7 +54,7 @@ class Group(Enum):
 class BasicRow:
     """A setting's row among the basic settings of the web page.
 
-    :ivar doc: a description in plain words; ``{app}`` stands for the app's name.
+    :ivar doc: a description in plain words.
     :ivar types: offers it to fewer types of app than accept it.
     """
 

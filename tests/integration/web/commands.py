@@ -28,9 +28,10 @@ PLACES = {
     "stop": ("#/", "Stop shop"),
     "restart": (APP, "Restart"),
     "signal": ("#/apps/shop/workers", "Send a signal"),
-    "scale": (APP, "Add a worker"),
+    "scale": ("#/apps/shop/workers", "Add a worker"),
     "status": (APP, "online"),
     "config": ("#/apps/shop/all", "Find a setting"),
+    "env": ("#/apps/shop/env", "Add a variable"),
     "delete": (APP, "Delete"),
     "rename": (APP, "Rename"),
     "clone": (CLONES, "Clone"),
@@ -59,7 +60,7 @@ PLACES = {
     "profile": (DIAGNOSTICS, "Record a CPU profile"),
     "report": (DIAGNOSTICS, "Download report"),
     "monit": (APP, "Requests per second"),
-    "maintenance": (APP, "Maintenance"),
+    "maintenance": (APP, "Start maintenance"),
     "password": ("#/apps/shop/settings", "Add a login"),
     "database list": (APP, "shop_db in PostgreSQL"),
     "database add": (DATABASES, "Add a database"),
@@ -109,7 +110,6 @@ ELSEWHERE = {
     "problems silence": "",
     "problems unsilence": "",
     "cache clear": "for scripts that change what a site shows",
-    "env": "the same as config",
     "run": "a password for the page must not give a shell on the server",
     "shell": "",
     "dismiss": "its button shows only with signs of a break-in",
@@ -123,7 +123,7 @@ ELSEWHERE = {
     "backup prune": "runs on the backup server",
     "backup key": "for nobody but root",
     "move": "needs a key to the other machine, which only its user has",
-    "standby list": "an app's heading shows its standby",
+    "standby list": "an app's overview shows its standby",
     "standby add": "is part of setting up servers, which takes a terminal",
     "standby switch": "",
     "standby remove": "",
@@ -249,6 +249,8 @@ class Commands(WebPageCase):
             self.show(view, page)
             if view == MACHINES:
                 page.evaluate(MACHINE)
+            elif view == APP:
+                page.get_by_label("More actions").first.click()
             for name in {name for place, name in PLACES.values() if place == view}:
                 named = page.get_by_label(name, exact=True)
                 shown = named.or_(page.get_by_text(name, exact=True)).locator("visible=true")

@@ -65,7 +65,7 @@ class Lasting(WebPageCase):
     def test_invalid_url_leads_to_the_app_list(self) -> None:
         """An invalid URL leads to the app list, and a dialog closes with its view."""
         self.show("#/apps/shop")
-        self.button("Stop").click()
+        self.choose("Stop")
         self.dialog().wait_for()
         self.page.evaluate("location.hash = '#/apps/%zz'")
         self.page.get_by_role("heading", name="Apps", exact=True).wait_for()
@@ -124,7 +124,7 @@ class Lasting(WebPageCase):
         self.show("#/apps/shop/log", page)
         page.locator(".log .l").first.wait_for()  # so that the click is refused first
         page.context.clear_cookies()
-        page.get_by_role("button", name="Restart").click()
+        self.choose("Restart", page)
         page.get_by_text("Your session has ended").wait_for()
         page.get_by_label("Token").fill(self.token)
         page.get_by_role("button", name="Log in").click()

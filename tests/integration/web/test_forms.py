@@ -66,16 +66,17 @@ class FormTests(WebPageCase):
     def test_save_keeps_entries_and_items_that_others_have_changed(self) -> None:
         self.addCleanup(self.configure, env=None, domains=None)
         self.configure(env={"A": "1", "B": "2", "C": "3"}, domains=["a.test", "b.test"])
-        self.show("#/apps/shop/settings")
+        self.show("#/apps/shop/all")
+        self.labelled("domains").fill("a.test\nb.test\nmine.test")
+        self.show("#/apps/shop/env")
         self.labelled("Value of A").fill("mine")
         self.button("Remove B").click()
-        self.page.locator("[name=domains]").fill("a.test\nb.test\nmine.test")
         theirs = {"env.C": "theirs", "env.DATABASE_URL": "theirs"}
         self.configure(domains=["b.test", "theirs.test"], **theirs)
         self.page.get_by_text("Changed elsewhere in the meantime: C, DATABASE_URL").wait_for()
-        self.show("#/apps/shop/log")  # a draft remembers what it was based on
-        self.show("#/apps/shop/settings")
-        self.save()
+        for view in ("all", "env"):  # a draft remembers what it was based on
+            self.show(f"#/apps/shop/{view}")
+            self.save()
         config = self.config()
         self.assertEqual(config["env"], {"A": "mine", "C": "theirs", "DATABASE_URL": "theirs"})
         self.assertEqual(config["domains"], ["b.test", "mine.test", "theirs.test"])
@@ -83,7 +84,7 @@ class FormTests(WebPageCase):
     def test_save_is_refused_if_another_change_overtakes_it(self) -> None:
         self.addCleanup(self.configure, env=None)
         self.configure(env={"A": "1"})
-        self.show("#/apps/shop/settings")
+        self.show("#/apps/shop/env")
         self.labelled("Value of A").fill("mine")
 
         def overtake(route: Route) -> None:
@@ -128,13 +129,14 @@ class FormTests(WebPageCase):
         self.addCleanup(self.configure, **dict.fromkeys(secrets))
         self.configure(**secrets)
         hook = self.api("/apps/shop/push-hook")["secret"]
-        for tab in ("", "/releases", "/all", "/settings"):
+        for tab in ("", "/releases", "/all", "/env", "/settings"):
             self.show(f"#/apps/shop{tab}")
             everything = self.page.evaluate(EVERYTHING)
             self.assertEqual([text for text in (SECRET, hook) if text in everything], [], tab)
         self.assertEqual(inaccessible(self.page), [])
         self.button("Show the secret").click()
         self.page.get_by_text(hook).wait_for()
+        self.show("#/apps/shop/env")
         self.button("Show SHOWN").click()
         self.assertEqual(self.labelled("Value of SHOWN").input_value(), f"{SECRET}\n")
         self.assertFalse(self.button("Save").is_visible(), "looking changes nothing")

@@ -50,22 +50,21 @@ class WebPageTests(
 
     def test_stop_start_restart(self) -> None:
         """An app can be stopped after a confirmation, started, and restarted."""
-        self.show("#/apps/shop")
-        self.button("Stop").click()
+        self.show("#/apps/shop/workers")
+        self.choose("Stop")
         self.button("Cancel", self.dialog()).click()
         self.assertTrue(self.status()["running"])
-        self.button("Stop").click()
+        self.choose("Stop")
         self.button("Stop", self.dialog()).click()
         self.said("shop stopped")
         self.assertEqual(self.status()["state"], "stopped")
         self.page.locator("h1 + .badge", has_text="stopped").wait_for()
         # A stopped app's worker count is not 0, so it is neither shown nor editable here.
         self.assertFalse(self.button("Add a worker").is_visible())
-        self.assertEqual(self.page.locator(".summary", has_text="0 of 0").count(), 0)
         self.button("Start").click()
         self.said("shop started")
         before = self.status()["workers"][0]["pid"]
-        self.button("Restart").click()
+        self.choose("Restart")
         self.page.locator(".progress", has_text=re.compile("Restarting: .*worker")).wait_for()
         self.said("shop restarted")
         self.assertNotEqual(self.status()["workers"][0]["pid"], before)
@@ -85,7 +84,7 @@ class WebPageTests(
     def test_clients_get_the_maintenance_message(self) -> None:
         """Clients get the maintenance message; an invalid hold time is flagged at its field."""
         self.show("#/apps/shop")
-        self.button("Maintenance").click()
+        self.choose("Start maintenance")
         self.dialog().get_by_label("Message for visitors").fill("Back at noon")
         self.dialog().get_by_label("Hold requests for").fill("soon")
         self.button("Start maintenance", self.dialog()).click()
@@ -95,7 +94,7 @@ class WebPageTests(
         self.said("shop is in maintenance")
         self.assertIn("Back at noon", self.ask("/"))
         self.page.locator("h1 + .badge", has_text="maintenance").wait_for()
-        self.button("End maintenance").click()
+        self.choose("End maintenance")
         self.said("shop is back from maintenance")
         self.assertEqual(self.ask("/"), "first")
 
@@ -143,12 +142,17 @@ class WebPageTests(
 
     def test_usual_settings_can_be_set_without_knowing_key_names(self) -> None:
         """Variables, redirects, logins and memory can be set without knowing key names."""
-        self.show("#/apps/shop/settings")
+        self.show("#/apps/shop/env")
         self.button("Add a variable").click()
         self.page.evaluate(PASTE, "export A='x #y'\nB=1 # one\nKEY=\"BEGIN\nEND\"\n")
+        self.save()
+        self.show("#/apps/shop/domains")
         self.button("Add a redirect").click()
         self.page.get_by_label("From", exact=True).fill("/old")
         self.page.get_by_label("To", exact=True).fill("302 /new")
+        self.save()
+        self.assertEqual(self.page.get_by_label("To of /old").input_value(), "302 /new")
+        self.show("#/apps/shop/settings")
         self.button("Add a login").click()
         self.page.get_by_label("Password", exact=True).fill("correct horse")
         self.button("Save").click()
@@ -163,15 +167,19 @@ class WebPageTests(
         self.assertEqual(config["maxMemoryRestart"], 512 << 20)
         with Client(self.service.http_port, "shop.localhost") as client:
             self.assertEqual(client.ask("/").status, 401)
-        self.assertEqual(self.page.get_by_label("To of /old").input_value(), "302 /new")
-        for name in ("A", "B", "KEY", "/old", "ann"):
-            self.button(f"Remove {name}").click()
         self.page.get_by_label("Memory").select_option("no limit")
-        self.button("Save").click()
-        self.said("Saved")
+        for view, names in (("settings", "ann"), ("env", "A B KEY"), ("domains", "/old")):
+            self.show(f"#/apps/shop/{view}")
+            for name in names.split():
+                self.button(f"Remove {name}").click()
+            self.save()
         self.assertEqual(self.ask("/"), "first")
         self.page.get_by_role("link", name="All settings").click()
         self.page.get_by_label("Find a setting").wait_for()
+
+    def save(self) -> None:
+        self.button("Save").click()
+        self.said("Saved")
 
     def config(self) -> Any:
         return self.api("/apps/shop/config")
@@ -331,7 +339,7 @@ class WebPageTests(
         rows.nth(1).wait_for(state="detached")
         rows.first.get_by_text("online").wait_for()
         self.show("#/apps/other")
-        self.button("Delete").click()
+        self.choose("Delete")
         self.assertTrue(self.button("Delete", self.dialog()).is_disabled())
         self.dialog().get_by_label("Type other to confirm").fill("other")
         self.dialog().get_by_label("Also remove its releases, data").check()  # and its user

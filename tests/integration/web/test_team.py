@@ -104,14 +104,15 @@ class AppTests(TeamCase):
         self.service.ood("update", "blog")
         self.service.run("deploy", "blog", "--ref", "missing")
         self.show("#/apps/blog")
-        self.button("Rename").click()
+        self.choose("Rename")
         self.submit("Rename", name="shop")
         self.dialog().locator(".error", has_text="shop").wait_for()
         self.submit("Rename", name="news")
         self.page.get_by_text("blog is now called news").wait_for()
         self.page.keyboard.press("Escape")
         self.page.locator("h1:visible", has_text="news").wait_for()
-        self.assertIn(f"Say new {MARKUP} (Ann)", self.fact("Commit").inner_text())
+        self.page.locator(".lead", has_text=f"Say new {MARKUP}").wait_for()
+        self.assertIn("by Ann", self.fact("Commit").inner_text())
         self.assertIn(str(self.source), self.fact("Repository").inner_text())
         self.assertRegex(self.fact("Node.js").inner_text(), r"^\d+\.\d+\.\d+$")
         self.check_view()
@@ -299,7 +300,9 @@ class LimitedAccessTests(TeamCase):
         self.submit("Roll back")
         self.said("blog now runs")
         self.check_view()
-        allowed = {"Open app", "Restart", "Restart blog", "Deploy", "Roll back", "Output"}
+        self.button("More actions").click()
+        self.assertEqual(self.page.get_by_role("menuitem").all_inner_texts(), ["Restart"])
+        allowed = {"More actions", "Restart blog", "Deploy", "Roll back", "Output"}
         allowed |= {"Record a CPU profile", "Download report"}
         allowed |= {"Add a variable", "Reset", "Add cron job", "Add background worker"}
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
@@ -310,7 +313,7 @@ class LimitedAccessTests(TeamCase):
         self.submit("Change")
         self.row("viewer of blog").wait_for()
         self.page = self.log_in("dev")
-        self.assertEqual(self.controls(), {"Open app", "Download report"})
+        self.assertEqual(self.controls(), {"Download report"})
         self.check_view()
 
     def test_token_works_until_it_is_revoked(self) -> None:

@@ -18,7 +18,7 @@ const deployDialog = lazy('./deploy-dialog.js', 'deployDialog');
  * @returns {import('./menu.js').MenuItem[]}
  */
 function actionsOn(app) {
-  const { name, running } = app;
+  const { name, running, maintenance } = app;
   const { isAdmin, mayDevelop } = rights;
   if (!mayDevelop) return [];
   const hasAlerts = app.findings?.some(
@@ -38,9 +38,9 @@ function actionsOn(app) {
       run: () => actions.start(name),
     },
     {
-      label: app.maintenance ? 'End maintenance' : 'Start maintenance',
+      label: maintenance ? 'End maintenance' : 'Start maintenance',
       when: isAdmin && isSite(app),
-      run: () => actions.maintain(name, app.maintenance),
+      run: () => actions.maintain(name, maintenance),
     },
     {
       label: 'Dismiss intrusion alerts',
@@ -69,7 +69,7 @@ export function appHeader(name) {
   /** @type {import('./menu.js').MenuItem[]} */
   let offered = [];
   const primary = button('', () => offered[0].run(), { class: 'btn primary' });
-  const more = menu('More actions', () => offered.slice(1));
+  const more = menu('More actions');
   return {
     node: h(
       'div.app-header',
@@ -79,7 +79,7 @@ export function appHeader(name) {
         state.node,
         h('div.byline', site.node, origin.node)
       ),
-      h('div.actions', primary, more)
+      h('div.actions', primary, more.node)
     ),
     /** @param {any} app its status */
     draw(app) {
@@ -92,7 +92,7 @@ export function appHeader(name) {
       offered = actionsOn(app);
       show(text(primary, offered[0]?.label ?? ''), offered.length);
       ariaDisable(primary, actions.work.has(name));
-      show(more, offered.length > 1);
+      more.update(offered.slice(1));
     },
   };
 }

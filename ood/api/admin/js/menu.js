@@ -1,6 +1,6 @@
 // A button that opens a menu, with the keys of WAI-ARIA's menu button pattern.
 
-import { attribute, h, show } from './dom.js';
+import { List, attribute, h, show } from './dom.js';
 import { iconButton, newId } from './ui.js';
 
 /** @typedef {{ label: string, run: () => unknown, danger?: boolean }} MenuItem */
@@ -24,10 +24,9 @@ function indexAfter(key, current, labels) {
 
 /**
  * @param {string} label
- * @param {() => MenuItem[]} getItems called on opening, so that no item moves under the pointer
- * @returns {HTMLElement}
+ * @returns {{ node: HTMLElement, update: (items: MenuItem[]) => void }}
  */
-export function menu(label, getItems) {
+export function menu(label) {
   const id = newId('menu');
   const list = h('div', { id, role: 'menu', 'aria-label': label, hidden: true, onkeydown: onKey });
   const opener = iconButton('more', label, () => (list.hidden ? open(0) : close()), {
@@ -41,6 +40,7 @@ export function menu(label, getItems) {
     },
   });
   const node = h('div.menu', opener, list);
+  const rows = new List(list, (/** @type {MenuItem} */ item) => ({ node: itemButton(item) }));
 
   /** @param {MenuItem} item */
   function itemButton({ label: text, run, danger }) {
@@ -53,11 +53,9 @@ export function menu(label, getItems) {
 
   /** @param {number} index of the item to focus */
   function open(index) {
-    const items = getItems().map(itemButton);
-    list.replaceChildren(...items);
     show(list, true);
     attribute(opener, 'aria-expanded', 'true');
-    items.at(index)?.focus();
+    [...list.children].at(index)?.focus();
     document.addEventListener('pointerdown', closeIfOutside);
   }
 
@@ -84,5 +82,11 @@ export function menu(label, getItems) {
     next.focus();
   }
 
-  return node;
+  return {
+    node,
+    update(items) {
+      show(node, items.length);
+      rows.update(items, (/** @type {MenuItem} */ item) => item.label);
+    },
+  };
 }
