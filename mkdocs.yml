@@ -67,6 +67,7 @@ nav:
           - reference/apt-repository.md
       - Apps:
           - reference/releases.md
+          - reference/updates.md
           - reference/plan.md
           - reference/projects.md
           - reference/apps.md

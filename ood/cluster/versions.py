@@ -13,6 +13,7 @@ from ood.interfaces import IMembers
 from ood.model.cluster.members import Machine
 from ood.model.document import Document, to_plain
 from ood.model.monitoring.notify import ALL
+from ood.model.values import tags
 
 VERSION_0_1 = "0.1."
 APP_KEYS_0_1 = frozenset(
@@ -81,6 +82,8 @@ def _unknown(document: Document, apps: Iterable[str]) -> Iterator[str]:
         )
     for name in apps:
         if name in document.apps:
+            if tags.is_pattern(document.apps[name].ref):
+                yield f"the tag pattern of {name}"
             for key in sorted(to_plain(document.apps[name]).keys() - APP_KEYS_0_1):
                 yield f"the setting {key} of {name}"
 

@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from ood.audit.service import VulnerabilityScanner
-from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE
+from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE, UPDATES_DIRECTORY
 from ood.composition.app_state import AppStateSubsystem
 from ood.composition.foundation import SharedResources
 from ood.composition.network import NetworkSubsystem
@@ -19,8 +19,11 @@ from ood.control.controller import Controller
 from ood.control.dependencies import Dependencies as ControlDependencies
 from ood.control.incidents.secret_rotation import interrupted_rotation_findings
 from ood.control.records.interruptions import InterruptedDeployments
+from ood.control.updates.service import Updater, UpdaterDependencies
+from ood.control.updates.versions import KnownVersions
 from ood.control.verification.first_start import FirstStartCheck
 from ood.interfaces import IStore
+from ood.model.monitoring.actions import OOD, Actor
 from ood.net.listen import port_is_free
 from ood.notify.service import Notifier
 from ood.procmon.sandbox_status import collect_sandbox_status
@@ -62,6 +65,8 @@ class ControlSubsystem:
         self.interruptions = InterruptedDeployments(
             home / DEPLOYMENTS_FILE, store, state.archives.list_snapshots, records.problems.refresh
         )
+        versions = KnownVersions(store, home / UPDATES_DIRECTORY, runtime.releases.revision)
+        runtime.releases.on_resolved = versions.answered
         self.controller = Controller(
             ControlDependencies(
                 store=store,
@@ -102,6 +107,8 @@ class ControlSubsystem:
                 ),
                 snapshots=state.archives,
                 audits=self.audits,
+                update_status=versions.status,
+                deploying=versions.deploying,
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,
                 overlap_objection=runtime.monitor.overlap_objection,
@@ -119,5 +126,17 @@ class ControlSubsystem:
                 ).watch,
                 interruptions=self.interruptions,
                 facts=runtime.analyzer.of,
+            )
+        )
+        self.updater = Updater(
+            UpdaterDependencies(
+                store=store,
+                clock=base.clock,
+                events=base.events,
+                versions=versions,
+                leads=self.controller.machines.updates_here,
+                lock=self.controller.deployments.housekeeping_lock,
+                resolve=runtime.releases.resolve,
+                deploy=partial(network.pushes.deploy_if_new, by=Actor(OOD)),
             )
         )

@@ -288,6 +288,7 @@ def _services(subsystems: Subsystems) -> Iterable[IService]:
         subsystems.storage,
         subsystems.cloning.preview_queue,
         subsystems.control.audits,
+        subsystems.control.updater,
         subsystems.records.problems,
     )
 

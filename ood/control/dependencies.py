@@ -32,6 +32,8 @@ from ood.interfaces import (
 )
 from ood.interfaces.data import IAppSnapshots, IDatabases
 from ood.model.deployment.pushes import PushSecret
+from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.updates import UpdateStatus
 from ood.model.document import App, Document
 from ood.model.monitoring.problems import Problem
 from ood.model.security.findings import SecurityFinding
@@ -68,6 +70,8 @@ class Dependencies:
     :ivar store_evidence: returns why several workers of an app would lose data.
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar audits: scans apps for vulnerable packages.
+    :ivar update_status: returns what an app follows, and any newer version.
+    :ivar deploying: called when a deployment has fetched something to build.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar secrets: returns the strings to mask in an app's output.
     :ivar problems: returns the problems that affect an app.
@@ -107,6 +111,8 @@ class Dependencies:
     store_evidence: Callable[[str], str]
     overlap_objection: Callable[[str, App], str]
     audits: IAudits
+    update_status: Callable[[str], UpdateStatus | None]
+    deploying: Callable[[str, DeployOrder], None]
     findings: Sequence[Callable[[str], Iterable[SecurityFinding]]]
     secrets: Callable[[str], set[str]]
     problems: Callable[[str], tuple[Problem, ...]]

@@ -167,7 +167,7 @@ class PushHooks(Service):
         for _ in range(BUSY_TRIES_MAX):
             try:
                 if not await self._pass_on(app, order):
-                    await self._deploy_if_new(app, order)
+                    await self.deploy_if_new(app, order, Actor(PUSH))
             except ConflictError:
                 await deferLater(self._clock, BUSY_SECONDS, lambda: None)
                 continue
@@ -199,7 +199,7 @@ class PushHooks(Service):
                     self._remark(app, f"the push has to wait: {error.message}")
             await deferLater(self._clock, BUSY_SECONDS, lambda: None)
 
-    async def _deploy_if_new(self, app: str, order: PushOrder) -> None:
+    async def deploy_if_new(self, app: str, order: PushOrder, by: Actor) -> None:
         """Deploy; add a line to the history if there is something new."""
 
         def report(step: Step) -> None:
@@ -211,7 +211,7 @@ class PushHooks(Service):
             await deploy()
             return
         before = self._store.document.app(app).release or ""
-        action = self._actions.begin("deploy_app", f"Deploy {app}", [app], Actor(PUSH))
+        action = self._actions.begin("deploy_app", f"Deploy {app}", [app], by)
         try:
             release = (await deploy()).release
         except ConflictError:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import (
+    Callable,
     Collection,
     Mapping,
 )
@@ -21,13 +22,21 @@ from ood.common.background import wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core import releases
 from ood.deploy.planning.orms import explain_failed_migration
+from ood.deploy.planning.ref import plan_ref
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.fetch import SourceFetcher
 from ood.deploy.releases.fixes import SecurityFixer
 from ood.deploy.releases.inherited_state import InheritedState, build_settings_digest
-from ood.deploy.releases.npm import LOCK, lacks_lock_file, unpack_project, write_lock_file
+from ood.deploy.releases.npm import (
+    LOCK,
+    lacks_lock_file,
+    package_version,
+    resolve_version,
+    unpack_project,
+    write_lock_file,
+)
 from ood.deploy.releases.rowcounts import with_table_check
 from ood.deploy.releases.steps import StepRunner
 from ood.deploy.releases.tarball import digest_of
@@ -50,8 +59,10 @@ from ood.model.deployment.release import (
     Commit,
     DeployOrder,
     NothingNewError,
+    PushOrder,
     Release,
 )
+from ood.model.deployment.updates import ResolvedRef
 from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
@@ -69,6 +80,7 @@ class Draft:
     """A release in the making, with one method for each stage of its deployment.
 
     :param situation: the input of planning, as far as it is known before the source is fetched.
+    :param on_resolved: called with what the ref stands for, even if that is nothing new.
     """
 
     def __init__(
@@ -78,12 +90,16 @@ class Draft:
         inherited: InheritedState,
         source: releases.Source,
         steps: StepRunner,
+        *,
+        on_resolved: Callable[[ResolvedRef], None],
     ) -> None:
+        self._on_resolved = on_resolved
+        self._resolved: ResolvedRef | None = None
         self._deps, self._situation, self._inherited = deps, situation, inherited
         self._source, self._steps = source, steps
         self._target = Path(steps.context.target)
         keys = deps.files.apps.parent / KEYS_DIRECTORY
-        self._fetch = SourceFetcher(steps, situation.app.directory, keys)
+        self._fetch = SourceFetcher(steps, situation.app.directory, keys, inherited.comparison)
         self._node = NodeStage(deps, situation.app, steps)
         self._added: set[str] = set()  # files that aren't the project's own
         self.build_migrates = self.migrates = False
@@ -110,17 +126,27 @@ class Draft:
         with steps.fetching(*releases.local_paths(self._source)):
             await self._fetch.fetch(self._source)
             self._commit = await self._fetch.commit()
+        self._resolved = self._fetch.resolved
         if inherited.undoes_rollback(self._commit, situation.records):
             steps.begin(HELD_BACK)
             raise NothingNewError
         project = ProjectConfig()
         if not await self._is_dependency():
             project = _read_config(name, DiskFiles(self._target, inside_only=True))
+        if self._resolved is not None and not (inherited.order.repeat or inherited.order.security):
+            self._on_resolved(self._resolved)
+            inherited.check_version(self._resolved, self._target, situation.records)
         self.digest = await self._deps.in_thread(digest_of, self._target)
         if databases is not None and inherited.current is not None and app.running:
             inherited.current = await with_table_check(databases, name, inherited.current)
         engines = databases.engines(name) if databases and app.is_program else ()
-        inherited.check_sources(self._source, self.digest, engines)
+        inherited.check_sources(
+            self._source,
+            self.digest,
+            engines,
+            version=self._version(),
+            has_same_paths=self._fetch.has_same_paths,
+        )
         if app.clone_of and not app.cloned_secrets and databases is not None:
             await self._redact(databases.withheld_passwords(app.clone_of))
         app, order = _with_project_config(app, _in_same_package(inherited), project)
@@ -128,6 +154,16 @@ class Draft:
         self._situation = replace(
             situation, app=app, order=order, project=project, current=current, engines=engines
         )
+
+    def _version(self) -> str:
+        """Return the release tag or npm version; once npm has installed one, that counts."""
+        source = self._source
+        installed = (
+            package_version(self._target, source.name)
+            if isinstance(source, releases.NpmSource)
+            else ""
+        )
+        return installed or (self._resolved.version if self._resolved else "")
 
     async def _redact(self, passwords: Collection[str]) -> None:
         """Remove the original app's passwords from the code of a clone that gets no secrets.
@@ -158,9 +194,15 @@ class Draft:
         if not isinstance(self._source, releases.NpmSource):
             return False
         runtime = await self._node.provision()
-        if await unpack_project(self._source, self._steps, runtime):
+        is_project = await unpack_project(self._source, self._steps, runtime)
+        try:
+            self._resolved = await resolve_version(self._source, self._steps, runtime)
+        except ReleaseError:
+            if isinstance(self._inherited.order, PushOrder):  # it might be a downgrade
+                raise
+        if is_project:
             return False
-        await write_lock_file(self._steps, runtime)
+        await write_lock_file(self._steps, runtime, revalidate=True)
         self._added.add(LOCK)
         return True
 
@@ -197,6 +239,7 @@ class Draft:
     def _plan(self) -> Plan:
         """Return the plan as far as it is known by now."""
         plans = [
+            plan_ref(self._situation, self._resolved),
             self._node.plan,
             self._build.plan,
             self._databases.plan,
@@ -288,7 +331,8 @@ class Draft:
         record = Release(
             name=self._target.name,
             time=to_rfc3339(wall_time()),
-            source=_shown(self._source),
+            source=_shown(self._source, self._version()),
+            version=self._version(),
             script=self._situation.order.script or app.script,
             found=_with_variables(self._build.found, self._env()),
             config=project.config,
@@ -353,10 +397,10 @@ def _in_same_package(inherited: InheritedState) -> DeployOrder:
     return structs.replace(order, answers={**order.answers, STAYS: "yes"})
 
 
-def _shown(source: releases.Source) -> str:
+def _shown(source: releases.Source, tag: str) -> str:
     if isinstance(source, releases.GitSource):
         url = mask_credentials(source.url)
-        return f"{url} {source.ref}" if source.ref else url
+        return f"{url} {tag or source.ref}" if source.ref else url
     if isinstance(source, releases.NpmSource):
         return f"npm:{source.name}" + (f"@{source.version}" if source.version else "")
     return mask_credentials(source.path)

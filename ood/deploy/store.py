@@ -16,6 +16,7 @@ from collections.abc import (
 )
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import Protocol, TypeVar
@@ -34,12 +35,15 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.planning.migrationplan import UndecidedMigrationError
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.dependencies import BuildDependencies
+from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.failed_build_cache import FailedBuildCache
+from ood.deploy.releases.fetch import SourceFetcher, resolve_source
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
-from ood.deploy.releases.inherited_state import InheritedState
+from ood.deploy.releases.inherited_state import InheritedState, revision_of
 from ood.deploy.releases.installation import use_node
 from ood.deploy.releases.manager_links import repair_manager_links
 from ood.deploy.releases.managers import fetch_manager
+from ood.deploy.releases.npm import resolve_version
 from ood.deploy.releases.reuse import BuildReuse
 from ood.deploy.releases.steps import BuildContext, Progress, StepRunner
 from ood.detect.analyzer.service import Analyzer
@@ -49,6 +53,7 @@ from ood.interfaces import IReleaseDraft, IReleases
 from ood.interfaces.data import IDatabases
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app
+from ood.model.deployment.updates import ResolvedRef, Revision
 from ood.model.document import App, Settings
 from ood.model.plan import Plan
 from ood.model.values.kinds import DURATION_MS_MAX
@@ -99,6 +104,7 @@ class ReleaseStore(TaskService):
     :param run: ood's run directory, by which a later ood finds commands that still run.
     :param databases: databases of all apps; None disables them.
     :ivar others: releases on other machines; None without a cluster.
+    :ivar on_resolved: called when a deployment or dry run has learned what its ref stands for.
     """
 
     others: PeerReleases | None = None
@@ -123,6 +129,7 @@ class ReleaseStore(TaskService):
         url: PublicUrl = public_url,
     ) -> None:
         super().__init__()
+        self.on_resolved: Callable[[str, DeployOrder, ResolvedRef], None] = lambda *_: None
         self._settings = settings
         self._runner = Runner(reactor, clock)
         self._memory = memory or OomKiller(clock)
@@ -237,10 +244,7 @@ class ReleaseStore(TaskService):
         cache = Path(cache_directory(str(self._apps), name, account.uid))
 
         async def fetch(manager: PackageManager) -> str:
-            context = await self._build_context(name, app, account, cache)
-            context = context.with_variables({"npm_config_fetch_retries": "0"})  # visitors wait
-            reuse = BuildReuse(cache, account, self._in_thread, read_only=False, fresh=True)
-            steps = StepRunner(self._runner, context, lambda *_: None, reuse, self._memory)
+            steps = await self._steps_in_cache(name, app, account)
             runtime = self._deps.runtime.for_app(app)
             use_node(steps, runtime)
             with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
@@ -255,6 +259,40 @@ class ReleaseStore(TaskService):
                 f"the release may lack its package manager: {cause.message}",
                 Remedy("if the app needs it, run", f"ood update {quote(name)} --fresh"),
             ).with_advice_of(cause) from None
+
+    async def _steps_in_cache(self, name: str, app: App, account: SystemUser) -> StepRunner:
+        """Return a runner for commands that belong to no build, and that others wait for."""
+        cache = Path(cache_directory(str(self._apps), name, account.uid))
+        context = await self._build_context(name, app, account, cache)
+        context = context.with_variables({"npm_config_fetch_retries": "0"})
+        reuse = BuildReuse(cache, account, self._in_thread, read_only=False, fresh=True)
+        return StepRunner(self._runner, context, lambda *_: None, reuse, self._memory)
+
+    # -- versions
+
+    def revision(self, name: str, release: str) -> Revision | None:
+        """Return what a release was built from; None if it isn't on this machine."""
+        record = self._files.read(name, release)
+        return None if record is None else revision_of(self._files, name, record)
+
+    async def resolve(self, name: str, app: App) -> ResolvedRef:
+        """Ask an app's source what its ref stands for, with the permissions of a deployment.
+
+        :raises OodError: there is no answer.
+        """
+        account = find_account(app.user, app.group)
+        source = resolve_source(app.source or "", app.ref, account)
+        steps = await self._steps_in_cache(name, app, account)
+        steps.begin("the check for a newer version")
+        with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
+            if isinstance(source, releases.NpmSource):
+                return await resolve_version(source, steps, self._deps.runtime.for_app(app))
+            if not isinstance(source, releases.GitSource):  # an https:// URL without .git
+                source = releases.GitSource(source.path, None)
+            with steps.fetching(*releases.local_paths(source)):
+                return await SourceFetcher(steps, "", self._apps.parent / KEYS_DIRECTORY).check(
+                    source
+                )
 
     # -- building a release
 
@@ -275,7 +313,14 @@ class ReleaseStore(TaskService):
         )
         steps = StepRunner(self._runner, context, progress, reuse, self._memory)
         situation = Situation(name=name, app=app, order=inherited.order, records=records)
-        draft = Draft(self._deps, situation, inherited, source, steps)
+        draft = Draft(
+            self._deps,
+            situation,
+            inherited,
+            source,
+            steps,
+            on_resolved=partial(self.on_resolved, name, order),
+        )
         try:
             with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
                 yield draft

@@ -102,6 +102,8 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         store_evidence=lambda _: "",
         overlap_objection=lambda *_: "",
         audits=Unused(),
+        update_status=lambda _: None,
+        deploying=lambda *_: None,
         findings=(),
         secrets=lambda _: set(),
         problems=lambda _: (),

@@ -343,6 +343,9 @@ if TYPE_CHECKING:
         backups: NotRequired[bool]
         backupExclude: NotRequired[list[str]]
         backupInterval: NotRequired[int | None]
+        updateCheck: NotRequired[int]
+        updateSchedule: NotRequired[str | None]
+        deployPaths: NotRequired[list[str]]
         releaseWatch: NotRequired[int]
         autoRollback: NotRequired[bool]
         maintenance: AppMaintenance | None
@@ -605,6 +608,7 @@ if TYPE_CHECKING:
         builtIn: NotRequired[str]
         node: NotRequired[NodeChoice | None]
         commit: NotRequired[Commit | None]
+        version: NotRequired[str]
         build: NotRequired[bool]
         fixes: NotRequired[list[Fix]]
         tables: NotRequired[Tables | None]

@@ -270,7 +270,7 @@ _wait = click.option(
 )
 @click.argument("app", type=APP)
 @click.argument("source", required=False)
-@click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository.")
+@click.option("--ref", metavar="R", help="Git branch, tag, commit, or tag pattern such as 'v*'.")
 @click.option(
     "--build",
     is_flag=True,

@@ -15,7 +15,9 @@ ANSWERS = ("directory", "script")
 """Settings that guide detection, so a request has them among its answers."""
 
 _OPTIONS = (
-    click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository."),
+    click.option(
+        "--ref", metavar="R", help="Git branch, tag, commit, or tag pattern such as 'v*'."
+    ),
     click.option("--directory", metavar="DIR", help="The app's subdirectory in a monorepo."),
     click.option("--script", metavar="FILE", help="File to run (default: detected)."),
     click.option("--node", metavar="V", help="Node.js version (default: detected)."),

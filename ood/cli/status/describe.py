@@ -64,6 +64,7 @@ def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),
+        *_update_details(app.get("update")),
         ("preview of", app.get("previewOf", "")),
         ("branch", app.get("previewBranch", "")),
         ("clone of", app.get("cloneOf", "")),
@@ -84,6 +85,19 @@ def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
         *((task["kind"], f"{task['name']}: {task_sentence(app, task)}") for task in tasks_of(app)),
     )
     return [(label, text) for label, text in pairs if text]
+
+
+def _update_details(update: responses.UpdateStatus | None) -> Iterable[tuple[str, str]]:
+    if update is None:
+        return
+    ref, current = update["ref"] or "the default branch", update["current"]
+    if current:
+        text = ref if ref.startswith(current) else f"{ref}, now at {current}"
+        yield "pinned to" if update["pinned"] else "follows", text
+    if update["nextUpdate"]:
+        skipped = f"; it skips {update['skipped']}" if update["skipped"] else ""
+        yield "next update", _in_schedule_zone(update["nextUpdate"]) + skipped
+    yield "updates", update["error"]
 
 
 def _traffic(app: responses.AppStatus) -> str:
@@ -192,6 +206,8 @@ def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) ->
         yield from app["certificate"]["trouble"]
     others = (one for one in app.get("advice", ()) if one["key"] != OPEN_PORTS)
     yield from (advice_line(app["name"], one) for one in others)
+    if (update := app.get("update")) and update["newer"]:
+        yield f"version {update['newer']} is available; to deploy it: {update['command']}"
     if app["pendingRestart"]:
         yield restart_advice(app["name"])
     for worker in app["workers"]:

@@ -90,6 +90,7 @@ class AppStatuses:
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.components(name),
             node=self._deps.nodes.number(app.node_version()) if app.is_program else "",
+            update=self._deps.update_status(name),
             clone_of=app.clone_of or "",
             preview_of=app.preview_of or "",
             preview_branch=app.preview_branch,

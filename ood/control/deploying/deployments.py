@@ -36,6 +36,7 @@ from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
 from ood.control.settings.provenance import complete_order, configure_for_release, without_release
+from ood.control.updates.versions import nothing_new_notes, with_parents_paths
 from ood.errors import (
     ConflictError,
     DataLossRiskError,
@@ -328,7 +329,7 @@ class Deployments:
             await self._machines.apply_user(name)
             target = ExistingAppTarget(
                 name=name,
-                app=without_release(self._app(name)),
+                app=with_parents_paths(self._store.document, without_release(self._app(name))),
                 order=order,
                 progress=progress,
                 policy=policy,
@@ -342,10 +343,9 @@ class Deployments:
                 await Pipeline(self._releases, target, progress).run()
             except RolledBackError as held:
                 progress.note(str(held))
-            except NothingNewError:
-                if not isinstance(order, PushOrder):  # that may have been held back
-                    where = f" in {order.ref}" if order.ref else ""
-                    progress.note(f"there is nothing new{where}: {name} already runs this version")
+            except NothingNewError as reason:
+                for text in nothing_new_notes(name, order, reason, self._deps.update_status(name)):
+                    progress.note(text)
             except BaseException as error:
                 await run_shielded(self._switcher.resume(name))
                 if isinstance(error, OodError) and self._app(name).release == app.release:

@@ -76,6 +76,7 @@ class ExistingAppTarget:
 
     def fetched(self, digest: str) -> None:
         check_not_rolled_back(self.deps, self.name, self.order, digest)
+        self.deps.deploying(self.name, self.order)
         self.policy.digests[self.name] = digest
 
     async def validate(self, release: Release) -> None:

@@ -25,6 +25,7 @@ RECORDS = (
     f"{paths.LOGS_DIRECTORY}/{{}}",
     f"{paths.BUILDS_DIRECTORY}/{{}}",
     f"{paths.ASSETS_DIRECTORY}/{{}}.json",
+    f"{paths.UPDATES_DIRECTORY}/{{}}.json",
     f"{paths.AUDITS_DIRECTORY}/{{}}.json",
     f"{paths.ALERTS_DIRECTORY}/{{}}.json",
     f"{paths.ERRORS_DIRECTORY}/{{}}.json",

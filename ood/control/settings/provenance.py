@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from ood.common.paths import UPLOADS_DIRECTORY
+from ood.deploy.core.releases import without_version
 from ood.errors import Fault, InvalidError
 from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
 from ood.model.access.weak_rules import weak_rule_warnings
@@ -303,7 +304,7 @@ def complete_order(app: App, order: DeployOrder) -> DeployOrder:
     if order.script is not None:
         answers[SCRIPT] = order.script
     ref = order.ref if order.source or order.ref else app.ref
-    source = order.source or app.source
+    source = order.source or (without_version(app.source) if ref else app.source)
     return msgspec.structs.replace(order, source=source, ref=ref, answers=answers, script=None)
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from urllib.parse import unquote
 
+from ood.model.values import tags
 from ood.model.values.names import RELEASE
 
 RELEASES_KEPT = 5
@@ -26,14 +27,13 @@ _ARCHIVE_URL = re.compile(
 )
 """URLs under which forges and others offer archives, not repositories."""
 _NPM = "npm:"
-_PACKAGE = re.compile(r"((?:@[a-z0-9~-][a-z0-9._~-]*/)?[a-z0-9~-][a-z0-9._~-]*)(?:@([\w.+^~-]+))?")
+_PACKAGE = re.compile(r"((?:@[a-z0-9~-][a-z0-9._~-]*/)?[a-z0-9~-][a-z0-9._~-]*)(?:@([\w.+^~*-]+))?")
 _HTTP_LOGIN = re.compile(r"(https?://)([^/]*)@([^/@]*)")
 _GIT_HELPER = """!f() {
     test -z "$OOD_GIT_PASSWORD" || printf 'password=%s\\n' "$OOD_GIT_PASSWORD"
 }; f"""
 """Passes a password to git; in a URL it would show up in the process list."""
 _SHORT_COMMIT = re.compile(r"[0-9a-fA-F]{4,39}")
-_REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}|refs/heads/[\w./@+#-]{1,200}")
 
 
 def release_id(moment: datetime, names: Collection[str]) -> str:
@@ -93,7 +93,7 @@ class DirectorySource:
 class GitSource:
     """An app's source code in a git repository.
 
-    :ivar ref: branch, tag or commit; None is the repository's default branch.
+    :ivar ref: branch, tag, tag pattern or commit; None is the repository's default branch.
     """
 
     url: str
@@ -141,7 +141,7 @@ def parse_source(text: str, ref: str | None) -> Source:
 
     :raises ValueError: it is invalid; the message says why.
     """
-    if ref is not None and not _REF.fullmatch(ref):
+    if ref is not None and not tags.REF.fullmatch(ref):
         raise RefError(f"{ref} is not a valid branch, tag or commit")
     if any(ord(character) < 32 for character in text):
         raise ValueError("the source contains a control character")
@@ -166,6 +166,12 @@ def _package(text: str, ref: str | None) -> NpmSource:
     if ref is not None and found[2]:
         raise ValueError(f"the version is given twice: {found[2]} and {ref}")
     return NpmSource(found[1], found[2] or ref or "")
+
+
+def without_version(text: str) -> str:
+    """Return a source without the version in ``npm:NAME@VERSION``."""
+    found = _PACKAGE.fullmatch(text.removeprefix(_NPM)) if text.startswith(_NPM) else None
+    return text if found is None else _NPM + found[1]
 
 
 def wrapper_manifest(source: NpmSource) -> dict[str, object]:

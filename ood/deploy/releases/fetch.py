@@ -3,26 +3,33 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryFile
+from typing import NamedTuple
 
 import msgspec
 
 from ood.common import userfiles
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.archives.unpack import ArchiveLocation, unpack
+from ood.deploy.core import refs
 from ood.deploy.core import releases as core
 from ood.deploy.releases.deploykeys import DeployKey
 from ood.deploy.releases.files import RELEASE_MODE
 from ood.deploy.releases.steps import StepRunner
 from ood.errors import Fault, InvalidError, ReleaseError, Remedy, mask_credentials
 from ood.model.deployment.release import Commit
+from ood.model.deployment.updates import ResolvedRef
+from ood.model.values import tags
 from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
 
 FETCH_SECONDS_MAX = 900.0
 """Timeout for fetching sources: a large repository over a slow line."""
+CHECK_SECONDS_MAX = 30.0
+"""Timeout of a check for newer versions, for which a deployment may have to wait."""
 SYNC_SECONDS_MAX = 300.0
 """Timeout for flushing the files to the disk."""
 
@@ -120,15 +127,29 @@ def _where_large_files_are(line: str) -> tuple[str, ...]:
     return ("sh", "-c", f'{script} && git submodule -q foreach --recursive "$1"', "sh", script)
 
 
+class Comparison(NamedTuple):
+    """Paths to compare between the deployed commit and the fetched one."""
+
+    commit: str
+    paths: Sequence[str]
+
+
 class SourceFetcher:
     """Fetches the sources of one release into its directory.
 
     :param keep: a path that must exist in the sources; see
         :meth:`~ood.deploy.archives.extractor.Extractor.finish`.
     :param keys: directory of the keys for private repositories.
+    :ivar resolved: what the ref of a fetched repository stood for.
+    :ivar has_same_paths: whether ``comparison`` has found no change.
     """
 
-    def __init__(self, steps: StepRunner, keep: str, keys: Path) -> None:
+    def __init__(
+        self, steps: StepRunner, keep: str, keys: Path, comparison: Comparison | None = None
+    ) -> None:
+        self.resolved: ResolvedRef | None = None
+        self.has_same_paths = False
+        self._comparison = comparison
         self._steps = steps
         self._keys = keys
         self._keep = keep
@@ -205,13 +226,44 @@ class SourceFetcher:
         finally:
             await self._steps.run(("rm", "-rf", copy), FETCH_SECONDS_MAX)
 
-    async def _fetch_git(self, source: core.GitSource, env: dict[str, str]) -> None:
+    async def check(self, source: core.GitSource) -> ResolvedRef:
+        """Ask a repository what a ref stands for, without fetching it."""
+        account = self._steps.context.account
+        if locked := _locked_repository(account, source.url):
+            return await self._resolve(source, {}, CHECK_SECONDS_MAX, _reader(account, locked))
+        with DeployKey(self._keys, source.url, self._steps).lend() as ssh:
+            env = core.git_environment(source.url) | ssh | await self._allow_local(source.url)
+            return await self._resolve(source, env, CHECK_SECONDS_MAX)
+
+    async def _resolve(
+        self,
+        source: core.GitSource,
+        env: dict[str, str],
+        seconds: float,
+        reader: SystemUser | None = None,
+    ) -> ResolvedRef:
+        if source.ref and refs.COMMIT.fullmatch(source.ref):
+            return ResolvedRef(ref=source.ref, commit=source.ref, pinned=True)
+        command = refs.listing_command(source.url, source.ref)
+        # In a directory of the app, git would read the settings of a repository there.
+        listing = await self._steps.ask(command, seconds, directory="/", env=env, account=reader)
+        return refs.resolve_git(source.ref, listing)
+
+    async def _allow_local(self, url: str) -> dict[str, str]:
+        """Let git read another user's repository; return the variables for that."""
         home, own = self._steps.context.cache, self._steps.context.env.get("HOME", "")
-        for command in core.local_git_settings(source.url, home, own):
-            await self._steps.run(command, FETCH_SECONDS_MAX)
-            env["HOME"] = home
-        if source.ref is not None and core.may_be_short_commit(source.ref):
-            source = core.GitSource(source.url, await self._in_full(source.url, source.ref, env))
+        commands = core.local_git_settings(url, home, own)
+        for command in commands:
+            await self._steps.run(command, COMMIT_SECONDS_MAX)
+        return {"HOME": home} if commands else {}
+
+    async def _fetch_git(self, source: core.GitSource, env: dict[str, str]) -> None:
+        env |= await self._allow_local(source.url)
+        self.resolved = resolved = await self._resolve(source, env, FETCH_SECONDS_MAX)
+        if resolved.version:
+            source = core.GitSource(source.url, tags.TAGS + resolved.version)
+        elif resolved.pinned and not resolved.commit:
+            source = core.GitSource(source.url, await self._in_full(source.url, resolved.ref, env))
         run = partial(self._steps.run, seconds=FETCH_SECONDS_MAX, env=env)
         try:
             for command in core.fetch_commands(source, self._target):
@@ -224,21 +276,39 @@ class SourceFetcher:
             for command in core.fetch_commands(source, self._target, with_history=True):
                 await run(command)
         await self._fetch_large_files(env)
+        if self._comparison is not None:
+            with suppress(ReleaseError):  # as after a force push; in doubt, it is deployed
+                self.has_same_paths = await self._is_unchanged(source, self._comparison, env)
+
+    async def _is_unchanged(
+        self, source: core.GitSource, comparison: Comparison, env: dict[str, str]
+    ) -> bool:
+        """Whether some of the paths exist, and none differs from the deployed commit."""
+        ask = partial(self._steps.ask, seconds=FETCH_SECONDS_MAX, env=env)
+        fetch = ("git", "fetch", "-q", "--no-recurse-submodules")
+        try:
+            await ask((*fetch, "--depth=1", "--", "origin", comparison.commit))
+        except ReleaseError as error:
+            if not core.needs_history(error.log):
+                raise
+            await ask((*fetch, "--unshallow", "origin", source.ref or "HEAD"))
+        paths = [
+            f":(glob){path.rstrip('/')}{below}"
+            for path in comparison.paths
+            for below in ("", "/**")
+        ]
+        diff = ("git", "diff", "--shortstat", "--ignore-submodules=none", comparison.commit, "HEAD")
+        exists = await ask(("git", "rev-list", "-1", "HEAD", "--", *paths))
+        return bool(exists) and not await ask((*diff, "--", *paths))
 
     async def _in_full(self, url: str, ref: str, env: dict[str, str]) -> str:
-        """Return the full ID of a commit, without which servers don't send it.
-
-        A branch or tag of that name comes first, as in git.
-        """
+        """Return the full ID of a commit, without which servers don't send it."""
         run = partial(self._steps.run, seconds=FETCH_SECONDS_MAX, env=env)
-        url, names = core.remote_url(url), (f"refs/heads/{ref}", f"refs/tags/{ref}")
-        if any(line.endswith(names) for line in await run(("git", "ls-remote", "--", url, *names))):
-            return ref
         history = os.path.join(self._steps.context.cache, "history")
         await run(("rm", "-rf", history))
         try:
             options = ("-q", "--bare", "--no-local", "--filter=tree:0")  # commits without files
-            await run(("git", "clone", *options, "--", url, history))
+            await run(("git", "clone", *options, "--", core.remote_url(url), history))
             *_, commit = await run(
                 ("git", f"--git-dir={history}", "rev-parse", "--verify", f"{ref}^{{commit}}")
             )

@@ -17,10 +17,11 @@ from msgspec import structs
 
 from ood.common import userfiles
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
-from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
-from ood.deploy.releases.fetch import resolve_source
+from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source, without_version
+from ood.deploy.releases.fetch import Comparison, resolve_source
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import AppliedFixes, SecurityFixer
+from ood.deploy.releases.npm import package_version
 from ood.errors import InvalidError, ReleaseError, SourcesChangedError, mask_credentials
 from ood.model.data.engines import SQL
 from ood.model.deployment.build_variables import build_variables_digest
@@ -32,13 +33,13 @@ from ood.model.deployment.release import (
     Release,
     SecurityFixOrder,
 )
+from ood.model.deployment.updates import ResolvedRef, Revision
 from ood.model.document import App, to_plain
 from ood.model.plan import PLAN_SETTINGS
-from ood.model.values import semver
+from ood.model.values import tags
 from ood.system.accounts import SystemUser
-from ood.system.command import read_manifest
 
-_WITH_REF = re.compile(r"(.+) [A-Za-z0-9][A-Za-z0-9._/@+-]*")
+_WITH_REF = re.compile(r"(.+) [A-Za-z0-9@][A-Za-z0-9._/@+-]*")
 
 
 def build_settings_digest(app: App) -> str:
@@ -81,7 +82,7 @@ class InheritedState:
         match source:
             case NpmSource(name=name):
                 return NpmSource(
-                    name, _version(self._files.directory(self._name, current.name), name)
+                    name, package_version(self._files.directory(self._name, current.name), name)
                 )
             case GitSource(url=url) | ArchiveSource(path=url, certain=False) if commit:
                 return GitSource(url, commit)
@@ -102,9 +103,58 @@ class InheritedState:
         is_replay = self.order.commits <= deployed - {fetched.name}
         return is_replay or fetched == latest.commit
 
-    def check_sources(self, source: Source, digest: str, engines: Sequence[str]) -> None:
+    @property
+    def comparison(self) -> Comparison | None:
+        """The paths that must have changed for an update to go on; None if any change counts."""
+        app, order, commit = self._app, self.order, self.current and self.current.commit
+        is_update = order.if_new and (order.source, order.ref) == (app.source, app.ref)
+        if not (is_update and app.deploy_paths and commit):
+            return None
+        return Comparison(commit.name, app.deploy_paths)
+
+    def check_version(
+        self, resolved: ResolvedRef, fetched: Path, releases: Sequence[Release]
+    ) -> None:
+        """Keep an update from going back, as after a tag was deleted, or undoing a rollback.
+
+        :raises NothingNewError: it would.
+        """
+        current, order, new = self.current, self.order, resolved.version
+        if current is None or resolved.pinned or not new:
+            return
+        is_automatic, old = (
+            isinstance(order, PushOrder),
+            revision_of(self._files, self._name, current).version,
+        )
+        if resolved.commit:
+            is_same_ref = tags.matches(resolved.ref, old)
+        else:
+            is_same_ref = current.source == "@".join(filter(None, (order.source, order.ref)))
+        if not (is_automatic or (order.if_new and is_same_ref)):
+            return
+        anyway = f"to deploy it anyway: ood deploy {quote(self._name)}"
+        later = {release.version for release in releases if release.name > current.name}
+        if is_automatic and new in later - {old}:
+            raise NothingNewError(f"{new} was rolled back; {anyway}")
+        if not old:  # it comes from a branch
+            old = package_version(self._files.directory(self._name, current.name))
+            new = package_version(fetched)
+        if tags.is_higher(old, new):
+            raise NothingNewError(f"{new} is older than the deployed {old}; {anyway}")
+
+    def check_sources(
+        self,
+        source: Source,
+        digest: str,
+        engines: Sequence[str],
+        *,
+        version: str,
+        has_same_paths: bool,
+    ) -> None:
         """Compare the fetched sources with those of the current release.
 
+        :param version: their release tag or npm version, if any.
+        :param has_same_paths: the result of :attr:`comparison`.
         :param engines: those of the app's databases; a new one needs its tables.
         :raises NothingNewError: they are the same, and no new release is forced.
         :raises ReleaseError: the same sources were ordered, and these differ.
@@ -113,15 +163,19 @@ class InheritedState:
         if current is None:
             return
         if self._repeated is None:
-            is_same = (current.digest, current.built_in) == (
-                digest,
-                build_variables_digest(self._app.env),
-            )
+            is_new_tag = tags.is_pattern(self.order.ref) and version not in {"", current.version}
+            is_identical = current.digest == digest and not is_new_tag
+            is_same = is_identical or has_same_paths
+            is_same = is_same and current.built_in == build_variables_digest(self._app.env)
             is_same = is_same and current.build_settings == build_settings_digest(self._app)
             used = {*engines} & {*SQL} - {*current.unused_databases}
             is_prepared = all(map(current.is_prepared_for, used))
             if self.order.if_new and is_same and is_prepared and not self.order.fresh:
-                raise NothingNewError
+                elsewhere = (
+                    f"nothing has changed in {', '.join(self._app.deploy_paths)} (deployPaths); "
+                    f"to deploy anyway: ood deploy {quote(self._name)}"
+                )
+                raise NothingNewError("" if is_identical else elsewhere)
         elif digest != current.digest and not isinstance(source, GitSource | NpmSource):
             serves = self._app.running and not current.missing_databases
             if self.order.security or serves:
@@ -179,7 +233,10 @@ class InheritedState:
         """Return the new release's record with its fixes and its origin."""
         if self._repeated is not None:
             record = structs.replace(
-                record, source=self._repeated.source, digest=self._repeated.digest
+                record,
+                source=self._repeated.source,
+                digest=self._repeated.digest,
+                version=self._repeated.version,
             )
         notes = (*record.notes, *self._fixed.notes)
         return structs.replace(
@@ -196,7 +253,10 @@ def _last_fetched(releases: Sequence[Release]) -> Release:
     )
 
 
-def _version(release: Path, name: str) -> str:
-    """Return the version of the npm package that a release was made from."""
-    manifests = (read_manifest(str(release / "node_modules" / name)), read_manifest(str(release)))
-    return next(filter(semver.is_version, (str(found.get("version")) for found in manifests)), "")
+def revision_of(files: ReleaseFiles, app: str, release: Release) -> Revision:
+    """Return what a release was built from, even if an older ood recorded no version."""
+    version = release.version
+    if not version and release.source.startswith("npm:"):
+        package = without_version(release.source).removeprefix("npm:")
+        version = package_version(files.directory(app, release.name), package)
+    return Revision(version=version, commit=release.commit.name if release.commit else "")

@@ -5,14 +5,21 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+import msgspec
+
 from ood.common import userfiles
 from ood.deploy.archives.unpack import ArchiveLocation, unpack
+from ood.deploy.core.refs import resolve_npm
 from ood.deploy.core.releases import NpmSource
 from ood.deploy.releases.installation import install
 from ood.deploy.releases.managers import allow_all_sources
 from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import LOCK_FILES
+from ood.errors import ReleaseError
+from ood.model.deployment.updates import ResolvedRef
+from ood.model.values import semver
 from ood.system.command import NodeRuntime, read_manifest
+from ood.text.jsontext import parse_as_node
 
 ASK_SECONDS_MAX = 60.0
 """Timeout for the registry's answer about one package."""
@@ -21,7 +28,38 @@ FETCH_SECONDS_MAX = 900.0
 QUIET = "--loglevel=error"
 """Limits npm's output to results and errors."""
 LOCK = "package-lock.json"
+_REVALIDATE = "--prefer-online"
 _ARGUMENTS = ("install", "--package-lock-only", "--ignore-scripts", "--no-audit", "--no-fund")
+
+
+class _Listing(msgspec.Struct, rename="kebab"):
+    versions: list[str] | str
+    dist_tags: dict[str, str]
+
+
+async def resolve_version(
+    source: NpmSource, steps: StepRunner, runtime: NodeRuntime
+) -> ResolvedRef:
+    """Ask the registry which version a source stands for.
+
+    :raises ReleaseError: it doesn't answer, or has none.
+    """
+    view = ("view", QUIET, "--json", "--fetch-retries=0", "--no-update-notifier", "--", source.name)
+    command = (*runtime.npm(), *view, "versions", "dist-tags")
+    text = "".join(await steps.ask(command, ASK_SECONDS_MAX, directory=steps.context.cache))
+    try:
+        answer = text[text.find("{") : text.rfind("}") + 1]  # without any warnings around it
+        listing = msgspec.convert(parse_as_node(answer), _Listing)
+    except (ValueError, msgspec.MsgspecError):
+        raise ReleaseError(f"the registry lists no versions of {source.name}") from None
+    versions = [listing.versions] if isinstance(listing.versions, str) else listing.versions
+    return resolve_npm(source.version, versions, listing.dist_tags)
+
+
+def package_version(release: Path, name: str = "") -> str:
+    """Return the version of the npm package that a release was made from, or else its own."""
+    manifests = (read_manifest(str(release / "node_modules" / name)), read_manifest(str(release)))
+    return next(filter(semver.is_version, (str(found.get("version")) for found in manifests)), "")
 
 
 async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRuntime) -> bool:
@@ -38,7 +76,9 @@ async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRunt
     if await steps.run((*npm, "view", QUIET, spec, "bin"), ASK_SECONDS_MAX, directory=cache):
         return False
     steps.begin(f"fetching {spec}")
-    fetched = await steps.run((*npm, "pack", QUIET, spec), FETCH_SECONDS_MAX, directory=cache)
+    fetched = await steps.run(
+        (*npm, "pack", QUIET, _REVALIDATE, spec), FETCH_SECONDS_MAX, directory=cache
+    )
     archive = os.path.join(cache, os.path.basename(fetched[-1]))
     context = steps.context
     await steps.run(("rm", "--", "package.json"), ASK_SECONDS_MAX)
@@ -57,12 +97,16 @@ def lacks_lock_file(directory: Path) -> bool:
     return not any(userfiles.is_file(directory / name) for name in LOCK_FILES)
 
 
-async def write_lock_file(steps: StepRunner, runtime: NodeRuntime, directory: str = "") -> None:
+async def write_lock_file(
+    steps: StepRunner, runtime: NodeRuntime, directory: str = "", *, revalidate: bool = False
+) -> None:
     """Write a lock file with npm before the Node version is chosen.
 
     :param directory: path relative to the release.
+    :param revalidate: whether to see versions that are newer than npm's cache.
     :raises ReleaseError: that failed, for example because there is no such package.
     """
     allow_all_sources(steps, runtime, directory)
-    command, step = (*runtime.npm(), *_ARGUMENTS), "resolving dependencies"
+    options = (_REVALIDATE,) if revalidate else ()
+    command, step = (*runtime.npm(), *_ARGUMENTS, *options), "resolving dependencies"
     await install(steps, command, step, directory=directory)

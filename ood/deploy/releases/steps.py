@@ -10,6 +10,7 @@ import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from io import StringIO
 from pathlib import Path
 
 from ood.common.cgroups import builds_cgroup
@@ -47,6 +48,8 @@ CHILD_KILLED = 128 + signal.SIGKILL
 """Exit status of a shell whose child was killed."""
 FULL_BYTES = 1 << 20
 """Free space below which a failure is blamed on the disk; git, for one, doesn't say so."""
+ANSWER_CHARACTERS_MAX = 16 << 20
+"""Longest output that is read whole: enough to list 100,000 annotated tags."""
 COMPILERS = {**dict.fromkeys(("make", "g++", "cc", "c++"), "build-essential"), "python3": "python3"}
 """The Debian package for each program needed to compile native modules. An installation that was
 cut off has no cc or c++: dpkg links these last.
@@ -193,6 +196,29 @@ class StepRunner:
         await self.run(("rm", "-f", "--", name))
         self.write(name, text)
 
+    async def ask(
+        self,
+        argv: tuple[str, ...],
+        seconds: float,
+        *,
+        directory: str = "",
+        env: Mapping[str, str] | None = None,
+        account: SystemUser | None = None,
+    ) -> list[str]:
+        """Like :meth:`run`, but return all of the output instead of reporting it."""
+        answer = StringIO()
+
+        def keep(line: str) -> None:
+            if answer.tell() <= ANSWER_CHARACTERS_MAX:
+                answer.write(f"{line}\n")
+
+        await self.run(
+            argv, seconds, directory=directory, env=env, account=account, watch=keep, quiet=True
+        )
+        if answer.tell() > ANSWER_CHARACTERS_MAX:
+            raise ReleaseError(f"{self._step} failed: the answer is too long")
+        return answer.getvalue().splitlines()
+
     async def run(
         self,
         argv: tuple[str, ...],
@@ -204,6 +230,7 @@ class StepRunner:
         account: SystemUser | None = None,
         installing: bool = False,
         watch: Callable[[str], None] = lambda _: None,
+        quiet: bool = False,
     ) -> tuple[str, ...]:
         """Run a command of the current step; return its last lines of output.
 
@@ -213,6 +240,7 @@ class StepRunner:
         :param account: a different user to run it as, without the app's environment.
         :param installing: whether it may run the scripts of dependencies.
         :param watch: gets each line of its output.
+        :param quiet: whether to report its output only if it fails.
         :raises ReleaseError: it failed.
         """
         context, errors = self.context, CommandErrors()
@@ -226,7 +254,7 @@ class StepRunner:
             was_refused = was_refused or is_refused_write(line)
             errors.take(line)
             watch(line)
-            if not names_log_file(line):
+            if not quiet and not names_log_file(line):
                 self.progress(self._step, line)
 
         command = ResolvedCommand(
@@ -247,6 +275,8 @@ class StepRunner:
                 on_start=on_start,
             )
         if outcome.fault:
+            for line in outcome.lines if quiet else ():
+                self.progress(self._step, line)
             why = errors.explain("" if context.is_first else context.env["OOD_APP"])
             if not why.cause and shutil.disk_usage(context.target).free < FULL_BYTES:
                 why = DISK_FULL

@@ -11,6 +11,7 @@ from typing import Any
 from cronsim import CronSim, CronSimError
 
 from ood.model.plan import SKIPPABLE
+from ood.model.values import tags
 from ood.model.values.globs import Globs
 from ood.model.values.kinds import (
     BOOLEAN,
@@ -161,9 +162,10 @@ PORTS = ValueType(
 )
 
 
-_REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}|refs/heads/[\w./@+#-]{1,200}")
 REF = checked_text(
-    _REF.fullmatch, "{} is not a valid branch, tag or commit", "a branch, tag or commit"
+    tags.REF.fullmatch,
+    "{} is not a valid branch, tag or commit",
+    "a branch, tag or commit, or a tag pattern such as v*",
 )
 
 
@@ -173,6 +175,14 @@ def _is_below(path: str) -> bool:
 
 _below = checked_text(_is_below, "{} is not a path below the app's directory", "").parse
 DIRECTORY = ValueType(lambda value: _below(value).rstrip("/"), "a path such as apps/web", STRING)
+REPOSITORY_PATHS = list_of(
+    checked_text(
+        lambda path: _is_below(path.removeprefix("./")) and not path.startswith("!"),
+        "{} is not a path in the repository",
+        "",
+    ).parse,
+    "paths or patterns from the top of the repository, such as apps/web,packages,*.json",
+)
 PERSISTENT_PATHS = list_of(_below, "paths relative to the app's directory, such as uploads,data.db")
 
 

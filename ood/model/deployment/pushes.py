@@ -11,11 +11,13 @@ from urllib.parse import parse_qs
 
 import msgspec
 
+from ood.model.values import tags
+
 ADDRESS = "/.well-known/ood-push/"
 """Prefix of the webhook's path on the app's hosts."""
 BODY_BYTES_MAX = 5 << 20
 """Maximum body size, 5 MiB; GitHub's largest payload, with 2048 commits, is about 2 MiB."""
-BRANCH, _TAG = "refs/heads/", "refs/tags/"
+BRANCH, _TAG = "refs/heads/", tags.TAGS
 GITHUB, GITLAB, GITEA = "github", "gitlab", "gitea"
 _FORGES = {
     "x-forgejo-event": GITEA,
@@ -62,6 +64,9 @@ class Push(msgspec.Struct, frozen=True):
 
     def followed_refs(self, ref: str | None) -> list[PushedRef]:
         """Return the pushed refs that an app with the setting ``ref`` may follow."""
+        if ref and tags.is_pattern(ref):
+            pushed_tags = (pushed for pushed in self.refs if pushed.name.startswith(_TAG))
+            return [tag for tag in pushed_tags if tags.matches(ref, tag.name.removeprefix(_TAG))]
         if ref and ref != "HEAD":  # as git completes it
             names = {ref, f"refs/{ref}", _TAG + ref, BRANCH + ref}
         elif self.default:

@@ -56,7 +56,7 @@ SNAPSHOT_CHOICES = (SNAPSHOT_REQUIRED, SNAPSHOT_OPTIONAL, NO_SNAPSHOT_WANTED)
 
 
 class NothingNewError(Exception):
-    """The new release would be the same as the current one."""
+    """The new release would be the same as the current one, unless a message says otherwise."""
 
 
 class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -64,7 +64,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar source: an absolute path of a directory or an archive, or a git URL; by default the app's
         own ``cwd``.
-    :ivar ref: branch, tag or commit of a git repository.
+    :ivar ref: branch, tag, tag pattern or commit of a git repository.
     :ivar build: whether to run the package's ``build`` script.
     :ivar script: new value of the app's setting ``script``; by default unchanged.
     :ivar answers: the user's choices: values keyed by the ``option`` of a
@@ -115,7 +115,7 @@ class SecurityFixOrder(AttributedOrder, frozen=True, kw_only=True):
 
 
 class PushOrder(DeployOrder, frozen=True, kw_only=True):
-    """A deployment request from a git push webhook, which doesn't undo a rollback.
+    """A deployment request from a push webhook or a schedule, which doesn't undo a rollback.
 
     :ivar commits: those that its messages name; an empty string for a message that names none.
     """
@@ -217,6 +217,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar built_in: identifies the variables that its build has put into it; empty without any.
     :ivar node: the Node with which it was installed and built; absent: the machine's own.
     :ivar commit: what was checked out, if it came from a git repository.
+    :ivar version: its release tag or npm version; empty for other sources.
     :ivar build: whether it was ordered with ``build``.
     :ivar fixes: security fixes that its sources lack, and that the next release inherits.
     :ivar tables: absent in releases of older versions.
@@ -240,6 +241,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     built_in: str = ""
     node: NodeChoice | None = None
     commit: Commit | None = None
+    version: str = ""
     build: bool = False
     fixes: tuple[PackageFix, ...] = ()
     tables: SchemaSetup | None = None

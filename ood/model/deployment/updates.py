@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import msgspec
 
+from ood.model.values import tags
+
+COMMIT_DIGITS = 10
+"""Length of an abbreviated commit: unique even in a large repository."""
+
 
 class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The version that an app from git or npm runs, and whether there is a newer one.
@@ -18,7 +23,7 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar checked: when the source last answered, RFC 3339 in UTC; empty if it hasn't yet.
     :ivar error: why the last check failed; empty if it didn't. It raises no problem.
     :ivar next_update: the next time of ``updateSchedule``, RFC 3339; empty without one.
-    :ivar skipped: a version that the schedule has tried, and won't try again.
+    :ivar skipped: a version that was tried, so that the schedule leaves it out.
     """
 
     ref: str = ""
@@ -31,3 +36,43 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     error: str = ""
     next_update: str = ""
     skipped: str = ""
+
+
+class Revision(msgspec.Struct, frozen=True, kw_only=True):
+    """One state of an app's source.
+
+    :ivar version: its release tag or npm version, if it has one.
+    :ivar commit: empty for npm.
+    """
+
+    version: str = ""
+    commit: str = ""
+
+    @property
+    def label(self) -> str:
+        return self.version or self.commit[:COMMIT_DIGITS]
+
+
+class ResolvedRef(Revision, frozen=True, kw_only=True):
+    """The revision that a ref stands for, according to the repository or registry.
+
+    :ivar ref: as in :class:`UpdateStatus`, like ``pinned``.
+    :ivar latest: the highest release; for a pattern or range, the highest that it selects.
+    """
+
+    ref: str = ""
+    pinned: bool = False
+    latest: str = ""
+
+    def is_update_of(self, deployed: Revision) -> bool:
+        """Whether the ref has moved on from the deployed revision."""
+        if self.pinned:
+            return False
+        if self.version and deployed.version:
+            return tags.is_higher(self.version, deployed.version)
+        return self.commit not in {"", deployed.commit}
+
+    def newer_than(self, deployed: Revision) -> str:
+        """Return the release to tell the administrator about; empty if there is none."""
+        current = deployed.version or (self.version if self.pinned else "")
+        return self.latest if self.version and tags.is_higher(self.latest, current) else ""

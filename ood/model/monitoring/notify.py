@@ -35,6 +35,7 @@ KINDS: Mapping[str, str] = {
     "backup": "backups or their tests failed or are working again",
     "health": "an upstream or load balancer server went up or down",
     "security": "a critical vulnerability, an automatic security update, or an intrusion alert",
+    "version": "a newer version of an app is available",
     "freed": "ood removed some of its own files to free disk space",
     "problem": "a problem began, is still unresolved after a day, or was resolved",
     "outage": "ood is running again after a crash or a power failure",

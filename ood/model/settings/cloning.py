@@ -15,6 +15,7 @@ COPIED = frozenset(
         *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
         *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency"),
+        *("updateCheck", "deployPaths"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )
@@ -25,7 +26,14 @@ DROPPED = frozenset(
         *("cwd", "user", "group", "machines", "instances", "spare", "backupInterval"),
         *("previewBranches", "previewFrom", "previewData", "previewSecrets", "previewUnisolated"),
         *("previewDomain", "previewPassword", "previewsMax", "previewDays", "previewSize"),
-        *("previewOf", "previewBranch", "previewPushed", "forgeToken", "forgeUrl"),
+        *(
+            "previewOf",
+            "previewBranch",
+            "previewPushed",
+            "forgeToken",
+            "forgeUrl",
+            "updateSchedule",
+        ),
         *("onPush", "securityUpdates", "rehearse", "maintenance", "running", "release"),
     }
 )

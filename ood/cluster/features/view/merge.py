@@ -37,6 +37,7 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
     entries = list(reports.values())
     machines = [_on_machine(name, report) for name, report in reports.items()]
     unknown = [{"name": name, "state": UNKNOWN, "online": 0, "wanted": 0} for name in silent]
+    updates = [report["update"] for report in entries if report.get("update")]
     first = entries[0] if entries else {**here, "state": UNKNOWN if unknown else "stopped"}
     return {
         **first,
@@ -48,6 +49,7 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         "pendingRestart": any(report["pendingRestart"] for report in entries),
         "trouble": _problems(reports),
         "advice": _advice(entries),
+        "update": max(updates, key=lambda update: str(update["checked"]), default=None),
         "findings": _findings(entries or [here]),
         "problems": [
             {**problem, "machine": name}

@@ -1,0 +1,1 @@
+"""Finds newer versions of apps, and deploys them on a schedule."""

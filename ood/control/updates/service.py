@@ -1,0 +1,159 @@
+"""Implements the settings ``updateCheck`` and ``updateSchedule``."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+
+from ood.common.background import Background
+from ood.common.clock import PeriodicCall, wall_time
+from ood.control.updates.versions import KnownVersions, follows_parent
+from ood.errors import ConflictError, OodError
+from ood.events.bus import EventBus
+from ood.interfaces import IStore
+from ood.model.deployment.release import PushOrder
+from ood.model.deployment.updates import ResolvedRef
+from ood.model.document import App
+from ood.procmon.jobs.timetable import find_time_zone, is_due_between
+
+LOOK_SECONDS = 60.0
+"""Interval between looks for apps that are due: the resolution of a schedule."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class UpdaterDependencies:
+    """The services and callbacks that the updater uses.
+
+    :ivar leads: whether this is the one machine of a cluster that checks and updates an app.
+    :ivar lock: excludes deployments, which use the same deploy key and cache.
+    :ivar resolve: asks an app's source what its ref stands for.
+    :ivar deploy: runs an ordinary deployment, which reports its own outcome.
+    """
+
+    store: IStore
+    clock: IReactorTime
+    events: EventBus
+    versions: KnownVersions
+    leads: Callable[[str], bool]
+    lock: Callable[[str], AbstractAsyncContextManager[None]]
+    resolve: Callable[[str, App], Awaitable[ResolvedRef]]
+    deploy: Callable[[str, PushOrder], Awaitable[None]]
+    wall: Callable[[], datetime] = wall_time
+
+
+class Updater(Service):
+    """Checks and updates the apps that are due, one at a time.
+
+    A time that passes while ood is down isn't made up for: the schedule is a maintenance window.
+    """
+
+    def __init__(self, deps: UpdaterDependencies) -> None:
+        self._deps, self._versions = deps, deps.versions
+        self._looked = deps.wall()
+        self._scheduled: set[str] = set()
+        self._is_sweeping = False
+        self._background = Background()
+        self._timer = PeriodicCall(deps.clock, LOOK_SECONDS, self._look)
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self._timer.start()
+
+    def stopService(self) -> Deferred[None]:
+        _ = super().stopService()  # type: ignore[no-untyped-call]
+        self._timer.stop()
+        return self._background.stop()
+
+    def _look(self) -> None:
+        since, self._looked = self._looked, self._deps.wall()
+        apps = {name: app for name, app in self._deps.store.document.apps.items() if app.source}
+        self._scheduled &= apps.keys()
+        for name, app in apps.items():
+            if app.update_schedule and is_due_between(
+                app.update_schedule, since.astimezone(find_time_zone(app.timezone)), self._looked
+            ):
+                self._scheduled.add(name)
+        if apps and not self._is_sweeping:
+            self._is_sweeping = True
+            self._background.run("looking for newer versions", self._sweep(list(apps)))
+
+    async def _sweep(self, names: list[str]) -> None:
+        try:
+            for name in names:
+                with suppress(OodError):  # it was deleted, or its deployment has reported this
+                    await self._visit(name)
+        finally:
+            self._is_sweeping = False
+
+    async def _visit(self, name: str) -> None:
+        app = self._deps.store.document.app(name)
+        is_scheduled = name in self._scheduled and _takes_updates(app)
+        self._scheduled.discard(name)
+        is_watched = app.update_check and app.running and not app.clone_of
+        if not (self.running and (is_scheduled or is_watched) and self._is_ours(name, app)):
+            return
+        try:
+            if is_scheduled or self._is_check_due(name, app):
+                await self._check(name, app)
+            if is_scheduled:
+                await self._update(name)
+        except ConflictError:  # another command has the app, so it waits for the next look
+            self._scheduled.update([name] if is_scheduled else [])
+        if is_watched:
+            self._announce(name)
+
+    def _is_ours(self, name: str, app: App) -> bool:
+        if follows_parent(self._deps.store.document, app) and not app.update_schedule:
+            return False
+        return self._deps.leads(name) and self._versions.deployed(name) is not None
+
+    def _is_check_due(self, name: str, app: App) -> bool:
+        check = self._versions.last_check(name)
+        if check.asked is None:
+            return True
+        if check.resolved is not None and not check.resolved.version:  # a branch or a commit
+            return False
+        age = self._deps.wall() - check.asked  # negative if the clock was set back
+        return not timedelta() <= age < timedelta(milliseconds=app.update_check)
+
+    async def _check(self, name: str, app: App) -> None:
+        async with self._deps.lock(name):
+            try:
+                self._versions.answered(name, app, await self._deps.resolve(name, app))
+            except OodError as error:
+                self._versions.failed(name, error.message)
+
+    async def _update(self, name: str) -> None:
+        versions, app = self._versions, self._deps.store.document.app(name)
+        check, deployed = versions.last_check(name), versions.deployed(name)
+        resolved = check.resolved
+        if check.error or resolved is None or deployed is None or not _takes_updates(app):
+            return
+        if not resolved.is_update_of(deployed) or versions.was_tried(name, resolved):
+            return
+        async with self._deps.lock(name):  # a command that waited for the check goes first
+            versions.mark_tried(name, resolved)  # now, because ood may be killed
+        await self._deps.deploy(name, PushOrder(if_new=True, commits=frozenset({""})))
+
+    def _announce(self, name: str) -> None:
+        status = self._versions.status(name)
+        if status and status.newer and self._versions.mark_announced(name, status.newer):
+            self._deps.events.publish(
+                "version",
+                f"{name} runs {status.current}, and {status.newer} is available. "
+                f"To deploy it: {status.command}",
+                name,
+                current=status.current,
+                newer=status.newer,
+                command=status.command,
+            )
+
+
+def _takes_updates(app: App) -> bool:
+    return app.update_schedule is not None and app.running and app.maintenance is None

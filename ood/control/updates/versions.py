@@ -1,0 +1,199 @@
+"""Remembers what each app's source last offered, and which versions were tried or announced."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from datetime import datetime
+from hashlib import sha256
+from pathlib import Path
+from shlex import join
+
+import msgspec
+
+from ood.common.clock import to_rfc3339, wall_time
+from ood.common.recordfile import RecordFile
+from ood.interfaces import IStore
+from ood.model.deployment.pushes import may_be_git
+from ood.model.deployment.release import DeployOrder, NothingNewError, PushOrder
+from ood.model.deployment.updates import ResolvedRef, Revision, UpdateStatus
+from ood.model.document import App, Document
+from ood.procmon.jobs.timetable import find_time_zone, next_time
+
+VERSIONS_KEPT = 20
+"""Tried and announced versions to remember: an earlier one returns if later tags are deleted."""
+FETCHES_KEPT = 100
+"""Apps whose last fetch is held in memory; more are never deployed at once."""
+NO_VERSIONS = "updateSchedule needs a git repository or an npm package as the source"
+
+
+class Check(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of asking a source for its versions.
+
+    :ivar subject: a digest of the source, which may contain a token, and the ref.
+    :ivar resolved: the last answer, from the time ``answered``.
+    """
+
+    subject: str = ""
+    resolved: ResolvedRef | None = None
+    asked: datetime | None = None
+    answered: datetime | None = None
+    error: str = ""
+
+
+class _Record(msgspec.Struct, frozen=True, kw_only=True):
+    check: Check = Check()
+    tried: tuple[str, ...] = ()
+    announced: tuple[str, ...] = ()
+
+
+def _subject(origin: App | DeployOrder) -> str:
+    return sha256(repr((origin.source, origin.ref)).encode()).hexdigest()
+
+
+class KnownVersions:
+    """Keeps a record for each app from git or npm, and derives its :class:`UpdateStatus`.
+
+    :param revision_of: reads the revision of an app's release; None if that isn't here.
+    """
+
+    def __init__(
+        self,
+        store: IStore,
+        directory: Path,
+        revision_of: Callable[[str, str], Revision | None],
+        wall: Callable[[], datetime] = wall_time,
+    ) -> None:
+        self._store, self._directory = store, directory
+        self._revision_of, self._wall = revision_of, wall
+        self._files: dict[str, RecordFile[_Record]] = {}
+        self._deployed: dict[str, tuple[str, Revision]] = {}
+        self._fetches: dict[str, Check] = {}
+        store.subscribe(self._forget_deleted)
+
+    def _forget_deleted(self, document: Document) -> None:
+        for name in self._files.keys() - document.apps.keys():
+            self._files.pop(name).forget()
+            self._deployed.pop(name, None)
+
+    def _file(self, name: str) -> RecordFile[_Record]:
+        if name not in self._files:
+            self._files[name] = RecordFile(self._directory / f"{name}.json", _Record)
+        return self._files[name]
+
+    def answered(self, name: str, origin: App | DeployOrder, resolved: ResolvedRef) -> None:
+        """Note a source's answer. It counts once the app exists, and has that source and ref."""
+        now = self._wall()
+        self._fetches.pop(name, None)
+        self._fetches[name] = Check(
+            subject=_subject(origin), resolved=resolved, asked=now, answered=now
+        )
+        if len(self._fetches) > FETCHES_KEPT:
+            del self._fetches[next(iter(self._fetches))]
+
+    def failed(self, name: str, error: str) -> None:
+        """Note that a source hasn't answered; its last answer stays."""
+        check = msgspec.structs.replace(self.last_check(name), asked=self._wall(), error=error)
+        self._fetches.pop(name, None)
+        self._file(name).change(check=check)
+
+    def last_check(self, name: str) -> Check:
+        """Return what is known about an app's present source and ref."""
+        file, subject = self._file(name), _subject(self._store.document.app(name))
+        if (fetch := self._fetches.get(name)) and fetch.subject == subject:
+            file.change(check=fetch)
+        check = file.record.check
+        return check if check.subject == subject else Check(subject=subject)
+
+    def deployed(self, name: str) -> Revision | None:
+        """Return the revision that an app runs; None unless it comes from git or npm."""
+        app = self._store.document.app(name)
+        if app.source is None or app.release is None:
+            return None
+        is_known = self.last_check(name).resolved is not None
+        if not (is_known or app.source.startswith("npm:") or may_be_git(app.source, app.ref)):
+            return None
+        if name not in self._deployed or self._deployed[name][0] != app.release:
+            if (found := self._revision_of(name, app.release)) is None:
+                return None
+            self._deployed[name] = app.release, found
+        revision = self._deployed[name][1]
+        return revision if revision.label else None
+
+    def deploying(self, name: str, order: DeployOrder) -> None:
+        """Count the version that a deployment has just fetched as tried."""
+        fetch = self._fetches.get(name, Check())
+        is_rebuild = order.repeat or order.security
+        if fetch.resolved and fetch.subject == _subject(order) and not is_rebuild:
+            self.mark_tried(name, fetch.resolved)
+
+    def was_tried(self, name: str, revision: Revision) -> bool:
+        return revision.label in self._file(name).record.tried
+
+    def mark_tried(self, name: str, revision: Revision) -> None:
+        file = self._file(name)
+        others = tuple(label for label in file.record.tried if label != revision.label)
+        file.change(tried=(*others, revision.label)[-VERSIONS_KEPT:])
+
+    def mark_announced(self, name: str, version: str) -> bool:
+        """Record that a version is being announced; return False if it already was."""
+        file = self._file(name)
+        if version in file.record.announced:
+            return False
+        file.change(announced=(*file.record.announced, version)[-VERSIONS_KEPT:])
+        return True
+
+    def status(self, name: str) -> UpdateStatus | None:
+        app, deployed = self._store.document.app(name), self.deployed(name)
+        if deployed is None:
+            return UpdateStatus(error=NO_VERSIONS) if app.update_schedule else None
+        check = self.last_check(name)
+        resolved = check.resolved or ResolvedRef(ref=app.ref or "")
+        newer = "" if follows_parent(self._store.document, app) else resolved.newer_than(deployed)
+        was_tried = resolved.is_update_of(deployed) and self.was_tried(name, resolved)
+        ref, command = "", ["ood", "update", name]
+        if resolved.pinned:
+            ref, command = newer, ["ood", "deploy", name, "--ref", newer]
+        elif was_tried or app.deploy_paths:  # an update may skip it
+            ref, command = resolved.ref, ["ood", "deploy", name]
+        next_update = ""
+        if app.update_schedule and app.running and not resolved.pinned:
+            now = self._wall().astimezone(find_time_zone(app.timezone))
+            next_update = next_time(app.update_schedule, now).isoformat()
+        return UpdateStatus(
+            ref=resolved.ref,
+            pinned=resolved.pinned,
+            current=deployed.label,
+            newer=newer,
+            newer_ref=ref if newer else "",
+            command=join(command) if newer else "",
+            checked=to_rfc3339(check.answered) if check.answered else "",
+            error=check.error,
+            next_update=next_update,
+            skipped=resolved.label if was_tried and app.update_schedule else "",
+        )
+
+
+def nothing_new_notes(
+    name: str, order: DeployOrder, reason: NothingNewError, status: UpdateStatus | None
+) -> Iterator[str]:
+    """Explain why an update has deployed nothing."""
+    if str(reason):
+        yield str(reason)
+    elif not isinstance(order, PushOrder):  # that may have been held back
+        where = f" in {order.ref}" if order.ref else ""
+        yield f"there is nothing new{where}: {name} already runs this version"
+        if status is not None and status.pinned and status.newer:
+            yield f"it is pinned, but {status.newer} is available; to deploy it: {status.command}"
+
+
+def with_parents_paths(document: Document, app: App) -> App:
+    """Give a component its parent's ``deployPaths``, unless it has its own."""
+    if app.deploy_paths or not follows_parent(document, app):
+        return app
+    return msgspec.structs.replace(app, deploy_paths=document.app(app.part_of or "").deploy_paths)
+
+
+def follows_parent(document: Document, app: App) -> bool:
+    """Whether an app is a component that the updates of its parent include."""
+    parent = document.apps.get(app.part_of or "")
+    return parent is not None and parent.source == app.source

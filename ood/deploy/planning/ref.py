@@ -1,0 +1,48 @@
+"""Names the deployed branch, tag or version in the plan."""
+
+from __future__ import annotations
+
+from shlex import join
+
+from ood.deploy.planning.situation import Situation
+from ood.model.deployment.updates import ResolvedRef
+from ood.model.plan import DECLARED, OBSERVED, SETTING, Plan, PlanEntry, Suggestion
+from ood.model.values import tags
+
+
+def plan_ref(situation: Situation, resolved: ResolvedRef | None) -> Plan:
+    """Name the ref, and suggest a tag pattern if the app would miss releases without one."""
+    order, app = situation.order, situation.app
+    if situation.current is not None and (order.repeat or order.security):
+        return Plan(entries=tuple(filter(None, [situation.current.plan.entry(f"{SETTING}:ref")])))
+    if resolved is None:
+        return Plan()
+    is_default = order.ref is None and not resolved.version
+    if is_default:
+        evidence = "the repository's default branch"
+    elif resolved.pinned:
+        evidence = "pinned by you"
+    elif not resolved.version:
+        evidence = "your setting ref"
+    elif resolved.commit:
+        evidence = f"the highest stable tag that matches {resolved.ref}"
+    else:
+        evidence = f"npm's version for {resolved.ref}"
+    entry = PlanEntry(
+        kind=SETTING,  # an older ood fails on a kind that it doesn't know
+        name="ref",
+        value=resolved.version or resolved.ref or "HEAD",
+        basis=OBSERVED if is_default else DECLARED,
+        evidence=evidence,
+        setting="ref",
+    )
+    misses_releases = resolved.latest if is_default else resolved.newer_than(resolved)
+    if not misses_releases or not resolved.commit or app.clone_of or app.part_of:
+        return Plan(entries=(entry,))
+    suggestion = Suggestion(
+        text=f"To follow the latest release instead of {entry.value}, give ood init or ood deploy "
+        "a tag pattern:",
+        command=join(("ood", "deploy", situation.name, "--ref", tags.pattern_for(resolved.latest))),
+        evidence=f"the latest is {resolved.latest}",
+    )
+    return Plan(entries=(entry,), suggestions=(suggestion,))

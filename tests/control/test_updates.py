@@ -1,0 +1,136 @@
+"""When ood looks for newer versions, announces them and deploys them."""
+
+from contextlib import nullcontext
+from datetime import datetime, timedelta, timezone
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.control.dependencies import with_app_values
+from ood.control.updates.service import Updater, UpdaterDependencies
+from ood.control.updates.versions import KnownVersions
+from ood.deploy.core.refs import resolve_git
+from ood.errors import ConflictError, ReleaseError
+from ood.events.bus import EventBus
+from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.updates import Revision
+from ood.model.document import App, Document
+
+APP = App(source="/srv/a.git", ref="v*", release="v2.0", running=True, timezone="UTC")
+
+
+class Store:
+    document = Document().with_app("a", APP)
+
+    def subscribe(self, _):
+        pass
+
+
+class UpdaterTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = TemporaryDirectory()
+        self.addCleanup(self.directory.cleanup)
+        self.clock, self.store, self.events = Clock(), Store(), EventBus()
+        self.tag, self.checks, self.deployed, self.published = "v2.1", 0, [], []
+        self.leads, self.is_busy = True, False
+        self.events.subscribe(self.published.append)
+        self.start()
+
+    def start(self):
+        self.versions = KnownVersions(
+            self.store, Path(self.directory.name), lambda _, tag: Revision(version=tag), self.wall
+        )
+        self.updater = Updater(
+            UpdaterDependencies(
+                store=self.store,
+                clock=self.clock,
+                events=self.events,
+                versions=self.versions,
+                leads=lambda _: self.leads,
+                lock=self.lock,
+                resolve=self.resolve,
+                deploy=self.deploy,
+                wall=self.wall,
+            )
+        )
+        self.updater.startService()
+
+    def restart(self):
+        self.successResultOf(self.updater.stopService())
+        self.start()
+
+    def wall(self):
+        return datetime(2030, 1, 1, tzinfo=timezone.utc) + timedelta(seconds=self.clock.seconds())
+
+    def lock(self, _):
+        if self.is_busy:
+            raise ConflictError("busy")
+        return nullcontext()
+
+    async def resolve(self, _, app):
+        self.checks += 1
+        if not self.tag:
+            raise ReleaseError("unreachable")
+        return resolve_git(app.ref, [f"{'a' * 40} refs/tags/{self.tag}"])
+
+    async def deploy(self, *_):
+        self.deployed.append(self.tag)
+        raise ReleaseError("the build failed")
+
+    def change(self, **values):
+        self.store.document = with_app_values(self.store.document, "a", **values)
+
+    def hours(self, count):
+        self.clock.pump([3600] * count)
+
+    def test_version_is_announced_once_and_not_deployed_without_a_schedule(self):
+        self.hours(2)
+        self.restart()
+        self.hours(10)
+        self.assertEqual([event.data["newer"] for event in self.published], ["v2.1"])
+        self.assertEqual((self.checks, self.deployed), (2, []))
+
+    def test_unreachable_source_raises_nothing_and_is_not_asked_more_often(self):
+        self.tag = ""
+        self.hours(12)
+        self.assertEqual((self.checks, self.published), (2, []))
+        self.assertEqual(self.versions.status("a").error, "unreachable")
+
+    def test_checks_can_be_turned_off(self):
+        self.change(update_check=0)
+        self.hours(7)
+        self.assertEqual(self.checks, 0)
+
+    def test_schedule_tries_each_higher_version_once_at_its_time(self):
+        self.change(update_schedule="0 */2 * * *")
+        self.hours(1)
+        self.assertEqual(self.deployed, [])
+        for tag in ("v2.1", "v2.1", "v1.9", "v2.2", "v2.1"):
+            self.tag = tag
+            self.hours(2)
+            self.restart()
+        self.assertEqual(self.deployed, ["v2.1", "v2.2"])
+
+    def test_schedule_skips_a_version_that_was_tried_by_hand(self):
+        self.hours(1)
+        self.versions.deploying("a", DeployOrder(source=APP.source, ref=APP.ref))
+        self.change(update_schedule="0 * * * *")
+        self.hours(1)
+        self.assertEqual((self.deployed, self.versions.status("a").skipped), ([], "v2.1"))
+
+    def test_update_follows_another_command(self):
+        self.change(update_schedule="0 1 * * *")
+        self.is_busy = True
+        self.hours(2)
+        self.is_busy = False
+        self.hours(1)
+        self.assertEqual(self.deployed, ["v2.1"])
+
+    def test_other_members_and_stopped_apps_are_left_alone(self):
+        for leads in (False, True):
+            self.leads = leads
+            self.change(update_schedule="0 * * * *", running=not leads)
+            self.hours(1)
+        self.assertEqual(self.checks, 0)
