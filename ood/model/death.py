@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from ood.errors import Remedy
+
 OOM_KILL = "oom-kill"
 """The cause of a death for lack of memory, by the kernel or by ood."""
 KILL_TIMEOUT = "kill-timeout"
@@ -39,6 +41,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar cause: the cause, for programs, such as ``heap`` or ``exception``.
     :ivar explanation: the same for people; may be empty.
     :ivar advice: what to do about it; may be empty.
+    :ivar remedies: the same with its command apart; empty in reports of older versions.
     :ivar error: the uncaught exception, on one line; empty if there was none.
     :ivar exit_code: its exit status, if it exited by itself.
     :ivar signal: name of the signal that killed it; empty if none did.
@@ -60,6 +63,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     cause: str = ""
     explanation: str = ""
     advice: str = ""
+    remedies: tuple[Remedy, ...] = ()
     error: str = ""
     exit_code: int | None = None
     signal: str = ""

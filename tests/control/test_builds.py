@@ -10,7 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.records.builds import BUILDS_KEPT, BuildRecorder
 from ood.errors import Choice, NotFoundError, QuestionError, WorkerError
-from ood.model.deployment.release import DeployOrder, Step
+from ood.model.deployment.release import AttributedOrder, Commit, DeployOrder, PushOrder, Step
+from ood.model.monitoring.actions import Actor
 from ood.model.status import AppStatus
 
 RELEASE = "20260102-030400-0000"
@@ -40,6 +41,24 @@ class BuildsTests(SynchronousTestCase):
 
         order = DeployOrder(source="https://ann:secret@git.example/shop.git", ref="main")
         return self.builds.record(app, order, self.told.append, work), gate
+
+    def test_failed_build_keeps_its_sender_and_commit(self) -> None:
+        commit = Commit(name="a" * 40, author="Bob", message="Break it")
+
+        async def work(told) -> AppStatus:
+            told(Step(step="planning", elapsed_ms=1, commit=commit))
+            told(Step(step="installing", elapsed_ms=2))
+            raise WorkerError("it crashed")
+
+        for order, sender in (
+            (AttributedOrder(by=Actor("page", "ann")), Actor("page", "ann")),
+            (AttributedOrder(), None),
+            (PushOrder(commits=frozenset()), Actor("push")),
+            (DeployOrder(), Actor("ood")),
+        ):
+            self.failureResultOf(self.builds.record("shop", order, self.told.append, work))
+            build = self.builds.listed("shop")[0]
+            self.assertEqual((build.by, build.commit), (sender, commit))
 
     def test_late_follower_gets_the_output_from_the_start(self) -> None:
         """A late follower gets the output from the start, and sees the build end."""

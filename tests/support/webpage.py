@@ -183,6 +183,13 @@ class WebPageCase(SynchronousTestCase):
     def dialog(self) -> Locator:
         return self.page.get_by_role("dialog")
 
+    def deploy(self, source: Path | str, *, build: bool = False) -> None:
+        """Begin a deployment of the app whose page is open."""
+        self.button("Deploy").click()
+        self.dialog().get_by_label("Source").fill(str(source))
+        self.dialog().get_by_label("Run the package's build script").set_checked(build)
+        self.button("Deploy", self.dialog()).click()
+
     def status(self, name: str = "shop") -> Any:
         return self.api(f"/apps/{name}")
 

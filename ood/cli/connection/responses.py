@@ -400,6 +400,7 @@ if TYPE_CHECKING:
         cause: str
         explanation: str
         advice: str
+        remedies: NotRequired[list[Remedy]]
         error: str
         exitCode: int | None
         signal: str
@@ -412,6 +413,10 @@ if TYPE_CHECKING:
         log: list[str]
         task: NotRequired[str]
         machine: NotRequired[str]
+
+    class Remedy(TypedDict):
+        text: str
+        command: str
 
     class RequestInFlight(TypedDict):
         method: str
@@ -688,10 +693,6 @@ if TYPE_CHECKING:
         packages: NotRequired[list[str]]
         option: NotRequired[str]
         choices: NotRequired[list[ErrorBodyChoice]]
-
-    class Remedy(TypedDict):
-        text: str
-        command: str
 
     class ErrorBodyFault(TypedDict):
         key: str

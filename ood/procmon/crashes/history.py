@@ -86,6 +86,7 @@ class CrashHistory:
             cause=cause.kind,
             explanation=cause.text,
             advice=cause.advice,
+            remedies=cause.remedies,
             error=cause.error,
             exit_code=death.code,
             signal="" if death.signal is None else signal_name(death.signal),
@@ -106,7 +107,9 @@ class CrashHistory:
         advice = "nothing; ood now stops the old worker first (overlap false)"
         self._kept.amend(
             lambda report: (
-                structs.replace(report, cause="overlap", explanation=text, advice=advice)
+                structs.replace(
+                    report, cause="overlap", explanation=text, advice=advice, remedies=()
+                )
                 if (report.pid, report.time) == (death.pid, to_rfc3339(death.time))
                 else report
             )

@@ -99,6 +99,8 @@ class PinnedSiteTests(PlacementCase):
         ]
         self.assertEqual(deployments, [("server2", "command", "done")])
         self.assertEqual(two.api("/apps/notes/builds"), one.api("/apps/notes/builds"))
+        senders = {build["by"]["via"] for build in one.api("/apps/notes/builds")["builds"]}
+        self.assertEqual(senders, {"command"})
         taken = self.three.json("snapshots", "take", "notes")["name"]
         self.three.ood("snapshots", "remove", "notes", taken, "--yes")
         self.three.ood("rollback", "notes", "--data", "--yes")

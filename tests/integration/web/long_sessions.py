@@ -201,10 +201,7 @@ class Lasting(WebPageCase):
             {"build": ENDLESS},
         )
         self.show("#/apps/shop/releases")
-        form = self.page.get_by_role("form", name="Deploy shop")
-        form.get_by_label("Source").fill(str(source))
-        form.get_by_label("Run the package's build script").check()
-        self.button("Deploy", form).click()
+        self.deploy(source, build=True)
         self.page.locator(".output", has_text="building it").wait_for()
         self.service.stop()
         self.page.locator(".job .error", has_text="ood isn't responding").wait_for()

@@ -163,10 +163,11 @@ class FormTests(WebPageCase):
         self.page.set_viewport_size({"width": 1280, "height": 300})  # the rows are off screen
         self.addCleanup(self.page.set_viewport_size, {"width": 1280, "height": 800})
         self.show("#/apps/versions/releases")
+        self.choose("Deploy")
         self.labelled("Branch, tag or commit").fill(old)
         self.labelled("Branch, tag or commit").press("Enter")
         self.said("versions: built, but not started")
-        self.page.get_by_text(f"Ann, {old} of").wait_for()
+        self.page.get_by_role("row").get_by_text(f"{old} Say old").wait_for()
         first = self.page.get_by_role("row").filter(has_text="Say new")
         first.locator("button:enabled:visible", has_text="Roll back").click()
         self.button("Roll back", self.dialog()).click()

@@ -45,6 +45,19 @@ class TeamCase(WebPageCase):
         self.service.ood("init", name, f"file://{self.source}")
         self.api(f"/apps/{name}/start", "POST", {})
 
+    def log_in(self, name: str) -> Page:
+        page = self.browser.page()
+        page.goto(self.base)
+        page.get_by_label("Name").fill(name)
+        page.get_by_label("Password").fill(PASSWORD)
+        faults = self.browser.faults
+        page.on(
+            "response", lambda got: faults.append(got.url) if got.status in {403, 404} else None
+        )
+        page.get_by_role("button", name="Log in").click()
+        page.get_by_role("heading", name="Your apps").wait_for()
+        return page
+
     def submit(self, button: str, **values: str) -> None:
         """Fill in the open dialog's fields by name, and press its button."""
         for name, value in values.items():
@@ -120,8 +133,10 @@ class AppTests(TeamCase):
         self.button("Take a snapshot").click()
         self.row("taken manually").wait_for()
         self.check_view()
-        states = self.page.locator(".deployments td[data-label=State]").all_inner_texts()
-        self.assertEqual(states, ["", "failed", "current", "built"])
+        states = self.page.locator(
+            ".deployments td[data-label=Verdict] .badge:first-child"
+        ).all_inner_texts()
+        self.assertEqual(states, ["failed", "current", "built"])
         self.row("Say new").get_by_role("button", name="Remove the snapshot").click()
         self.submit("Remove")
         self.row("before the update").wait_for(state="detached")
@@ -238,19 +253,6 @@ class LimitedAccessTests(TeamCase):
     if NEEDS_ROOT:
         skip = NEEDS_ROOT
 
-    def log_in(self, name: str) -> Page:
-        page = self.browser.page()
-        page.goto(self.base)
-        page.get_by_label("Name").fill(name)
-        page.get_by_label("Password").fill(PASSWORD)
-        faults = self.browser.faults
-        page.on(
-            "response", lambda got: faults.append(got.url) if got.status in {403, 404} else None
-        )
-        page.get_by_role("button", name="Log in").click()
-        page.get_by_role("heading", name="Your apps").wait_for()
-        return page
-
     def controls(self) -> set[str]:
         """Open every view of blog, and return their buttons. Those of the log only read."""
         found: set[str] = set()
@@ -294,6 +296,7 @@ class LimitedAccessTests(TeamCase):
         self.commit("new")
         self.show("#/apps/blog/releases")
         self.button("Deploy").click()
+        self.submit("Deploy")
         self.said("deployment succeeded")
         self.row("Say old").get_by_role("button", name="Roll back").click()
         self.assertEqual(self.dialog().get_by_role("checkbox").count(), 0)

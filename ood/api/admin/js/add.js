@@ -2,13 +2,14 @@
 
 import * as actions from "./actions.js";
 import { appPath, request, sessionKey } from "./api.js";
-import { explanation, jobView } from "./builds.js";
+import { jobView } from "./builds.js";
 import { archive, deploy, sourceOf } from "./deploying.js";
 import { h, show, text } from "./dom.js";
 import { firstPlan } from "./first-plan.js";
 import { apps, isProgram, isSite } from "./live.js";
 import { databaseField, variablesField } from "./new-app.js";
 import { appLink, siteUrls } from "./overview.js";
+import { errorView } from "./remedies.js";
 import { ariaDisable, button, clearErrors, dialog, field, heading, showError, showFaults, textInput, toast } from "./ui.js";
 
 /** Unsent input by field, kept across navigation and a new login. */
@@ -75,7 +76,8 @@ function resultContent(name, job, title, tone, whyTab) {
   const link = (label, tab) => h("a.btn", { href: appLink(name, tab) }, label);
   const { app, notStarted } = job;
   if (tone === "bad") {
-    return [h("h2", title), notStarted && h("p.error", explanation(notStarted)),
+    const remedies = notStarted?.remedies?.filter(({ command }) => command !== `ood why ${name}`); // it has a link below
+    return [h("h2", title), notStarted && h("div.error", errorView({ ...notStarted, hint: "", remedies })),
       h("div.actions", link("See why", whyTab), link("Environment variables", "env"), isProgram(app) && link("Database", "database"))];
   }
   return [h("h2", title), ...(app.trouble ?? []).map((line) => h("p.warn", line)),

@@ -6,6 +6,7 @@ import { h, show, text } from "./dom.js";
 import { bytes, dateTime } from "./format.js";
 import { reloadOn } from "./live.js";
 import { serverLoss } from "./storage.js";
+import { forRole } from "./remedies.js";
 import { badge, button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
 
 const DESCRIPTIONS = {
@@ -33,7 +34,7 @@ const facts = (status) => [
   ...(status.excluded ?? []).map((name) => [`Losing this server costs ${name}`, serverLoss(name, {}) || "all data (backups is false)"]),
 ].filter(([, value]) => value);
 
-const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${what}${hint ? ` (${hint})` : ""}`;
+const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${what}${hint ? ` (${forRole(hint)})` : ""}`;
 const gapText = (gap) => `Not in the backup: ${described(gap)}`;
 
 const restoredLines = ({ times, otherParts, gaps, unrestored, results }, only) => [
@@ -134,8 +135,8 @@ export async function backupsView(root) {
     try {
       const status = await request("GET", "/backups");
       state.set(BADGES[status.state] ?? status.state);
-      text(description, DESCRIPTIONS[status.state]);
-      text(reason, status.state === "failed" ? [status.error, status.hint].filter(Boolean).join(". ") : "");
+      text(description, forRole(DESCRIPTIONS[status.state] ?? ""));
+      text(reason, status.state === "failed" ? forRole([status.error, status.hint].filter(Boolean).join(". ")) : "");
       show(reason, status.state === "failed");
       const { gaps = [] } = status;
       gapList.replaceChildren(...gaps.map((gap) => h("li", gapText(gap))));

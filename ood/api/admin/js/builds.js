@@ -236,4 +236,3 @@ export async function showOutput(app, { name, time }) {
   dialog({ title: `Deployment of ${dateTime(time)}`, body: body.nodes }).classList.add("wide");
   body.draw(job);
 }
-export { errorText as explanation } from "./ui.js";

@@ -3,6 +3,7 @@
 import { List, attribute, h, icon, show, text } from "./dom.js";
 import { appLink, dateTime, escapeRegExp, onMachine } from "./format.js";
 import { apps, link, polled, redraw } from "./live.js";
+import { forRole } from "./remedies.js";
 import { button, heading, searchInput } from "./ui.js";
 
 /** This machine announces its new lines; those of a cluster's other machines come by asking. */
@@ -30,13 +31,13 @@ function line(action) {
   const [name, channel] = who(action.by);
   return {
     node: h("li", h("time", { datetime: action.time }, dateTime(action.time)), picture,
-      h("span.grow", withLink(action), " ", detail), h("span.who", name, channel && h("small", ` · ${channel}`))),
+      h("span.grow", withLink({ ...action, text: forRole(action.text) }), " ", detail), h("span.who", name, channel && h("small", ` · ${channel}`))),
     update({ outcome, detail: result, times, kind }) {
       const [tone, pictureName, word] = OUTCOMES[outcome];
       if (picture.className !== `pic ${tone}`) attribute(picture, "class", `pic ${tone}`).replaceChildren(icon(pictureName));
       const isEvent = ["death", "outage", "problem", "security", "restart"].includes(kind); // its text says how it went
       const notes = [[!isEvent && word, result].filter(Boolean).join(": "), onMachine(action).trim(), times > 1 && `happened ${times} times`].filter(Boolean);
-      text(detail, notes.length ? `(${notes.join("; ")})` : "");
+      text(detail, notes.length ? `(${forRole(notes.join("; "))})` : "");
     },
   };
 }

@@ -72,7 +72,7 @@ export function siteLink() {
 
 /** Placeholder rows for apps whose first build is running or has failed. */
 const pendingApps = () => builds.filter((item) => !apps.has(item.app)).map((build) => ({
-  name: build.app, type: "node", state: build.state === "running" ? "building" : "failed", running: true, build,
+  name: build.app, type: "node", state: { running: "building", question: "question" }[build.state] ?? "failed", running: true, build,
   workers: [], upstreams: [], urls: [], trouble: [], sum: { cpu: NaN, memory: NaN, online: 0, wanted: 0 },
 }));
 
