@@ -170,7 +170,7 @@ class TaskTests(SynchronousTestCase):
         self.start_both()
         self.service.stop()
         self.service.start()
-        self.await_problem("cron job long failed: was interrupted")
+        self.await_problem("cron job long failed: the process was interrupted")
         self.assertIn("the ood service stopped or restarted", self.ood("why", APP))
 
     def test_updates_move_the_worker_and_keep_the_release_of_a_running_job(self) -> None:
