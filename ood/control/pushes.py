@@ -21,6 +21,7 @@ from ood.common.background import Background
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
+from ood.model.deployment.forges import is_repository
 from ood.model.deployment.previews import BranchEvent, branch_events
 from ood.model.deployment.pushes import Push, PushHook, PushSecret, is_signed, may_be_git, read_push
 from ood.model.deployment.release import HELD_BACK, DeployOrder, OnStep, PushOrder, Step
@@ -32,6 +33,8 @@ BUSY_SECONDS = 5.0
 """Retry interval while another deployment of the app is in progress."""
 BUSY_TRIES_MAX = 720
 """Enough retries for an hour: no deployment takes longer."""
+REPOSITORY_LENGTH_MAX = 200
+"""Characters of a repository's name to log: a message may have megabytes."""
 
 Deploy = Callable[[str, DeployOrder, OnStep], "Deferred[AppStatus]"]
 
@@ -118,6 +121,14 @@ class PushHooks(Service):
             self._queue(app, {""})
             return _accepted(app)
         status, text = self._take_own(app, found, push)
+        if found.preview_branches and not is_repository(found.source or "", push.repository):
+            sender = push.repository[:REPOSITORY_LENGTH_MAX]
+            ignored = (
+                f"previews ignore {sender!r}, which isn't the app's source; if the "
+                f"repository was renamed: ood config -a {quote(app)} -s source GIT-URL"
+            )
+            self._remark(app, ignored)
+            return status, f"The {ignored}" if status == HTTPStatus.OK else text
         queued = [self._preview(app, event) for event in branch_events(found, push)]
         if not all(queued):
             return HTTPStatus.SERVICE_UNAVAILABLE, "Too many previews are queued."

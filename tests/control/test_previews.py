@@ -15,7 +15,14 @@ from ood.control.previews.queue import QUEUED_MAX, SWEEP_SECONDS, PreviewQueue
 from ood.control.settings.checks import check_unreferenced
 from ood.errors import ConflictError
 from ood.model.apps.former_names import Rename
-from ood.model.deployment.forges import FAILURE, SUCCESS, status_body, status_url
+from ood.model.deployment.forges import (
+    FAILURE,
+    OVER_LIMIT,
+    PENDING,
+    SUCCESS,
+    status_body,
+    status_url,
+)
 from ood.model.deployment.previews import BranchEvent, branch_events, preview_name, previews_of
 from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB, read_push
 from ood.model.deployment.renames import with_app_renamed
@@ -60,6 +67,7 @@ class BranchTests(SynchronousTestCase):
             events(deleted=True),
             events(after="0" * 40),
             events(header="X-Gitea-Event: delete", ref="cart", ref_type="branch"),
+            events(header="X-Forgejo-Event: delete", ref_type="branch", after=None),
             events(ref=None, push={"changes": [{"old": {"type": "branch", "name": "cart"}}]}),
             events(ref=None, changes=[{"type": "DELETE", "refId": "refs/heads/cart"}]),
         ):
@@ -96,6 +104,11 @@ class StatusTests(SynchronousTestCase):
         ):
             url = status_url(App(source=source, forge_url=home), forge, SHA)
             self.assertEqual(escape_url(url), f"https://{expected}/statuses/{SHA}")
+
+    def test_gitlab_pipeline_is_not_blocked_by_a_limit_or_an_unfinished_build(self) -> None:
+        for state in (PENDING, OVER_LIMIT):
+            self.assertEqual(status_body(GITLAB, "shop", "cart", state, ""), {})
+            self.assertEqual(status_body(GITHUB, "shop", "cart", state, "")["state"], state)
 
     def test_message_cannot_choose_the_path(self) -> None:
         self.assertEqual(status_url(SHOP, GITHUB, "../hooks"), "")

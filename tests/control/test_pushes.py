@@ -76,6 +76,12 @@ class PushTests(SynchronousTestCase):
         self.assertEqual((self.push(), self.hooks.take(NAME, signed(b""), b"")[0]), (200, 200))
         self.assertEqual((self.orders, [*self.hooks.targets()]), ([], [NAME]))
 
+    def test_push_from_a_renamed_repository_logs_the_remedy(self) -> None:
+        self.keep(on_push=False, preview_branches=("*",))
+        self.push(ref="refs/heads/cart", repository={"full_name": "ann/store"})
+        [remark] = self.remarks
+        self.assertRegex(remark, "ann/store.* -s source ")
+
     def test_only_authenticated_pushes_are_accepted(self) -> None:
         """Each forge's authentication is accepted; anything else gets 403."""
         secret, body = SECRET.secret, json.dumps({"zen": "x"}).encode()

@@ -157,7 +157,7 @@ def read_push(body: bytes, fields: bytes = b"") -> Push:
 
 def _deleted(message: Any, event: bytes | None) -> Iterator[str]:
     if event == b"delete" and _text(message, "ref_type") == "branch":
-        yield BRANCH + _text(message, "ref")
+        yield BRANCH + _text(message, "ref").removeprefix(BRANCH)  # Forgejo sends the full name
     elif _is_deletion(message):
         yield _text(message, "ref")
     for change in _list(message, "push", "changes"):
@@ -175,7 +175,7 @@ def _is_deletion(message: Any) -> bool:
 def _of_github(message: Any) -> Iterator[PushedRef]:
     """Read GitHub's format, which GitLab, Gitea, Forgejo and Gogs follow."""
     after = _text(message, "after")
-    if _is_deletion(message):
+    if _is_deletion(message) or _at(message, "ref_type"):  # only create and delete events have it
         return
     commit = _text(message, "head_commit", "id") or _text(message, "checkout_sha") or after
     listed = (entry for entry in _list(message, "commits") if _text(entry, "id") == commit)
