@@ -140,6 +140,14 @@ class Project:
             return {}
         return value if isinstance(value, dict) else {}
 
+    def syntax_error(self, name: str) -> str:
+        """Return why :meth:`settings` can't parse a file; empty if it can, or there is none."""
+        try:
+            parse_json(self.text(name) or "{}")
+        except TextError as error:
+            return str(error)
+        return ""
+
     def installed(self, name: str) -> str | None:
         """Return the path of a file in an installed package, as Node resolves it."""
         levels = self.directory.count("/") + 2 if self.directory else 1
