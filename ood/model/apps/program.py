@@ -5,11 +5,9 @@ from __future__ import annotations
 import re
 import signal
 from contextlib import suppress
-from datetime import datetime, timezone
 from typing import Any
 
-from cronsim import CronSim, CronSimError
-
+from ood.model.apps.schedule import parse_schedule
 from ood.model.plan import SKIPPABLE
 from ood.model.values import tags
 from ood.model.values.globs import Globs
@@ -33,16 +31,6 @@ INSTANCES_MAX = 512
 """Maximum number of workers; each takes about 40 MB, so a larger number is a typo."""
 PROCESSORS_MIN = 0.01
 """Smallest CPU limit that the kernel accepts."""
-SCHEDULE_NAMES = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
-"""cron's names for common schedules."""
 
 _RANGE = re.compile(r"(\d{1,4})\s*-\s*(\d{1,4}|max)")
 _ENV_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
@@ -76,16 +64,6 @@ def _instances_range(least: int, most: str) -> int | str:
     if not max(least, 1) <= highest <= INSTANCES_MAX:
         raise ValueError(f"{least}-{most} is not a valid range")
     return highest if least == highest else f"{least}-{most}"
-
-
-def _schedule(value: Any) -> str:
-    text = " ".join(as_text(value).split())
-    text = SCHEDULE_NAMES.get(text.lower(), text)
-    try:
-        next(CronSim(text, datetime(2000, 1, 1, tzinfo=timezone.utc)))
-    except (CronSimError, StopIteration) as error:
-        raise ValueError(f"{show_value(text)} is not a valid schedule: {error}") from None
-    return text
 
 
 def _watch(value: Any) -> bool | tuple[str, ...]:
@@ -138,7 +116,7 @@ INSTANCES = ValueType(
         ]
     },
 )
-SCHEDULE = ValueType(_schedule, "a cron expression such as 0 4 * * *", STRING)
+SCHEDULE = ValueType(parse_schedule, "a cron expression such as 0 4 * * *", STRING)
 TIMEZONE = ValueType(as_text, "a time zone such as Europe/Vienna or UTC", STRING)
 WATCH = ValueType(
     _watch,

@@ -15,7 +15,7 @@ from ood.model.plan import Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.security.vulnerabilities import PackageFix
 from ood.model.values.node_versions import NodeChoice
-from ood.model.values.placeholders import DATA, HOSTS, PORT, URL, fill_placeholders
+from ood.model.values.placeholders import DATA, HOSTS, PORT, URL, fill_placeholders, unescape
 
 if TYPE_CHECKING:  # commands that only show releases start faster without the settings
     from ood.model.document import App
@@ -350,7 +350,7 @@ def resolve_app(apps: str, name: str, app: App, url: PublicUrl = public_url) -> 
         home = {}
         if app.source is not None:
             known[DATA], home = data, {"HOME": data}
-        args = tuple(fill_placeholders(one, known) for one in app.args)
+        args = tuple(unescape(fill_placeholders(one, known)) for one in app.args)
         env = {**home, **{key: fill_placeholders(value, known) for key, value in app.env.items()}}
         if (args, env) != (app.args, app.env):
             changes.update(args=args, env=env)
