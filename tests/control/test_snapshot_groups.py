@@ -56,6 +56,7 @@ class CopiesTests(ControllerCase):
         status = self.successResultOf(self.controller.rollback(SITE, None))
         self.assertEqual(self.listed()[0].reason, "the rollback")
         self.assertIn(f"--snapshot {self.listed()[0].name}", status.replaced.notes[-1])
+        self.assertNotRegex(" ".join(status.replaced.notes), "drop|warning", "nothing was lost")
         self.copies.full, release = True, self.app().release
         self.failureResultOf(self.controller.rollback(SITE, None), DataLossRiskError)
         self.assertEqual(self.app().release, release)

@@ -183,9 +183,3 @@ class ProvidingTests(ReleasesCase):
         error = await self.refused(ReleaseError, **order)
         self.assertIn("(ood.json) point DATABASE_URL at a database other", error.message)
         self.assertIn("change that value to {postgres.url}", error.hint)
-
-    @run
-    async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:
-        files = {"run.sh": "dropdb shop && node server.js"}
-        self.app = structs.replace(self.app, script="run.sh", interpreter="sh")
-        self.assertIn("seems to drop", (await self.release(files)).plan.suggestions[0].text)

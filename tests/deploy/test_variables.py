@@ -10,9 +10,11 @@ from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import SuppliedVariables, plan_variables
 from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.detect.facts import Facts
+from ood.detect.variables.facts import OWN_CHOICE
 from ood.model.data.engines import FILE
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import BY_HAND, App
+from ood.model.plan import INFERRED, VARIABLE, Plan, PlanEntry
 from tests.detect.test_variables import analysed
 
 SECRET = "ab" * 32
@@ -43,6 +45,22 @@ class KeptVariableTests(SynchronousTestCase):
     def test_secret_that_has_replaced_a_fallback_stays_without_a_warning(self) -> None:
         kept = supply("use(process.env.JWT_SECRET || 'secret')")
         self.assertEqual((kept.values, kept.plan.suggestions), (OWN, ()))
+
+    def test_lifetime_from_an_older_version_stays_and_is_marked_if_ood_chose_it(self) -> None:
+        for cited, shown in (("0.ts:1", OWN_CHOICE), (".env.example:1", ".env.example:1")):
+            entry = PlanEntry(
+                kind=VARIABLE, name="TTL", value="1d", basis=INFERRED, evidence=cited, setting=""
+            )
+            found, plan = {"env": {"TTL": "1d"}}, Plan(entries=(entry,))
+            situation = Situation(
+                name="shop",
+                app=App(source="/shop", release="1"),
+                order=DeployOrder(),
+                facts=Facts(variables=analysed("jwt.sign(a, b, { expiresIn: process.env.TTL })")),
+                current=Release(name="1", time="", source="", found=found, plan=plan),
+            )
+            kept = plan_variables(situation)
+            self.assertEqual((kept.values, kept.plan.entries[0].evidence), ({"TTL": "1d"}, shown))
 
     def test_new_app_inherits_only_the_secrets_of_a_deleted_one(self) -> None:
         self.assertEqual(supply(release=None).values, {"JWT_SECRET": SECRET})

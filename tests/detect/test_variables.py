@@ -1,4 +1,4 @@
-"""The variables that an app needs, and the secrets in its sources."""
+"""The variables that an app needs."""
 
 from __future__ import annotations
 
@@ -35,16 +35,13 @@ def supplied(code: str, files: dict[str, Any] | None = None) -> dict[str, str]:
     return {each.name: each.value or RANDOM for each in missing if each.value or each.secret}
 
 
-def exposed(code: str, files: dict[str, Any] | None = None) -> list[str]:
-    return [(*each.variables, each.evidence)[0] for each in analysed(code, files).exposed]
-
-
 class RequiredTests(SynchronousTestCase):
     def test_variable_without_a_fallback_is_required(self) -> None:
         programs = (
             "use(process.env['AB'], process.env.PORT, process.env.TESTING_URL, process.env.SET)",
             "const { AB: a } = process.env",
             "Number(process.env.AB)",
+            "const { env = process.env } = options; use(env, process.env.AB)",
             "configService.get('AB', { infer: true })",
             "Joi.object({ AB: Joi.number().port().required() }).validate(process.env)",
             "rules({ AB: Env.schema.boolean() })",
@@ -134,65 +131,23 @@ class SecretTests(SynchronousTestCase):
         self.assertEqual(supplied("", files), {"BETTER_AUTH_SECRET": RANDOM})
         self.assertEqual(supplied("env.AUTH_SECRET", files), {"AUTH_SECRET": RANDOM})
 
-    def test_lifetime_without_a_default_is_a_day(self) -> None:
-        code = JWT + "jwt.sign(a, b, { expiresIn: %s })"
-        self.assertEqual(supplied(code % "process.env.VIDA"), {"VIDA": "1d"})
-        self.assertEqual(supplied(code % "`${config.get('VIDA')}s`"), {"VIDA": "86400"})
-        for other in ("process.env.VIDA || '2h'", "Number(process.env.VIDA)", "env.VIDA * 60"):
-            self.assertEqual(supplied(code % other), {}, other)
-        loads = "dotenv.config({ path: './config.env' });" + code % "process.env.VIDA"
-        self.assertEqual(supplied(loads, {"config.env": "VIDA=90d"}), {})
+    def test_lifetime_comes_only_from_an_example(self) -> None:
+        for read in ("process.env.VIDA", "`${config.get('VIDA')}s`"):
+            code = JWT + f"jwt.sign(a, b, {{ expiresIn: {read} }})"
+            self.assertEqual(supplied(code), {})
+            self.assertEqual(supplied(code, {".env.example": "VIDA=600"}), {"VIDA": "600"})
 
-    def test_cookie_that_needs_https_is_found(self) -> None:
-        for code, is_secure in (
-            ("session({ cookie: { secure: true } })", True),
-            ("res.cookie('a', b, { httpOnly: true, secure: env.NODE_ENV !== 'dev' })", True),
-            ("({ cookie: { path: '/', secure: app.inProduction } })", True),
-            ("session({ cookie: { secure: 'auto' } })", False),
-            ("session({ cookie: { maxAge: 1, /* secure: true */ } })", False),
-            ("createTransport({ port: 465, secure: true })", False),
-        ):
-            self.assertEqual(bool(analysed(code).secure_cookie), is_secure, code)
-
-
-class ExposedTests(SynchronousTestCase):
-    def test_default_of_a_password_is_found_however_it_is_written(self) -> None:
+    def test_secret_with_a_default_is_not_replaced(self) -> None:
         for code in (
-            "const { PORT, ADMIN_PASSWORD = 'change_me', A = 1 } = process.env",
-            "z.object({ ADMIN_PASSWORD: z.string().min(8).default('change_me') }).parse(env)",
-            "cleanEnv(process.env, { ADMIN_PASSWORD: str({ default: 'change_me' }) })",
-            "config.get<string>('ADMIN_PASSWORD', 'change_me')",
-            "env.get('ADMIN_PASSWORD').required().default('change_me').asString()",
-            "convict({ admin: { format: String, default: 'change_me', env: 'ADMIN_PASSWORD' } })",
-            "dotenv.config({ path: `${__dirname}/config/config.env` }); env.ADMIN_PASSWORD",
+            "const { PORT, JWT_SECRET = 'old', A = 1 } = process.env",
+            "z.object({ JWT_SECRET: z.string().min(8).default('old') }).parse(env)",
+            "cleanEnv(process.env, { JWT_SECRET: str({ default: 'old' }) })",
+            "config.get<string>('JWT_SECRET', 'old')",
+            "env.get('JWT_SECRET').required().default('old').asString()",
+            "convict({ key: { format: String, default: 'old', env: 'JWT_SECRET' } })",
+            "dotenv.config({ path: `${__dirname}/config/config.env` }); env.JWT_SECRET",
         ):
-            files = {"config/config.env": "ADMIN_PASSWORD=change_me"}
-            self.assertEqual(exposed(code, files), ["ADMIN_PASSWORD"], code)
-        mapped = {
-            "config/custom-environment-variables.json": {"admin": {"pw": "ADMIN_PASSWORD"}},
-            "config/default.json": {"admin": {"pw": "change_me"}},
-        }
-        self.assertEqual(exposed("", mapped), ["ADMIN_PASSWORD"])
-
-    def test_only_the_apps_own_credentials_count(self) -> None:
-        own = ["DOOR_KEY", "SENHA_ADMIN", "FIRMA"]
-        others = ["STAGE", "SMTP_PASSWORD", "DB_PASS", "RELAY_PASS", "UNREAD_PASS"]
-        code = """a === env.DOOR_KEY; use(env.SENHA_ADMIN); jwt.sign(a, process.env.FIRMA)
-        a === env.STAGE; use(env.SMTP_PASSWORD, env.DB_PASS, { pass: env.RELAY_PASS })"""
-        files = {".env": "".join(f"{name}=letmein\n" for name in own + others)}
-        self.assertEqual(exposed(JWT + code, files), own)
-
-    def test_secret_that_no_variable_replaces_is_named_with_its_place(self) -> None:
-        for code, places in (
-            ("const ADMIN_PASSWORD = 'admin123'", ["0.ts:1"]),
-            ("insert({ password: bcrypt.hashSync('admin123', 9) })", ["0.ts:1"]),
-            ("jwt.sign(a, 'members')", ["0.ts:1"]),
-            ("jwt.sign(a, require('./config.json').secret)", ["config.json:1"]),
-            ("crypto.hash('sha256', a); bcrypt.hash(given, 9)", []),
-        ):
-            self.assertEqual(exposed(JWT + code, {"config.json": {"secret": "a"}}), places, code)
-
-    def test_only_a_long_random_value_is_not_guessable(self) -> None:
-        for value in ("P@ssw0rd", "your-super-secret-key-min-32-chars", "k8Zq0vX2k8Zq0vX2"):
-            (secret,) = analysed("env.JWT_SECRET", {".env": f"JWT_SECRET={value}"}).exposed
-            self.assertEqual(secret.guessable, not value.startswith("k8"), value)
+            self.assertEqual(supplied(code, {"config/config.env": "JWT_SECRET=old"}), {}, code)
+        mapped = {"config/custom-environment-variables.json": {"key": "JWT_SECRET"}}
+        self.assertEqual(supplied("", mapped), {"JWT_SECRET": RANDOM})
+        self.assertEqual(supplied("", {**mapped, "config/default.json": {"key": "old"}}), {})

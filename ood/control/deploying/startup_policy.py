@@ -31,7 +31,6 @@ from ood.model.settings.snapshots import NEVER
 from ood.snapshots.core.losses import A_TENTH, HALF
 from ood.snapshots.loss_detection.detector import LossWatch
 from ood.snapshots.loss_detection.startup import (
-    describe_erasing_start,
     may_erase_at_start,
     recovery_hint,
 )
@@ -91,16 +90,15 @@ class StartupSnapshotPolicy:
     ) -> list[str]:
         """Activate an earlier release whose server may drop the columns that it doesn't know."""
         remarks: list[str] = []
-        risk = f"the earlier release of {name} may drop data as it starts"
         try:
             snapshot = await self._snapshot("the rollback", name, remarks.append)
         except OodError as error:
             if not overwrite:
                 raise DataLossRiskError(
-                    f"{risk}, and its snapshot failed: {error.message}"
+                    f"the snapshot of {name} before the rollback failed: {error.message}"
                 ) from None
             snapshot = None
-        way_back = "there is no snapshot"
+        way_back = "there is no snapshot of the data from before the rollback"
         if snapshot is not None:
             await conclude_snapshot(self._deps, name, snapshot, remarks.append)
             way_back = (
@@ -112,8 +110,8 @@ class StartupSnapshotPolicy:
             async with watch.during(START, remarks.append, A_TENTH):
                 remarks += await activate()
         except WorkerError as error:
-            raise _with_remarks(error, *remarks, f"{risk}; {way_back}") from None
-        return [*remarks, f"{risk}; {way_back}"]
+            raise _with_remarks(error, *remarks, way_back) from None
+        return [*remarks, way_back]
 
     @asynccontextmanager
     async def explaining_failure(self, name: str, old: App, new: App) -> AsyncIterator[None]:
@@ -143,14 +141,8 @@ class StartupSnapshotPolicy:
             yield
             return
         expected = may_erase_at_start(app, startup) if app.release else bool(app.snapshot_at_start)
-        # A seed may put back as many rows as it has removed.
-        erasing = (
-            [f"warning: {describe_erasing_start(startup)}"] if expected and startup.erases else []
-        )
         watch = await self._watch(name, app, False)
         if watch.before and not (watch.has_rows or watch.faults):  # there is nothing to lose yet
-            for text in erasing:
-                warn(f"{text}; fix the source code before the app goes live")
             yield
             return
         # The search for SQLite files is bounded, and may have missed this app's.
@@ -166,15 +158,16 @@ class StartupSnapshotPolicy:
                 yield
         finally:
             if snapshot is not None:
-                is_needed = bool(erasing) or is_unseen or not watch.is_intact
+                # A seed may put back as many rows as it has removed.
+                is_needed = bool(startup.erases) or is_unseen or not watch.is_intact
                 await conclude_snapshot(self._deps, name, snapshot, warn, is_needed=is_needed)
-            if erasing or watch.losses:
+            if watch.losses:
                 advice = (
                     recovery_hint(name, rollback_command(name, snapshot.name))
                     if snapshot
                     else NO_SNAPSHOT
                 )
-                for text in (*erasing, *gaps, advice):
+                for text in (*gaps, advice):
                     warn(text)
             await self.record_losses(name, watch, warn)
 

@@ -139,7 +139,6 @@ def _about_erasing(situation: Situation) -> Iterator[Suggestion]:
     schema = situation.facts.schema
     release = next((step for step in schema.release if step.erases), None)
     for actor, evidence in (
-        ("Each start of the app", situation.facts.startup.erases),
         ("Each build", schema.build_erases),
         ("The release command", entry_of(situation, release).evidence if release else ""),
     ):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator
 from itertools import chain, count
 
@@ -9,8 +10,8 @@ from ood.deploy.planning.build import config_command
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     SCRIPT,
-    START_COMMAND,
 )
+from ood.detect.schema.facts import RELEASE_COMMAND
 from ood.model.apps.tasks import (
     NAME_LENGTH_MAX,
     TASKS_MAX,
@@ -30,13 +31,12 @@ def suggest_unused_commands(situation: Situation) -> Iterator[Suggestion]:
     facts, own = situation.facts.build, situation.app.script or situation.order.answers.get(SCRIPT)
     if all(process.script != own for process in facts.processes):
         yield from _tasks(situation)
-    for evidence, command in facts.unused_commands.items():
-        key = START_COMMAND if evidence.endswith("Dockerfile") else "releaseCommand"
-        if key not in situation.commands:
-            text = f'"{command}" isn\'t run.'
-            yield Suggestion(
-                text=text, command=config_command(situation, key, command), evidence=evidence
-            )
+    if facts.postdeploy and RELEASE_COMMAND not in situation.commands:
+        yield Suggestion(
+            text=f'"{facts.postdeploy}" isn\'t run.',
+            command=config_command(situation, RELEASE_COMMAND, facts.postdeploy),
+            evidence=posixpath.join(facts.directory, 'app.json, "postdeploy"'),
+        )
 
 
 def _tasks(situation: Situation) -> Iterator[Suggestion]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from dataclasses import replace
-from shlex import join, quote
+from shlex import quote
 from typing import Any
 
 from msgspec import structs
@@ -322,9 +322,6 @@ class ServingDecision:
             ):
                 copied.append(Copy(example, self._path(file.path)))
                 self._set("shared", [file.path], example, INFERRED)
-            elif situation.infers and not is_own:
-                text = f"The app may need {file.path}, an edited copy of {file.example}."
-                self._suggest(text, join(("ood", "status", situation.name)), example)
         if copied:
             self.copies += copied
             text = ", ".join(f"copy {copy.source} to {copy.target}" for copy in copied)

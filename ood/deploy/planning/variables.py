@@ -6,16 +6,19 @@ only supplied at the first deployment, and only if the app can't work without it
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import dropwhile, islice
 from shlex import join, quote
 
+from msgspec.structs import replace
+
 from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.deploy.planning.situation import Situation
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
-from ood.detect.variables.facts import ExposedSecret, Variable
+from ood.detect.variables.facts import OWN_CHOICE, Variable
 from ood.model.apps.variables import GENERATED, is_app_variable
 from ood.model.deployment.build_variables import ACTIONS_KEY, is_build_time_variable
 from ood.model.deployment.release import Release
@@ -23,8 +26,6 @@ from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Plan, Pla
 from ood.model.values.placeholders import DATA, URL
 
 KEPT = "an earlier release"
-NAMES_SHOWN = 40
-"""Unset variables that fit into one suggestion."""
 
 
 @dataclass(frozen=True)
@@ -143,7 +144,14 @@ def _recorded(
             and (entry or name in found)
             and _is_carried_over(situation, name, value)
         ):
+            if entry and name in found and _is_invented(entry, found[name]):
+                entry = replace(entry, evidence=OWN_CHOICE)
             yield entry or _entry(Variable(name=name, evidence=KEPT)), value
+
+
+def _is_invented(entry: PlanEntry, variable: Variable) -> bool:
+    """Whether an earlier version of ood chose a lifetime, and cited the code that reads it."""
+    return variable.is_lifetime and bool(re.search(r"\.[cm]?[jt]sx?:\d+$", entry.evidence))
 
 
 def _is_carried_over(situation: Situation, name: str, value: str) -> bool:
@@ -169,48 +177,24 @@ def _suggestions(
     situation: Situation, known: Container[str], supplied: Container[str]
 ) -> Iterator[Suggestion]:
     app, facts = situation.name, situation.facts.variables
-    for secret in sorted(facts.exposed, key=lambda secret: not secret.guessable):
-        if facts.files_override and not facts.files.keys().isdisjoint(secret.variables):
-            yield _exposed(app, secret, is_settable=False)
-        elif not any(name in known for name in secret.variables):
-            yield _exposed(app, secret, is_settable=bool(secret.variables))
-    unset = [
-        variable
-        for variable in facts.variables
-        if not variable.is_set(known) and not variable.is_set(dict(facts.of_commands))
-        if not _is_declined(situation, variable.name)
-    ]
-    switches = sorted(dict(facts.switches).keys() & {each.name for each in unset})
-    yield from _required(
-        app, [each for each in unset if each.required and each.name not in switches]
-    )
-    if switches:
-        text = (
-            "ood doesn't copy feature flags from example files, so these stay unset: "
-            f"{_listed(switches)}."
-        )
-        yield Suggestion(text=text, command=_set(app, switches[0]))
-    exposed = {name for secret in facts.exposed for name in secret.variables}
-    for variable in unset:
-        if not variable.required and variable.name not in exposed:
-            yield from _optional(situation, variable)
+    for variable in facts.variables:
+        is_set = variable.is_set(known) or variable.is_set(dict(facts.of_commands))
+        if is_set or _is_declined(situation, variable.name):
+            continue
+        if variable.required:
+            yield from _required(app, variable)
+        elif variable.is_address:
+            yield Suggestion(
+                text=f"{variable.name} seems to be the app's own address, and is not set.",
+                command=_set(app, variable.name, variable.value or situation.app.main_host(app)),
+                evidence=variable.evidence,
+            )
     for name in facts.files:
-        if name in supplied and name not in exposed and not facts.files_override:
+        if name in supplied and not facts.files_override:
             yield Suggestion(
                 text=f"The app's env file has a value for {name}, but ood's takes precedence.",
                 command=join(("ood", "env", app, "--unset", name)),
             )
-    if facts.secure_cookie:
-        yield Suggestion(
-            text="The app's cookies need HTTPS, so visitors may stay logged in only over HTTPS.",
-            command="ood help https",
-            evidence=facts.secure_cookie,
-        )
-
-
-def _listed(names: list[str]) -> str:
-    more = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
-    return ", ".join(names[:NAMES_SHOWN]) + more
 
 
 def _set(app: str, name: str, value: str = "") -> str:
@@ -222,67 +206,25 @@ def _set_random(app: str, name: str) -> str:
     return f"echo {quote(name)}=$(openssl rand -hex 32) | ood config -a {quote(app)} --env-file -"
 
 
-def _exposed(app: str, secret: ExposedSecret, *, is_settable: bool) -> Suggestion:
-    file = secret.evidence.rpartition(":")[0]
-    what = f"the value of {secret.variables[0]}" if secret.variables else "a password or secret"
-    who = "Anyone could guess" if secret.guessable else "Anyone who can read the source code knows"
-    if is_settable:
-        advice, command = "Set your own", _set_random(app, secret.variables[0])
-    else:
-        advice, command = "Replace it with an environment variable", join(("ood", "update", app))
-    return Suggestion(
-        text=f"{who} {what} in {file}. {advice} before the app is public.",
-        command=command,
-        evidence=secret.evidence,
-        warning=True,
-    )
-
-
-def _required(app: str, variables: list[Variable]) -> Iterator[Suggestion]:
-    others: list[Variable] = []
-    for variable in variables:
-        name, evidence = variable.name, variable.evidence
-        if variable.secret:
-            text = (
-                f"The secret {name} is not set. If the app's data depends on an earlier value, "
-                "set that; otherwise a random one."
-            )
-            yield Suggestion(
-                text=text, command=_set_random(app, name), evidence=evidence, warning=True
-            )
-        elif variable.value or variable.declared:
-            about = f" ({variable.description})" if variable.description else ""
-            text = f"The app {'needs' if variable.declared else 'may need'} {name}{about}."
-            yield Suggestion(text=text, command=_set(app, name, variable.value), evidence=evidence)
-        elif variable.is_compared:
-            text = (
-                f"The app compares {name} with other data, and it is not set. "
-                "If it controls access, set your own value before the app is public."
-            )
-            yield Suggestion(text=text, command=_set(app, name), evidence=evidence, warning=True)
-        elif variable.example:
-            text = f"{name} is not set. Check what the example's value does before you use it."
-            yield Suggestion(
-                text=text, command=_set(app, name, variable.example), evidence=evidence
-            )
-        else:
-            others.append(variable)
-    if others:
-        others.sort(key=lambda variable: variable.name)
-        names = _listed([variable.name for variable in others])
-        yield Suggestion(
-            text=f"The app may need variables that are not set: {names}.",
-            command=_set(app, others[0].name),
-            evidence=others[0].evidence,
+def _required(app: str, variable: Variable) -> Iterator[Suggestion]:
+    """Yield advice on an unset variable. That the code reads it is no reason for any."""
+    name, evidence = variable.name, variable.evidence
+    if variable.secret:
+        text = (
+            f"The secret {name} is not set. If the app's data depends on an earlier value, "
+            "set that; otherwise a random one."
         )
-
-
-def _optional(situation: Situation, variable: Variable) -> Iterator[Suggestion]:
-    app, name = situation.name, variable.name
-    if variable.is_address:
-        text = f"{name} seems to be the app's own address, and is not set."
-        command = _set(app, name, variable.value or situation.app.main_host(app))
-        yield Suggestion(text=text, command=command, evidence=variable.evidence)
-    elif variable.secret:
-        text = f"The optional secret {name} is not set, so a feature may be off."
-        yield Suggestion(text=text, command=_set(app, name), evidence=variable.evidence)
+        yield Suggestion(text=text, command=_set_random(app, name), evidence=evidence, warning=True)
+    elif variable.value or variable.declared:
+        about = f" ({variable.description})" if variable.description else ""
+        text = f"The app {'needs' if variable.declared else 'may need'} {name}{about}."
+        yield Suggestion(text=text, command=_set(app, name, variable.value), evidence=evidence)
+    elif variable.is_lifetime:
+        text = f"{name}, the lifetime of the app's tokens, is not set."
+        yield Suggestion(text=text, command=_set(app, name, variable.example), evidence=evidence)
+    elif variable.is_compared:
+        text = (
+            f"The app compares {name} with other data, and it is not set. "
+            "If it controls access, set your own value before the app is public."
+        )
+        yield Suggestion(text=text, command=_set(app, name), evidence=evidence, warning=True)

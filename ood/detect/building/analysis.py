@@ -12,7 +12,6 @@ from ood.detect import detection
 from ood.detect.building import appjson, backends, frontends, managers, serving, vercel, workspaces
 from ood.detect.building.adapters import ADD
 from ood.detect.building.commands import start_of_command
-from ood.detect.building.dockerfile import parse_dockerfile
 from ood.detect.building.edits import SourceEditor
 from ood.detect.building.facts import (
     API,
@@ -80,7 +79,7 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
         plugin_directories=plugin_directories(project),
         generated=dict(_generated(project)),
         processes=(*_processes(project), *appjson.cron_jobs(project), *vercel.cron_jobs(project)),
-        unused_commands=dict(_unused_commands(project, request)),
+        postdeploy=appjson.postdeploy_command(project),
     )
     return editor.files, _with_api(facts, project, request)
 
@@ -213,16 +212,3 @@ def _processes(project: Project) -> Iterator[DeclaredProcess]:
             yield DeclaredProcess(
                 name=name, command=command, script=script, evidence=project.path("Procfile")
             )
-
-
-def _unused_commands(project: Project, request: AnalysisRequest) -> Iterator[tuple[str, str]]:
-    if command := appjson.postdeploy_command(project):
-        yield f'{project.path(appjson.FILE)}, "postdeploy"', command
-    command = parse_dockerfile(project.text("Dockerfile")).start()
-    is_chosen = request.start or START_COMMAND in request.commands or serving.main_process(project)
-    is_used = any(
-        start.serving and start.evidence.endswith("Dockerfile")
-        for start in serving.declared_starts(project)
-    )
-    if ".sh" in command and not is_chosen and not is_used:
-        yield project.path("Dockerfile"), command

@@ -186,7 +186,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar unshown_frontend: a likely front end's directory, to suggest if the app has no home page.
     :ivar plugin_directories: directories into which the running app installs programs.
     :ivar generated: maps source files that the app writes at startup to where that is configured.
-    :ivar unused_commands: declared commands that ood doesn't run, by their file.
+    :ivar postdeploy: the command of that name in app.json, which ood doesn't run.
     """
 
     directory: str = ""
@@ -207,4 +207,4 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     plugin_directories: tuple[str, ...] = ()
     generated: Mapping[str, str] = {}
     processes: tuple[DeclaredProcess, ...] = ()
-    unused_commands: Mapping[str, str] = {}
+    postdeploy: str = ""

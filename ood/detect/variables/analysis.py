@@ -29,18 +29,15 @@ from ood.detect.variables.examples import (
     reusable_value,
     value_for_server,
 )
-from ood.detect.variables.exposed_secrets import exposed_passwords, exposed_text, exposed_variables
-from ood.detect.variables.facts import ExposedSecret, Variable, VariableFacts
+from ood.detect.variables.facts import OWN_CHOICE, Variable, VariableFacts
 from ood.detect.variables.needs import fails_without
-from ood.detect.variables.sessions import find_secure_cookie, find_signing
+from ood.detect.variables.sessions import find_signing
 from ood.detect.variables.usage import VariableUsage, find_usages
 from ood.model.apps.variables import PLACEHOLDER, is_app_variable, is_plain_value
 from ood.model.values.placeholders import DATA, URL
 
 VARIABLES_MAX = 1_000
 """Variables of each kind to examine; large apps have a few hundred."""
-EXPOSED_MAX = 20
-"""Secrets to warn of; a seed may have a password for each of its users."""
 
 _SECRET = re.compile(
     r"\b(?:(?:ACCESS|ADMIN|APP|AUTH|COOKIE|CSRF|JWT|NEXTAUTH|REFRESH|SERVER|SESSION|TOKEN)_){0,9}"
@@ -59,17 +56,15 @@ _OF_TYPEORM = re.compile(r"TYPEORM_(?:CONNECTION|ENTITIES|MIGRATIONS(?:_TABLE_NA
 def analyse_variables(
     project: Project, request: AnalysisRequest, databases: DatabaseFacts
 ) -> VariableFacts:
-    """Detect the environment variables that a project needs, and secrets in its code."""
+    """Detect the environment variables that a project needs."""
     index = index_of(project)
     survey = _Survey(index, databases.names)
     return VariableFacts(
         variables=tuple(survey.variables()),
-        exposed=tuple(islice(survey.exposed(), EXPOSED_MAX)),
-        files={name: value for name, (value, _) in islice(survey.files.items(), VARIABLES_MAX)},
+        files=dict(islice(survey.files.items(), VARIABLES_MAX)),
         files_override=dotenv_overrides(index),
         switches=tuple(survey.switches()),
         of_commands=tuple(islice(command_variables(project), VARIABLES_MAX)),
-        secure_cookie=find_secure_cookie(index),
         actions_key=read_server_actions_key(project) if request.stage == RUNNING else "",
     )
 
@@ -127,16 +122,20 @@ class _Survey:
         data = reusable_value(example, usage) if example and not (is_secret or value) else ""
         if data and required and self._may_adopt(usage):
             value = data
+        evidence = usage.place
+        if example and (value or data):
+            evidence = example.place if value in {"", URL, example.value} else OWN_CHOICE
         return Variable(
             name=name,
-            evidence=example.place if example and (value or data) else usage.place,
+            evidence=evidence,
             required=required,
             alternatives=usage.alternatives,
-            value=value or self._signing.lifetimes.get(name, ""),
+            value=value,
             example=data,
             is_compared=bool(data) and usage.is_compared,
             secret=is_secret,
             is_address=value == URL or bool(example and _is_own_host(example)),
+            is_lifetime=name in self._signing.lifetimes,
         )
 
     def _may_adopt(self, usage: VariableUsage) -> bool:
@@ -148,7 +147,7 @@ class _Survey:
 
     def _of_signing(self, name: str) -> Variable:
         """Describe a secret that only tracing has found, as through a function of the app."""
-        has_fallback = any(name in names for names in self._signing.written.values())
+        has_fallback = name in self._signing.with_fallback
         place = self._signing.secrets[name]
         return Variable(name=name, evidence=place, required=not has_fallback, secret=True)
 
@@ -180,19 +179,6 @@ class _Survey:
             is_default = usage.default and usage.default.text == value
             if not is_default and is_plain_value(name, value) and is_switch(example, usage):
                 yield name, value
-
-    def exposed(self) -> Iterator[ExposedSecret]:
-        """Yield each variable, and each file with other secrets, once."""
-        seen: set[str] = set()
-        for secret in (
-            *exposed_variables(self._usages, self.files, self._secrets),
-            *(exposed_text(text, *names) for text, names in self._signing.written.items()),
-            *exposed_passwords(self._index),
-        ):
-            keys = secret.variables or (secret.evidence.rpartition(":")[0],)
-            if keys[0] not in seen and all(map(is_app_variable, secret.variables)):
-                yield secret
-            seen.update(keys)
 
 
 def _is_own_host(example: ExampleValue) -> bool:

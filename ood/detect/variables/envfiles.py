@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from ood.detect.core.project import Project
 from ood.detect.source.index import SourceIndex
@@ -21,18 +20,11 @@ _NAMED = re.compile(r"(?:[\w-][\w./-]{0,100})?\.env(?:\.(?!dev|test|example|samp
 """The path of an env file for production, without what leads to the project."""
 
 
-class EnvFileValue(NamedTuple):
-    """A variable's value in an env file, and its ``file:line``."""
-
-    value: str
-    place: str
-
-
-def env_file_values(index: SourceIndex) -> dict[str, EnvFileValue]:
+def env_file_values(index: SourceIndex) -> dict[str, str]:
     """Return the values in the usual env files and those that the app loads; no empty ones."""
     project = index.project
     return {
-        found.name: EnvFileValue(found.value, f"{project.path(file)}:{found.line}")
+        found.name: found.value
         for file in (*dict.fromkeys(_loaded_files(index)), *ENV_FILES)
         for found in assignments(project.text(file))
         if found.value

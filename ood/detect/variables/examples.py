@@ -18,6 +18,8 @@ from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.values.placeholders import URL
 from ood.text.dotenv import assignments
 
+_VARIANT = re.compile(r"\.?env[._-](?:example|sample)-\w+")
+"""An example for one kind of installation, such as ``env-example-postgres``."""
 _BOOLEAN = re.compile(r"[01tfyn]|true|false|on|off|yes|no|(?:en|dis)abled?|always|never", re.I)
 _SWITCH_NAME = re.compile(
     r"^(?:ENABLE|DISABLE|SKIP|BYPASS|FORCE|DROP|NO|IGNORE)_|_(?:ENABLED?|DISABLED?)$"
@@ -59,7 +61,7 @@ class ExampleValue(NamedTuple):
 
 def find_examples(project: Project) -> Iterator[ExampleValue]:
     """Yield the variable assignments in example env files, or else in the README."""
-    files = example_files(project)
+    files = example_files(project) or tuple(filter(_VARIANT.fullmatch, project.names()))
     readmes = (name for name in project.names() if name.lower() in {"readme.md", "readme"})
     for file in files or readmes:
         text = project.text(file)

@@ -8,12 +8,14 @@ import msgspec
 
 ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 """Files from which apps read variables; later ones take precedence."""
+OWN_CHOICE = "ood's own choice"
+"""The evidence for a value that the project doesn't state."""
 
 
 class Variable(msgspec.Struct, frozen=True, kw_only=True):
     """An environment variable that the app reads, and that has no value in its env files.
 
-    :ivar evidence: the file and line that read or declare it.
+    :ivar evidence: the file and line that read or declare it, unless ood has chosen its value.
     :ivar declared: by a manifest, or by the documentation of a library that the app depends on.
     :ivar required: whether the app has no fallback for it, and doesn't treat it as optional.
     :ivar alternatives: variables that the app accepts in its place.
@@ -22,6 +24,7 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     :ivar is_compared: whether the app compares that value with other data.
     :ivar secret: whether any random value suits it.
     :ivar is_address: whether it seems to be the app's own URL or host name.
+    :ivar is_lifetime: whether it says how long the app's tokens are valid.
     :ivar description: the developer's.
     """
 
@@ -35,22 +38,11 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     is_compared: bool = False
     secret: bool = False
     is_address: bool = False
+    is_lifetime: bool = False
     description: str = ""
 
     def is_set(self, known: Container[str]) -> bool:
         return any(name in known for name in (self.name, *self.alternatives))
-
-
-class ExposedSecret(msgspec.Struct, frozen=True, kw_only=True):
-    """A secret or password of the app itself that is written in its sources.
-
-    :ivar variables: those that replace it; none if the sources have to be changed.
-    :ivar guessable: whether it can be found without reading the sources.
-    """
-
-    evidence: str
-    variables: tuple[str, ...] = ()
-    guessable: bool = False
 
 
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -61,17 +53,14 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar files_override: whether the code lets these replace the variables that it is started with.
     :ivar switches: names and values in its examples that are switches or command lines.
     :ivar of_commands: names and values that its own start commands set.
-    :ivar secure_cookie: the file and line that restrict a cookie to HTTPS.
     :ivar actions_key: the key for Server Actions that Next.js has put into a build.
     """
 
     variables: tuple[Variable, ...] = ()
-    exposed: tuple[ExposedSecret, ...] = ()
     files: Mapping[str, str] = {}
     files_override: bool = False
     switches: tuple[tuple[str, str], ...] = ()
     of_commands: tuple[tuple[str, str], ...] = ()
-    secure_cookie: str = ""
     actions_key: str = ""
 
     def missing(self, known: Container[str]) -> tuple[Variable, ...]:

@@ -47,11 +47,8 @@ _COMPANIONS = frozenset({"expiresIn", "signOptions", "resave", "saveUninitialize
 """Keys that identify options for signing, where the call can't be traced to its package."""
 _KEY_PAIR = re.compile(r"(?:RS|ES|PS)\d{3}|EdDSA")
 _PACKAGES = sorted({*_WITH_OPTIONS, *(function.package for function in _POSITIONS)})
-_ONE_DAY = {"": "1d", "d": "1", "h": "24", "m": "1440", "s": "86400"}
-"""By the unit that the code appends."""
-_IN_PRODUCTION = re.compile(r"true|.*(?:NODE_ENV|[pP]rod).*")
-_OF_COOKIES = frozenset({"httpOnly", "sameSite", "maxAge"})
-"""Keys that identify a cookie's options, unlike those of a mail server."""
+_UNITS = frozenset({"", "d", "h", "m", "s"})
+"""Those that the code may append to a lifetime."""
 
 
 @dataclass
@@ -59,13 +56,13 @@ class SigningSettings:
     """The secrets and lifetimes with which an app signs its tokens and sessions.
 
     :ivar secrets: variables that can be any random string, with the place that reads each.
-    :ivar lifetimes: values for the variables without which signing a token throws.
-    :ivar written: secrets in the code, with the variables that take their place.
+    :ivar lifetimes: the variables without which signing a token throws.
+    :ivar with_fallback: the secrets that have a default in the code.
     """
 
     secrets: dict[str, str] = field(default_factory=dict)
-    lifetimes: dict[str, str] = field(default_factory=dict)
-    written: dict[TextValue, list[str]] = field(default_factory=dict)
+    lifetimes: set[str] = field(default_factory=set)
+    with_fallback: set[str] = field(default_factory=set)
 
 
 def find_signing(index: SourceIndex) -> SigningSettings:
@@ -77,28 +74,17 @@ def find_signing(index: SourceIndex) -> SigningSettings:
         )
         read = [variable for values in (secret, *parts) for variable in env_values(values)]
         found.secrets |= {each.name: each.node.place if each.node else "" for each in read}
-        if read or text_values(secret) == secret:
-            names = [variable.name for variable in read]
-            found.written |= {text: names for text in text_values(secret)[:1] if text.text}
+        if any(text.text for text in text_values(secret)[:1]):
+            found.with_fallback |= {variable.name for variable in read}
     for lifetime in index.properties("expiresIn"):
         if not file_of(lifetime).mentions("jwt", "Jwt", "JWT", "jsonwebtoken", ".sign"):
             continue  # stored data may expire too
         match flow.values(lifetime):
             case (EnvValue(name, is_converted=False),):
-                found.lifetimes[name] = _ONE_DAY[""]
-            case (Concatenation(((EnvValue(name),), (TextValue(unit),))),) if unit in _ONE_DAY:
-                found.lifetimes[name] = _ONE_DAY[unit]
+                found.lifetimes.add(name)
+            case (Concatenation(((EnvValue(name),), (TextValue(unit),))),) if unit in _UNITS:
+                found.lifetimes.add(name)
     return found
-
-
-def find_secure_cookie(index: SourceIndex) -> str:
-    """Return the place where an app restricts a cookie to HTTPS in production; may be empty."""
-    for options in index.objects("secure"):
-        secure = options.entries["secure"]
-        is_cookie = options.keys[-1:] == ("cookie",) or options.entries.keys() & _OF_COOKIES
-        if is_cookie and _IN_PRODUCTION.fullmatch(secure.text):
-            return secure.place
-    return ""
 
 
 def _secrets(flow: DataFlow) -> Iterator[Values]:

@@ -23,7 +23,6 @@ class StartupLossWatch:
 
     def __init__(self, saver: AppSaver, name: str) -> None:
         self._saver, self._name = saver, name
-        self._causes: list[str] = []
         self._watch = LossWatch()
 
     async def begin(self, app: App, counted: Mapping[str, Mapping[str, int]] | None = None) -> None:
@@ -34,7 +33,6 @@ class StartupLossWatch:
         saver = self._saver
         if app.running and app.is_program:
             startup = (await saver.facts(self._name, app)).startup
-            self._causes = [describe_erasing_start(startup)] if startup.erases else []
             if may_erase_at_start(app, startup):
                 detector = LossDetector(saver.apps, saver.databases, saver.clock, saver.in_thread)
                 self._watch = await detector.watch_servers(self._name, counted or {})
@@ -45,10 +43,9 @@ class StartupLossWatch:
         if self._watch.has_rows:
             await deferLater(self._saver.clock, SEEDING_SECONDS)
             if losses := [*(await self._watch.changes(A_TENTH)).losses("the app's startup")]:
-                text = "; ".join((*self._causes, *losses))
+                text = "; ".join(losses)
                 return [], [DataGap(app=self._name, text=text, hint=hint)]
-        warnings = [f"warning: {cause}; {hint}" for cause in self._causes]
-        return [*warnings, *self._watch.faults.values()], []
+        return [*self._watch.faults.values()], []
 
 
 def may_erase_at_start(app: App, startup: StartupFacts) -> bool:
@@ -57,11 +54,6 @@ def may_erase_at_start(app: App, startup: StartupFacts) -> bool:
     The setting ``snapshotAtStart`` decides if it is set; otherwise the analysis of the source does.
     """
     return startup.may_erase if app.snapshot_at_start is None else app.snapshot_at_start
-
-
-def describe_erasing_start(startup: StartupFacts) -> str:
-    """Return the warning that an app seems to drop or empty tables at each start."""
-    return f"the app seems to drop or empty tables each time it starts ({startup.erases})"
 
 
 def recovery_hint(app: str, restore: str = "") -> str:

@@ -550,13 +550,13 @@ class SourceHintTests(HintCase):
             options = first_remedy(done.stderr).rpartition("the command with: ")[2]
             self.service.ood(*command, *shlex.split(options))
 
-    def test_hint_replaces_a_password_that_anybody_could_guess(self) -> None:
+    def test_hint_sets_a_secret_that_an_update_introduces(self) -> None:
         self.addCleanup(self.service.run, "delete", "panel", "--purge")
-        page = SERVER.replace("'ok'", "String(process.env.ADMIN_PASSWORD)")
-        self.service.ood("init", "panel", self.write("panel", server_js=page))
-        self.write("panel", _env="ADMIN_PASSWORD=admin\n")
+        page = SERVER.replace("'ok'", "String(process.env.SESSION_SECRET)")
+        self.service.ood("init", "panel", self.write("panel", server_js=SERVER))
+        self.write("panel", server_js=page)
         done = self.service.run("update", "panel")
-        command = (done.stdout + done.stderr).partition("could guess")[2].splitlines()[1]
+        command = (done.stdout + done.stderr).partition("is not set")[2].splitlines()[1]
         subprocess.run(["/bin/sh", "-c", command], env=self.service.environment, check=True)
         self.service.ood("start", "panel")
         self.assertRegex(get(self.service.http_port, "panel.localhost").body, b"^[0-9a-f]{64}$")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ood.control.records.interruptions import BEFORE_START
 from tests import FOR_REGISTRY
 from tests.integration.databases.orms import server
 from tests.integration.databases.test_tables import CREATE, HOST, PSQL, SiteCase, plain_site
@@ -102,6 +103,11 @@ class DeletingStartTests(GuardCase):
         self.users("ada")
         self.assert_restart_can_be_undone()
         self.assertRegex(self.ood("config", "-a", HOST), "snapshotAtStart.*true")
+
+    def test_suspected_deletion_keeps_a_snapshot_without_a_warning(self) -> None:
+        self.start_with(f"{PSQL} sql('DROP TABLE IF EXISTS scratch; CREATE TABLE scratch ()')")
+        self.assertNotRegex(self.ood("restart", HOST), "(?i)warning|intended")
+        self.assertIn(BEFORE_START, self.ood("snapshots", HOST))
 
     def test_table_that_knex_empties_can_be_restored(self) -> None:
         self.start_with(

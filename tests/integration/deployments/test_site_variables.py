@@ -68,14 +68,11 @@ class SiteVariableTests(SynchronousTestCase):
     def page(self, path: str = "/") -> str:
         return get(self.service.http_port, NAME, path).body.decode()
 
-    def test_placeholder_password_stays_with_a_warning_until_it_is_set(self) -> None:
+    def test_placeholder_password_is_not_replaced(self) -> None:
         server = "process.loadEnvFile()\n" + LISTEN % "(_, out) => out.end(process.env.PASSWORD)"
-        said = self.init({".env": "PASSWORD=change_me\n", "server.js": server})
-        self.assertIn("Anyone could guess the value of PASSWORD", said)
+        self.init({".env": "PASSWORD=change_me\n", "server.js": server})
         self.said("start", NAME)
         self.assertEqual(self.page(), "change_me")
-        self.said("env", NAME, "PASSWORD=own")
-        self.assertNotIn("guess", self.said("plan", NAME))
 
     def test_listed_variables_are_read_back(self) -> None:
         value, file = "Ann's\n$shop", self.service.directory / "copy.env"
