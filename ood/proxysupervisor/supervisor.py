@@ -279,6 +279,11 @@ class ProxySupervisor(Service):
 
     # -- other machines
 
+    def hold_visitors(self) -> Callable[[], None]:
+        """Leave connections in the kernel's backlog from the start until the result is called."""
+        self._sync.hold_ports()
+        return self._sync.release_ports
+
     def join(
         self, state: ClusterState, absent: Collection[str], sock: socket.socket | None
     ) -> None:

@@ -33,6 +33,7 @@ class ProxyStateSync:
     def __init__(self, receivers: Callable[[], Iterable[StateReceiver]]) -> None:
         self.receivers = receivers
         self.state = ProxyState()
+        self._holds_ports = False
 
     def replace(self, **sections: Any) -> bool:
         """Replace whole sections; return whether anything has changed."""
@@ -56,10 +57,23 @@ class ProxyStateSync:
         port = ListeningPort(sock.getsockname()[1], app, scheme)
         self.state.ports[sock.fileno()] = port
         for receiver in self.receivers():
-            _send_port(receiver, sock.fileno(), port)
+            self._send_port(receiver, sock.fileno(), port)
 
     def unlisten(self, sock: socket.socket) -> None:
-        self.send(Update(removed={"ports": (sock.fileno(),)}))
+        if self._holds_ports:
+            self.state.ports.pop(sock.fileno(), None)
+        else:
+            self.send(Update(removed={"ports": (sock.fileno(),)}))
+
+    def hold_ports(self) -> None:
+        """Give no process a port until :meth:`release_ports`; call it before the first starts."""
+        self._holds_ports = True
+
+    def release_ports(self) -> None:
+        if self._holds_ports:
+            self._holds_ports = False
+            for receiver in self.receivers():
+                self.open_ports(receiver)
 
     def greet(self, receiver: StateReceiver) -> None:
         """Send a new proxy process the whole state, except the ports (see :meth:`open_ports`)."""
@@ -68,8 +82,8 @@ class ProxyStateSync:
     def open_ports(self, receiver: StateReceiver) -> None:
         """Give a new proxy process the listening sockets."""
         for descriptor, port in self.state.ports.items():
-            _send_port(receiver, descriptor, port)
+            self._send_port(receiver, descriptor, port)
 
-
-def _send_port(receiver: StateReceiver, descriptor: int, port: ListeningPort) -> None:
-    receiver.send(Update(ProxyState(ports={descriptor: port})), descriptor)
+    def _send_port(self, receiver: StateReceiver, descriptor: int, port: ListeningPort) -> None:
+        if not self._holds_ports:
+            receiver.send(Update(ProxyState(ports={descriptor: port})), descriptor)

@@ -42,6 +42,10 @@ PAUSE_SECONDS = 0.2
 """Debounce delay for successive changes, as when workers are replaced."""
 RETRY_SECONDS = 2.0
 """Pause before retrying to listen, publish, or find files."""
+HOLD_SECONDS = 3.0
+"""Longest time for which visitors wait until a starting member knows where apps run. Without a
+quorum it never finds out, but must serve its own apps.
+"""
 LIFETIME = timedelta(days=36_500)
 """Effectively unlimited: the certificate is replaced when a machine leaves, so there is no renewal
 date to miss.
@@ -125,10 +129,16 @@ class VisitorForwarder(BackgroundService):
         self._known = False
         self._gone: set[str] = set()
         self._names = frozenset(self._members.machines)
+        self._admission: IDelayedCall | None = None
+        apps = deps.store.document.apps.values()
+        forwards = any(app.running and not self._runs_here(app) for app in apps)
+        self._admit = deps.proxies.hold_visitors() if forwards else None
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         self._deps.proxies.on_available(self._update_soon)
+        if self._admit is not None:
+            self._admission = self._deps.clock.callLater(HOLD_SECONDS, self._admit)
         self.on_stop(
             self._shared.watch(PREFIX, self._shared_changed),
             self._shared.subscribe(self._update_soon),
@@ -141,6 +151,8 @@ class VisitorForwarder(BackgroundService):
         self._deps.proxies.on_available(lambda: None)
         if self._timer is not None:
             self._timer.cancel()
+        if self._admission is not None and self._admission.active():
+            self._admission.cancel()
         return super().stopService()
 
     # -- known state
@@ -225,6 +237,8 @@ class VisitorForwarder(BackgroundService):
         """Publish this machine's state and the certificate; schedule a retry after a failure."""
         self._listen()
         self._update_proxies()
+        if self._known and self._admit is not None:
+            self._admit()
         try:
             await self._agree_on_keys()
             await self._announce()

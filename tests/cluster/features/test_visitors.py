@@ -13,7 +13,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.features.visitors import PAUSE_SECONDS, RETRY_SECONDS, VisitorForwarder
+from ood.cluster.features.visitors import (
+    HOLD_SECONDS,
+    PAUSE_SECONDS,
+    RETRY_SECONDS,
+    VisitorForwarder,
+)
 from ood.model.document import App, Document
 from ood.proxy.ipc.state import ClusterState
 from tests.support.cluster import Members, SharedValues
@@ -33,6 +38,10 @@ class EdgesHere:
         self.state: ClusterState | None = None
         self.absent: Collection[str] = ()
         self.sock: socket.socket | None = None
+        self.admitted: list[ClusterState | None] = []
+
+    def hold_visitors(self) -> Callable[[], None]:
+        return lambda: self.admitted.append(self.state)
 
     def available(self) -> dict[str, int]:
         return self.apps
@@ -90,6 +99,28 @@ class VisitorsTests(SynchronousTestCase):
             {name: it.apps for name, it in one.machines.items()}, {"one": {}, "two": {"shop": 2}}
         )
         self.assertEqual(one.machines["two"].secret, b"two")
+
+    def start_without_the_app(self) -> EdgesHere:
+        self.document = Document(apps={"shop": App(cwd="/srv", running=True, machines=("two",))})
+        self.members["three"] = Members("three", {"one": None, "two": None})
+        self.edges["three"] = EdgesHere(b"three")
+        self.start("three")
+        return self.edges["three"]
+
+    def test_starting_member_admits_visitors_once_it_knows_where_apps_run(self) -> None:
+        edges = self.start_without_the_app()
+        self.clock.advance(PAUSE_SECONDS)
+        state = edges.admitted[0]
+        self.assertEqual(state and state.machines["two"].apps, {"shop": 2})
+
+    def test_member_that_starts_without_a_quorum_admits_visitors_after_a_wait(self) -> None:
+        self.patch(self.shared, "watch", lambda *_: lambda: None)
+        edges = self.start_without_the_app()
+        self.shared.quorum = False
+        self.clock.advance(PAUSE_SECONDS)
+        self.assertEqual(edges.admitted, [])
+        self.clock.advance(HOLD_SECONDS)
+        self.assertEqual(edges.admitted, [None])
 
     def test_workers_that_go(self) -> None:
         """Other machines learn when an app loses its workers and when it regains them."""
