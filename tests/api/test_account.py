@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from ood.api.public.accounts import INVITATION_SECONDS
 from ood.api.second_factor import HMAC_BLOCK_BYTES
-from ood.api.users import WAITING_MAX
+from ood.api.users import WAITING_MAX, WRONG_SECONDS
 from ood.cluster.features.accounts.merge import AccountTable, SyncState, pull
 from ood.model.document import Settings
 from tests.api.support import Answer
@@ -73,6 +73,7 @@ class CredentialTests(AccountCase):
         for _ in range(WAITING_MAX + 1):
             self.connect("POST /ui/login", {}, b"user=ann&token=wrong")
         self.assertEqual(self.call(CODES, currentPassword=PASSWORD).status, 429)
+        self.clock.pump([WRONG_SECONDS] * WAITING_MAX)
 
     def test_login_without_a_second_factor_gets_no_recovery_codes(self) -> None:
         self.assertEqual(self.on_loopback(CODES, currentPassword=PASSWORD).status, 409)
