@@ -128,6 +128,8 @@ class Updater(Service):
                 self._versions.answered(name, app, await self._deps.resolve(name, app))
             except OodError as error:
                 self._versions.failed(name, error.message)
+            except OSError as error:  # a full disk must not keep the other apps from their turn
+                self._versions.failed(name, f"the check for a newer version failed: {error}")
 
     async def _update(self, name: str) -> None:
         versions, app = self._versions, self._deps.store.document.app(name)
