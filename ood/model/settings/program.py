@@ -491,7 +491,7 @@ class ProgramSettings(
         str | None,
         Key(
             program.TIMEZONE,
-            "Time zone of schedule and cronRestart.",
+            "Time zone of schedule, cronRestart and updateSchedule.",
             default_doc="the server's",
             types=PROGRAMS,
             needs=Needs.NOTHING,
@@ -606,7 +606,8 @@ class ProgramSettings(
         str | None,
         Key(
             program.REF,
-            "Branch, tag or commit to deploy; by default the repository's default branch.",
+            "Branch, tag or commit to deploy, or a pattern such as v* for the highest stable tag; "
+            "by default the repository's default branch.",
             needs=Needs.BUILD,
             shape=True,
             group=Group.SOURCE,

@@ -8,7 +8,7 @@ const HIDDEN_MS = 60_000;
 const SILENT_MS = 10_000;
 const PROBE_TIMEOUT_MS = 8_000;
 const EVENT_KINDS = ["worker", "death", "errored", "recovered", "restart", "deploy", "configured",
-  "certificate", "backup", "health", "security", "problem", "outage", "freed"];
+  "certificate", "backup", "health", "security", "problem", "outage", "freed", "version"];
 
 /** Status of the apps by name, as in the API, plus totals over their workers in `sum`. */
 export const apps = new Map();
