@@ -306,7 +306,7 @@ class LimitedAccessTests(TeamCase):
         self.button("More actions").click()
         self.assertEqual(self.page.get_by_role("menuitem").all_inner_texts(), ["Restart"])
         allowed = {"More actions", "Restart blog", "Deploy", "Roll back", "Output"}
-        allowed |= {"Record a CPU profile", "Download report"}
+        allowed |= {"Record a CPU profile", "Download report", "Recent runs"}
         allowed |= {"Add a variable", "Reset", "Add cron job", "Add background worker"}
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
 
@@ -316,7 +316,7 @@ class LimitedAccessTests(TeamCase):
         self.submit("Change")
         self.row("viewer of blog").wait_for()
         self.page = self.log_in("dev")
-        self.assertEqual(self.controls(), {"Download report"})
+        self.assertEqual(self.controls(), {"Download report", "Recent runs"})
         self.check_view()
 
     def test_token_works_until_it_is_revoked(self) -> None:

@@ -4,7 +4,8 @@ import { lazy, rights } from './api.js';
 import { h, icon, rendered } from './dom.js';
 import { feed } from './events.js';
 import { ago, appLink, commitId, count, dateTime, day, lastRun, number } from './format.js';
-import { isSite, problemsOf } from './live.js';
+import { apps, isSite, problemsOf } from './live.js';
+import { forRole } from './remedies.js';
 import { button, factRows, showError } from './ui.js';
 import { verdictView } from './verdict.js';
 
@@ -46,6 +47,7 @@ const BACKUP_NOTES = {
   off: ['; backups are off', 'warn'],
 };
 
+const showRuns = lazy('./job-runs.js', 'showRuns');
 const deployDialog = lazy('./deploy-dialog.js', 'deployDialog');
 
 /**
@@ -108,7 +110,7 @@ function statusView({ lead: [words, tone = ''], trouble, figures }) {
   ]);
   return [
     h('p.lead', h('span', { class: `disc ${tone}` }, icon(ICONS[tone] ?? 'warning')), words),
-    ...trouble.map((line) => h('p.doc', line)),
+    ...trouble.map((line) => h('p.doc', forRole(line))),
     h('dl.facts', factRows(Object.fromEntries(facts))),
   ];
 }
@@ -154,7 +156,7 @@ function versionView({ name, origin, version, update, release, built }) {
 
 /**
  * @param {string} title
- * @param {Node} content
+ * @param {Node | (Node | false)[]} content
  * @param {string} label
  * @param {string | false} href
  */
@@ -169,12 +171,14 @@ const card = (title, content, label, href) =>
 /** @param {{ name: string, type: string }} app */
 export function appSummary({ name, type }) {
   const status = rendered(statusView);
+  const openRuns = () => showRuns(name, '', apps.get(name).job?.recentRuns).catch(showError);
+  const runs = type === 'job' && h('p', button('Recent runs', openRuns, { class: 'btn small' }));
   const running = rendered(versionView);
   const changes = feed(() => ({ limit: CHANGES_SHOWN, app: name }));
   return {
     node: h(
       'div.answers',
-      card('Status', status.node, 'See the log', appLink(name, 'log')),
+      card('Status', [status.node, runs], 'See the log', appLink(name, 'log')),
       card(
         'Current version',
         running.node,
