@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 from collections.abc import Iterator
 from itertools import chain, count
 
@@ -10,6 +11,7 @@ from ood.deploy.planning.build import config_command
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     SCRIPT,
+    DeclaredProcess,
 )
 from ood.detect.schema.facts import RELEASE_COMMAND
 from ood.model.apps.tasks import (
@@ -20,7 +22,7 @@ from ood.model.apps.tasks import (
     derive_task_name,
 )
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
-from ood.model.document import to_plain
+from ood.model.document import App, to_plain
 from ood.model.plan import (
     Suggestion,
 )
@@ -44,6 +46,9 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
     app, facts = situation.app, situation.facts.build
     if not app.has_workers or facts.expected.site is not None:
         return
+    for file, error in facts.invalid_files.items():
+        text = f"{file} isn't valid JSON, so any cron jobs in it are ignored ({error})."
+        yield Suggestion(text=text, evidence=file)
     present = {*app.background_workers.values(), *(job.command for job in app.cron_jobs.values())}
     taken = {*app.cron_jobs, *app.background_workers}
     for process in facts.processes[:TASKS_MAX]:
@@ -52,6 +57,8 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
             CRON if process.schedule else WORKER,
         )
         if process.command in present or (kind == WORKER and stem in app.background_workers):
+            continue
+        if _is_requested(process, app):
             continue
         numbered = (f"{stem[: NAME_LENGTH_MAX - 4]}-{number}" for number in count(2))
         name = next(name for name in chain([stem], numbered) if name not in taken)
@@ -63,6 +70,15 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
             ),
             evidence=process.evidence,
         )
+
+
+def _is_requested(process: DeclaredProcess, app: App) -> bool:
+    """Whether one of the app's jobs requests a Vercel job's path on its schedule, in any way."""
+    if not process.path:
+        return False
+    mention = re.compile(re.escape(process.path) + r"""(?:['"\s]|$)""")
+    jobs = app.cron_jobs.values()
+    return any(job.schedule == process.schedule and mention.search(job.command) for job in jobs)
 
 
 def component_data_warning(situation: Situation) -> Suggestion | None:

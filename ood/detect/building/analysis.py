@@ -78,7 +78,12 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
         health_path=appjson.health_path(project),
         plugin_directories=plugin_directories(project),
         generated=dict(_generated(project)),
-        processes=(*_processes(project), *appjson.cron_jobs(project), *vercel.cron_jobs(project)),
+        processes=(*_processes(project), *vercel.cron_jobs(project)),
+        invalid_files={
+            project.path(name): error
+            for name in (appjson.FILE, vercel.FILE)
+            if (error := project.syntax_error(name))
+        },
         postdeploy=appjson.postdeploy_command(project),
     )
     return editor.files, _with_api(facts, project, request)
@@ -205,10 +210,16 @@ def _generated(project: Project) -> Iterator[tuple[str, str]]:
 
 
 def _processes(project: Project) -> Iterator[DeclaredProcess]:
-    for name, command in serving.procfile_commands(project).items():
-        if name not in {serving.RELEASE, serving.main_process(project)}:
+    """Yield the Procfile's background workers, and app.json's jobs, which may name its entries."""
+    entries, jobs = serving.procfile_commands(project), [*appjson.cron_jobs(project)]
+    scheduled = {job.command for job in jobs}
+    for name, command in entries.items():
+        if name not in {serving.RELEASE, serving.main_process(project), *scheduled}:
             start = start_of_command(project, command)
             script = start.serving.script if start and isinstance(start.serving, Server) else ""
             yield DeclaredProcess(
                 name=name, command=command, script=script, evidence=project.path("Procfile")
             )
+    for job in jobs:
+        entry = entries.get(job.command)
+        yield replace(job, name=job.command, command=entry) if entry else job

@@ -113,6 +113,7 @@ class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
     :ivar evidence: the file that declares the process.
     :ivar script: the file or script that its command runs, if that is known.
     :ivar schedule: a cron expression; empty for a background worker.
+    :ivar path: the path and query that a Vercel job requests.
     """
 
     name: str
@@ -121,6 +122,7 @@ class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
     script: str = ""
     schedule: str = ""
     timezone: str = ""
+    path: str = ""
 
 
 class ExampleFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -186,6 +188,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar unshown_frontend: a likely front end's directory, to suggest if the app has no home page.
     :ivar plugin_directories: directories into which the running app installs programs.
     :ivar generated: maps source files that the app writes at startup to where that is configured.
+    :ivar invalid_files: the syntax errors of files that may declare cron jobs, by file.
     :ivar postdeploy: the command of that name in app.json, which ood doesn't run.
     """
 
@@ -207,4 +210,5 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     plugin_directories: tuple[str, ...] = ()
     generated: Mapping[str, str] = {}
     processes: tuple[DeclaredProcess, ...] = ()
+    invalid_files: Mapping[str, str] = {}
     postdeploy: str = ""

@@ -10,8 +10,9 @@ from ood.detect.core.project import Project, string_entries
 
 FILE = "vercel.json"
 REQUEST = (
-    'const e=process.env;http.get("http://127.0.0.1:"+e.PORT+process.argv[1],'
-    '{headers:{authorization:"Bearer "+e.CRON_SECRET}},'
+    'const e=process.env,[,path,schedule]=process.argv;http.get("http://127.0.0.1:"+e.PORT+path,'
+    '{headers:{"user-agent":"vercel-cron/1.0","x-vercel-cron-schedule":schedule,'
+    '...e.CRON_SECRET&&{authorization:"Bearer "+e.CRON_SECRET}}},'
     "r=>{console.log(r.statusCode);process.exitCode=+(r.resume().statusCode>299)})"
 )
 """Makes Vercel's request. With curl's -H, the secret would show in the process list."""
@@ -24,8 +25,9 @@ def cron_jobs(project: Project) -> Iterator[DeclaredProcess]:
         if (path := job.get("path", "")).startswith("/") and (schedule := job.get("schedule")):
             yield DeclaredProcess(
                 name=path.partition("?")[0],
-                command=join(("node", "-e", REQUEST, path)),
+                command=join(("node", "-e", REQUEST, path, schedule)),
                 schedule=schedule,
+                path=path,
                 timezone="UTC",
                 evidence=project.path(FILE),
             )

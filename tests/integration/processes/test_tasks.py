@@ -26,7 +26,8 @@ FILES = {
     "package.json": json.dumps({"scripts": {"start": "node server.js", "invoices": "node job.js"}}),
     "server.js": """
 require('http').createServer((request, response) => {
-  console.log(request.url, request.headers.authorization);
+  const { url, headers } = request;
+  console.log(url, headers.authorization, headers['user-agent'], headers['x-vercel-cron-schedule']);
   response.end();
 }).listen(process.env.PORT);
 """,
@@ -127,7 +128,10 @@ class TaskTests(SynchronousTestCase):
             if " add " + APP in line:
                 self.ood(*shlex.split(line.partition("ood ")[2]))
         self.ood("cron", "run", APP, "digest")
-        self.await_log("/api/digest?a=1&b Bearer sesame")
+        self.await_log(f"/api/digest?a=1&b Bearer sesame vercel-cron/1.0 {NEVER}")
+        self.ood("env", APP, "CRON_SECRET=")
+        self.ood("cron", "run", APP, "digest")
+        self.await_log("/api/digest?a=1&b undefined vercel-cron")
         self.await_log("[worker.mailer] waiting")
         self.assertNotIn("until you add it", self.ood("plan", APP))
 
