@@ -1400,6 +1400,7 @@ if TYPE_CHECKING:
         elapsedMs: int
         line: str
         note: NotRequired[str]
+        command: NotRequired[str]
         plan: NotRequired[PlanChanges]
         commit: NotRequired[Commit]
         tasks: NotRequired[list[TaskProgress]]

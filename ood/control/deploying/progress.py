@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.errors import mask_credentials
+from ood.errors import Remedy, mask_credentials
 from ood.model.deployment.plan_masking import mask_plan
 from ood.model.deployment.release import (
     Commit,
@@ -56,7 +56,7 @@ class DeploymentProgress:
         """Report the commit with the next message."""
         self._commit = commit
 
-    def note(self, text: str) -> None:
+    def note(self, text: str | Remedy) -> None:
         """Report something that was detected or done."""
         self._send(note=text)
 
@@ -69,13 +69,22 @@ class DeploymentProgress:
         plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET,
         *,
         line: str = "",
-        note: str = "",
+        note: str | Remedy = "",
     ) -> None:
         elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
-        step, line, note = map(mask_credentials, (self._step, line, note))
+        command = mask_credentials(note.command) if isinstance(note, Remedy) else ""
+        step, line, note = map(mask_credentials, (self._step, line, str(note)))
         commit, self._commit = self._commit or msgspec.UNSET, None
         self._report(
-            Step(step=step, elapsed_ms=elapsed_ms, line=line, note=note, plan=plan, commit=commit)
+            Step(
+                step=step,
+                elapsed_ms=elapsed_ms,
+                line=line,
+                note=note,
+                plan=plan,
+                commit=commit,
+                command=command or msgspec.UNSET,
+            )
         )
 
 

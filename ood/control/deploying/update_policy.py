@@ -22,7 +22,7 @@ from ood.control.deploying.snapshot_groups import (
     take_snapshot,
 )
 from ood.control.records.interruptions import RecordProgress
-from ood.errors import OodError, SnapshotFailedError
+from ood.errors import OodError, Remedy, SnapshotFailedError
 from ood.model.data.snapshots import (
     FAILED,
     UNSTARTED,
@@ -62,7 +62,7 @@ class UpdateSnapshotPolicy:
         deps: Dependencies,
         apps: Mapping[str, App],
         order: DeployOrder,
-        note: Callable[[str], None],
+        note: Callable[[str | Remedy], None],
         record: RecordProgress,
         *,
         rehearse: Rehearse | None,
@@ -215,7 +215,7 @@ class UpdateSnapshotPolicy:
         self._offer(f"{lead}; {advice} {what}", first)
         if first.fuller:
             command = rollback_command(self._parent, first.fuller)
-            self._note(f"to restore the next, more complete snapshot: {command}")
+            self._note(Remedy("to restore the next, more complete snapshot", command))
         for component in self._components:
             same = self._own(component)
             oldest = (
@@ -226,11 +226,13 @@ class UpdateSnapshotPolicy:
             if oldest.name < first.name:
                 command = rollback_command(component, oldest.name)
                 self._note(
-                    f"an earlier update of {component} also failed; to undo that next: {command}"
+                    Remedy(
+                        f"an earlier update of {component} also failed; to undo that next", command
+                    )
                 )
 
     def _offer(self, lead: str, snapshot: Snapshot) -> None:
-        self._note(f"{lead}: {rollback_command(self._parent, snapshot.name)}")
+        self._note(Remedy(lead, rollback_command(self._parent, snapshot.name)))
         if lacking := [
             app for app in (self._parent, *self._components) if app not in snapshot.apps
         ]:

@@ -148,6 +148,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar line: a line of a command's output, or what the step is waiting for; empty when a step
         begins.
     :ivar note: something that was detected or done, for the user; usually empty.
+    :ivar command: the command with which ``note`` ends, if it is a remedy; usually absent.
     :ivar plan: what is new in the app's plan; usually absent.
     :ivar commit: what was just checked out; usually absent.
     :ivar tasks: the long tasks in progress, oldest first; if absent, the last list still holds.
@@ -157,6 +158,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     elapsed_ms: int
     line: str = ""
     note: str = ""
+    command: str | msgspec.UnsetType = msgspec.UNSET
     plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET
     commit: Commit | msgspec.UnsetType = msgspec.UNSET
     tasks: tuple[TaskProgress, ...] | msgspec.UnsetType = msgspec.UNSET

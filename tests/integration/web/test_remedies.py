@@ -85,6 +85,9 @@ class DeploymentTests(CheckedCase):
         failed = self.row(f"{self.head()} Break it").filter(has_text="failed")
         failed.get_by_text("command line").wait_for()
         self.check_view()
+        failed.get_by_role("button", name="Output").click()
+        self.submit("Restore the snapshot")
+        self.page.get_by_role("heading", name="Restore this snapshot?").wait_for()
 
     def test_unanswered_question_is_no_failure(self) -> None:
         source = self.service.directory / "several"

@@ -20,7 +20,7 @@ const path = (app, id) => appPath(app, "builds", id);
 /** Apply a build's progress messages to `job`. */
 export function applyMessages(job, values) {
   for (const value of values) {
-    if (value.note) job.notes.push({ text: value.note });
+    if (value.note) job.notes.push({ text: value.command ? value.note.replace(`: ${value.command}`, "") : value.note, command: value.command });
     else if (value.plan) job.notes.push(...changeLines(value.plan));
     else if (value.state) {
       job.ended = value.state;
@@ -157,6 +157,7 @@ export function jobBody() {
     draw(job) {
       job.steps.forEach((entry_, at) => { entry_.last = !job.ended && at === job.steps.length - 1; });
       stepRows.update(job.steps, (entry_) => `${entry_.at} ${entry_.step}`);
+      show(steps, job.steps.length);
       taskRows.update(job.tasks, (task) => `${job.tasks.indexOf(task)} ${task.task}`);
       show(tasks, job.tasks.length && !job.ended);
       const shownNotes = job.ended === "question" && job.failure ? [...job.notes, { text: job.failure.message }] : job.notes;
@@ -174,8 +175,11 @@ export function jobBody() {
   };
 }
 
-/** An app's current or last build, with a Cancel button. */
-export function jobView(app) {
+/**
+ * An app's current or last build, with a Cancel button. Above the list of deployments, which has the rest, a build that
+ * has ended shows only its notes and failure, and only until the user leaves.
+ */
+export function jobView(app, { isAboveList = false } = {}) {
   const state = badge("launching");
   const time = h("span.summary");
   const body = jobBody();
@@ -192,12 +196,14 @@ export function jobView(app) {
       attach(app);
       const job = jobs.get(app);
       const current = builds.find((entry_) => entry_.app === app);
-      show(node, job);
+      const isBrief = isAboveList && job?.ended;
+      if (isBrief) job.endedIn ??= node;
+      show(node, isBrief ? job.endedIn === node && !job.readOnly : job);
       if (!job) return;
       if (job.readOnly) Object.assign(job, { steps: current ? [{ step: current.step, at: current.elapsedMs }] : job.steps, ended: current?.state === "running" ? "" : current?.state ?? "succeeded" });
       state.set(...outcome(job, apps.get(app)));
       text(time, duration(job.elapsed));
-      body.draw(job);
+      body.draw(isBrief ? { ...job, steps: [], lines: job.failure ? job.lines : [] } : job);
       show(cancel, !job.ended);
     },
   };

@@ -16,7 +16,7 @@ import { releaseText } from './verdict.js';
 
 export const OWN_DIRECTORY = 'cwd';
 const DATA_STAYS =
-  "Databases and files stay as they are now. Migrations aren't undone, so that code must work with the current data.";
+  "Databases and files stay as they are now. Migrations aren't undone, so the code must work with the current data.";
 
 /** @param {Release} [release] */
 const versionView = (release) =>

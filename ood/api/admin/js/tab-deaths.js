@@ -15,7 +15,7 @@ const growth = (value) => Math.abs(value) >= GROWTH_SHOWN_BYTES
   && `${value > 0 ? "growing" : "shrinking"} by ${bytes(Math.abs(value))} a minute`;
 
 function block(title, lines) {
-  return lines.length > 0 && [h("h3", title), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": title }, stripAnsi(lines.join("\n")))];
+  return lines.length > 0 && [h("h3", title), h("pre.log.output", { tabindex: "0", role: "group", "aria-label": title }, stripAnsi(lines.join("\n")))];
 }
 
 const death = (name) => (item) => {

@@ -34,7 +34,7 @@ function rehearsalReport({ migrationMs, responses, gone, columns, rows, unchecke
 
 export async function releasesTab(root, name) {
   const list = await deploymentList(name, button("Rehearse", () => rehearse(name), { class: "btn changes" }));
-  const parts = [cloningView(name, "rehearsal", rehearsalReport), jobView(name), list, holeList(name)];
+  const parts = [cloningView(name, "rehearsal", rehearsalReport), jobView(name, { isAboveList: true }), list, holeList(name)];
   root.append(...parts.map(({ node }) => node));
   return { draw: (app) => parts.forEach((part) => part.draw(app)), close: list.close };
 }
