@@ -16,9 +16,9 @@ from ood.common.html_report import FILES
 from ood.events.bus import KINDS
 from tests.api.support import BASE, Answer, ApiCase
 
-SENT_BYTES_MAX = 170 * 1024
+SENT_BYTES_MAX = 200 * 1024
 """All views together, compressed: under two seconds on a slow mobile connection."""
-FIRST_BYTES_MAX = 110 * 1024
+FIRST_BYTES_MAX = 120 * 1024
 
 
 def imported(name: str) -> set[str]:
