@@ -88,6 +88,7 @@ nav:
           - reference/databases.md
           - reference/migrations.md
           - reference/postgres.md
+          - reference/system-packages.md
           - reference/mariadb.md
           - reference/mongodb.md
           - reference/backups.md

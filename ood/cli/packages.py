@@ -6,7 +6,7 @@ import os
 import shlex
 import shutil
 import subprocess
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -17,26 +17,15 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.ssh import SshTunnel
 from ood.cli.console.output import Output
 from ood.cli.session import Invocation
-from ood.common.apt import PATIENT, QUIET
+from ood.common.apt import QUIET, Run, apt_install
 from ood.common.programs import run_detached, run_program
 from ood.errors import OodError
 
 SYSTEMD = Path("/run/systemd/system")
-REPAIRS = (
-    ("dpkg --configure -a", ("dpkg", "--configure", "-a")),
-    ("--fix-broken", ("apt-get", "install", "-y", "--fix-broken", "--no-remove", *PATIENT)),
-)
-"""apt's advice after an installation that was cut off, and the command that follows it."""
 OUTLASTS_SSH = 'output=$("$@" 2>&1); status=$?; printf "%s\\n" "$output" >&2; exit $status'
 """Script that holds a command's output, so that a broken connection doesn't end the command."""
 CAN_INSTALL = '[ "$(id -u)" = 0 ] && command -v apt-get'
 """Script that succeeds if its user can install packages."""
-
-
-class PackageError(OodError):
-    """A package can't be installed."""
-
-    code = "package"
 
 
 @dataclass(frozen=True)
@@ -55,10 +44,6 @@ class DebianPackage:
 ETCD = DebianPackage("etcd-server", "etcd", "etcd")
 KEEPALIVED = DebianPackage("keepalived", "keepalived")
 """Its service only starts if it is configured."""
-
-
-Run = Callable[[Sequence[str]], "subprocess.CompletedProcess[str]"]
-"""Runs a command to its end, on this machine or another one."""
 
 
 async def install_missing(invocation: Invocation, error: ApiError) -> None:
@@ -123,25 +108,12 @@ async def install_package(output: Output, package: DebianPackage, missing: OodEr
 
 
 def _install(package: DebianPackage, run: Run, prefix: str) -> None:
-    """Install a package with apt, first repairing an interrupted installation if necessary.
+    """Install a package, and disable its unwanted service.
 
     :param prefix: makes a command that the user types run as root on that machine.
     """
-    install = ("apt-get", "install", "-y", "--no-install-recommends", package.name)
-    done = run(install)
-    if done.returncode:  # the machine's lists of packages may be old, or missing
-        run(("apt-get", "update"))
-        done = run((*install, *PATIENT))
-    for advice, repair in REPAIRS:
-        if done.returncode and advice in done.stderr:
-            run(repair)
-            done = run((*install, *PATIENT))
-    if done.returncode or (package.program and shutil.which(package.program) is None):
-        errors = [line for line in done.stderr.splitlines() if line.startswith("E: ")]
-        reason = errors[0].removeprefix("E: ") if errors else f"status {done.returncode}"
-        commands = (*(repair for advice, repair in REPAIRS if advice in done.stderr), install)
-        hint = " && ".join(f"{prefix} {shlex.join(command)}" for command in commands)
-        raise PackageError(f"can't install {package.name}: {reason}", f"run: {hint}")
+    program = package.program
+    apt_install([package.name], run, lambda: not program or bool(shutil.which(program)), prefix)
     if package.service and SYSTEMD.is_dir():
         run(("systemctl", "disable", "--now", package.service))
     elif package.service:

@@ -1,7 +1,56 @@
-"""Options for running apt unattended."""
+"""Runs apt unattended, on this machine or another one. Everything here blocks."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Sequence
+from subprocess import CompletedProcess
+
+from ood.errors import OodError, Remedy
 
 QUIET = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C", "NEEDRESTART_SUSPEND": "1"}
 """Nothing prompts, errors are in English, and ood isn't restarted in the middle of a command."""
 LOCK_SECONDS = 600
 """How long to wait for another installation, such as that of an earlier, killed command."""
 PATIENT = ("-o", f"DPkg::Lock::Timeout={LOCK_SECONDS}")
+UPDATE = ("apt-get", "update")
+REPAIRS = (
+    ("dpkg --configure -a", ("dpkg", "--configure", "-a")),
+    ("--fix-broken", ("apt-get", "install", "-y", "--fix-broken", "--no-remove", *PATIENT)),
+)
+"""apt's advice after an installation that was cut off, and the command that follows it."""
+
+Run = Callable[[Sequence[str]], CompletedProcess[str]]
+"""Runs a command as root to its end, with the variables in :data:`QUIET`."""
+
+
+class PackageError(OodError):
+    """A package can't be installed."""
+
+    code = "package"
+
+
+def apt_install(
+    names: Sequence[str], run: Run, has_worked: Callable[[], bool], prefix: str = "sudo"
+) -> None:
+    """Install packages without removing any, and repair an interrupted installation if necessary.
+
+    :param has_worked: checks the result.
+    :param prefix: makes a command that the user types run as root on that machine.
+    """
+    install = ("apt-get", "install", "-y", "--no-remove", "--no-install-recommends", *names)
+    done = run(install)
+    if done.returncode:  # the machine's lists of packages may be old, or missing
+        run(UPDATE)
+        done = run((*install, *PATIENT))
+    for advice, repair in REPAIRS:
+        if done.returncode and advice in done.stderr:
+            run(repair)
+            done = run((*install, *PATIENT))
+    if done.returncode or not has_worked():
+        errors = [line for line in done.stderr.splitlines() if line.startswith("E: ")]
+        reason = errors[0].removeprefix("E: ") if errors else f"status {done.returncode}"
+        by_hand = [word for word in install if word not in {"-y", "--no-remove"}]  # apt asks
+        commands = (*(repair for advice, repair in REPAIRS if advice in done.stderr), by_hand)
+        hint = " && ".join(f"{prefix} {shlex.join(command)}" for command in commands)
+        raise PackageError(f"can't install {', '.join(names)}: {reason}", Remedy("run", hint))

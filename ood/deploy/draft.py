@@ -21,6 +21,7 @@ from ood.common import userfiles
 from ood.common.background import wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core import releases
+from ood.deploy.planning.advice import explain_unmet_requirement
 from ood.deploy.planning.orms import explain_failed_migration
 from ood.deploy.planning.ref import plan_ref
 from ood.deploy.planning.situation import Situation
@@ -44,6 +45,7 @@ from ood.deploy.stages.build import BuildStage, sources_request
 from ood.deploy.stages.databases import DatabaseStage
 from ood.deploy.stages.migration import MigrationStage
 from ood.deploy.stages.node import NodeStage
+from ood.deploy.stages.requirements import RequirementStage
 from ood.deploy.stages.variables import VariableStage
 from ood.detect.building.facts import STAYS
 from ood.detect.directory import DiskFiles
@@ -219,6 +221,8 @@ class Draft:
         self._variables = VariableStage(deps, situation, steps)
         self._databases = DatabaseStage(deps, situation, steps)
         self._migration = MigrationStage(deps, situation, steps)
+        self._requirements = RequirementStage(deps, situation, steps)
+        await self._requirements.decide()
         await self._node.decide(facts.build.directory)
         await self._databases.decide()
         await self._migration.decide(self._databases.provided)
@@ -241,6 +245,7 @@ class Draft:
         plans = [
             plan_ref(self._situation, self._resolved),
             self._node.plan,
+            self._requirements.plan,
             self._build.plan,
             self._databases.plan,
             self._migration.plan,
@@ -252,10 +257,12 @@ class Draft:
         return merge_plans(*plans)
 
     async def provision(self) -> None:
+        await self._requirements.install_packages()
         await self._build.edit()
         await self._provision_packages()
         await self._variables.provision()
         await self._databases.provision()
+        await self._requirements.create_extensions()
         await self._migration.provision()
         self.build_migrates = self._migration.in_build
 
@@ -290,7 +297,7 @@ class Draft:
         return {**self._variables.env, **self._databases.provided.env}
 
     async def build(self) -> Release:
-        with explain_failed_migration(self._situation):
+        with explain_unmet_requirement(self._situation), explain_failed_migration(self._situation):
             await self._build.run(self._runtime, self._added, self._migration)
         return self._record()
 
@@ -299,7 +306,7 @@ class Draft:
         self.migrates = self._migration.is_due
 
     async def migrate(self) -> None:
-        with explain_failed_migration(self._situation):
+        with explain_unmet_requirement(self._situation), explain_failed_migration(self._situation):
             await self._migration.run()
 
     async def finish(self) -> Release:

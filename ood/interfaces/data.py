@@ -203,6 +203,21 @@ class IDescribingEngine(Interface):
         """Return the types by table and column; tables are named as in ``counts``."""
 
 
+class IExtensibleEngine(Interface):
+    """A database engine with extensions that only an administrator can create."""
+
+    def admin_extensions(login: Login) -> Awaitable[Mapping[str, str]]:
+        """Return the schemas of the administrator's extensions by name, required ones first."""
+
+    def create_extensions(
+        login: Login, names: Sequence[str], schemas: Mapping[str, str]
+    ) -> Awaitable[None]:
+        """Install and create the missing extensions; ``schemas`` overrides where they go."""
+
+    def allow_extensions(login: Login, directory: Path, names: Sequence[str]) -> Awaitable[None]:
+        """Provide those of the extensions that a dump needs, and that its load wouldn't create."""
+
+
 class ICloneEngine(IDatabaseEngine):
     """A database engine whose server has only the databases of clones."""
 

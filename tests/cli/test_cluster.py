@@ -222,7 +222,7 @@ class PackageTests(PackageCase):
         self.assertEqual(
             self.called.read_text().splitlines(),
             [
-                "apt-get install -y --no-install-recommends etcd-server",
+                "apt-get install -y --no-remove --no-install-recommends etcd-server",
                 "systemctl disable --now etcd",
             ],
         )

@@ -116,7 +116,9 @@ class DatabaseTests(AdminCase):
         self.assertEqual(added.status, 0, added.err)
         self.assertIn("DATABASE_URL", added.out)
         (*_, last) = self.called.read_text().splitlines()
-        self.assertEqual(last, "apt-get install -y --no-install-recommends redis-server")
+        self.assertEqual(
+            last, "apt-get install -y --no-remove --no-install-recommends redis-server"
+        )
 
     def test_url_can_be_read_from_stdin(self) -> None:
         """The URL can be read from stdin, which hides it from other users."""

@@ -223,6 +223,6 @@ class PackageTests(PackageCase):
         self.controller.deploy = deploy
         result = self.ood("deploy", "shop.example")
         self.assertEqual((result.status, result.err.count("compiling")), (1, 2))
-        install = "apt-get install -y --no-install-recommends build-essential"
+        install = "apt-get install -y --no-remove --no-install-recommends build-essential"
         self.assertEqual(self.called.read_text().splitlines(), [install])
         self.assertIn("apt install build-essential", result.err)

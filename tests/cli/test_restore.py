@@ -18,7 +18,7 @@ from ood.model.deployment.release import OnStep
 from tests.cli.support import TOKEN, PackageCase
 
 TIME = "2026-03-04T02:00:00.000Z"
-INSTALL = "apt-get install -y --no-install-recommends mariadb-server"
+INSTALL = "apt-get install -y --no-remove --no-install-recommends mariadb-server"
 
 
 class RestoreTests(PackageCase):

@@ -50,7 +50,8 @@ GROUPS = {
     ),
     "databases": Group(
         """databases.test_postgres databases.test_postgres_dumps snapshots.test_postgres_apps
-        databases.test_postgres_staged_load databases.test_mariadb
+        databases.test_postgres_staged_load databases.test_postgres_extensions
+        databases.test_mariadb
         databases.test_mariadb_dumps.LoadTests databases.test_mongodb.ServerTests
         integration.databases databases.test_dump_output.*ServerTests
         databases.test_clone_servers databases.test_sessions.*ServerTests"""

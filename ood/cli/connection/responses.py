@@ -346,6 +346,8 @@ if TYPE_CHECKING:
         updateCheck: NotRequired[int]
         updateSchedule: NotRequired[str | None]
         deployPaths: NotRequired[list[str]]
+        systemPackages: NotRequired[list[str]]
+        postgresExtensions: NotRequired[list[str]]
         releaseWatch: NotRequired[int]
         autoRollback: NotRequired[bool]
         maintenance: AppMaintenance | None

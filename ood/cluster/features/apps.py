@@ -421,9 +421,8 @@ class ClusterApps(BackgroundService):
         app = self._store.document.apps.get(name)
         if app is None or not self.runs_here(app):
             return ()
-        return tuple(
-            filter(None, (self._local.problems.get(name), self._local.obstacle(name, app)))
-        )
+        problem = self._local.problems.get(name) or self._local.packages.errors.get(name)
+        return tuple(filter(None, (problem, self._local.obstacle(name, app))))
 
     def missed(self, name: str) -> Sequence[str | Remark]:
         """Return a remark about the last command, or else name the machines that it missed."""

@@ -17,6 +17,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.packages import PackageFollower, WantedPackages
 from ood.cluster.features.provisioner import AppProvisioner
 from ood.cluster.features.releases import SharedReleases
 from ood.cluster.membership.standing import MemberState
@@ -88,6 +89,7 @@ class LocalApps(BackgroundService):
             removed=deps.controller.nodes.prune,
         )
         self.problems: dict[str, str] = {}
+        self.packages = PackageFollower(deps.clock, self._background)
         self._provisioner = AppProvisioner(deps, self.releases)
         self._trials: dict[str, _Trial] = {}
         self._changes = Condition(deps.clock)
@@ -182,6 +184,9 @@ class LocalApps(BackgroundService):
         self._generation += 1
         self._changes.notify()
         for name, app in self._store.document.apps.items():
+            if app.system_packages or name in self.packages.errors:
+                wanted = app.system_packages if self.runs_here(app) else ()
+                self.packages.follow(name, WantedPackages(wanted))
             if name in self._busy or app.release is None:
                 continue
             if self.lacks_release(name):
@@ -261,6 +266,7 @@ class LocalApps(BackgroundService):
             self.problems[name] = f"its release {app.release} is being copied to this server"
         try:
             await self._provisioner.provision(name, app)
+            self.packages.errors.pop(name, None)
         finally:
             self.problems.pop(name, None)
 

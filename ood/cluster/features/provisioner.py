@@ -13,6 +13,7 @@ from ood.model.data.persistent_files import WrittenPaths
 from ood.model.document import App
 from ood.model.values.node_versions import SYSTEM
 from ood.system.accounts import find_account
+from ood.system.packages import install_packages
 from ood.system.users.app_users import home_of
 from ood.system.users.usernames import PREFIX as OWN_USERS
 
@@ -33,10 +34,11 @@ class AppProvisioner:
         return app if node is None else structs.replace(app, node_choice=node)
 
     async def provision(self, name: str, app: App) -> None:
-        """Provision an app's release, user and Node.
+        """Provision an app's release, user, system packages and Node.
 
         :raises OodError: something isn't available.
         """
+        await install_packages(app.system_packages)  # first: a release starts once it is here
         if app.release is not None and not self._releases.has(name, app.release):
             await self._make_user(name, app)
             await self._releases.fetch(name, app, app.release)

@@ -14,6 +14,7 @@ from ood.api.requests import json_body
 from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.packages import PackageFollower, WantedPackages
 from ood.cluster.store.standbys import STANDBYS, StandbyRecords
 from ood.cluster.versions import choose_coordinator
 from ood.common.background import BackgroundService, deferred
@@ -76,6 +77,7 @@ class Standbys(BackgroundService):
         self._cluster, self._deps, self._records = cluster, deps, records
         self._members = cluster.members
         self._dispatcher = deps.api.dispatcher
+        self._packages = PackageFollower(deps.clock, self._background)
         self._loaded: StandbyCommands | None = None
         if any((deps.home.path / STANDBYS_DIRECTORY).glob("*")):
             records.holds = self._commands.copies.holds  # before any app starts
@@ -94,6 +96,7 @@ class Standbys(BackgroundService):
         self.on_stop(
             self._cluster.shared.watch(STANDBYS, self._changed),
             self._deps.store.subscribe(self._expect),
+            self._deps.store.subscribe(self._follow_packages),
         )
         self._converge()
 
@@ -116,8 +119,16 @@ class Standbys(BackgroundService):
     def _converge(self) -> None:
         standbys = self._records.by_app.values()
         self._expect(self._deps.store.document)
+        self._follow_packages(self._deps.store.document)
         if self._loaded or any(self._members.me in standby.addresses for standby in standbys):
             self._commands.copies.converge()
+
+    def _follow_packages(self, document: Document) -> None:
+        for name, standby in self._records.by_app.items():
+            if self._members.me in standby.addresses and (app := document.apps.get(name)):
+                version = int(standby.profile.version or 0)
+                wanted = WantedPackages(app.system_packages, app.postgres_extensions, version)
+                self._packages.follow(name, wanted)
 
     def _expect(self, document: Document) -> None:
         """Have requests wait while an app is on its way from one member to the other."""
@@ -174,6 +185,9 @@ class Standbys(BackgroundService):
     def _troubles(self, standby: Standby) -> Iterator[Trouble]:
         """Yield a standby's trouble on one member: its leader, if that responds."""
         status, members, app = self._records.describe(standby), self._members, standby.app
+        if error := self._packages.errors.get(app):
+            cause = f"{app} may not work on {members.me} after a failover: {error}."
+            yield Trouble(kind="standby", subject=app, topic=members.me, cause=cause, apps=(app,))
         is_led = status.leader in members.answering
         reporter = status.leader if is_led else choose_coordinator(members)
         if app in self._records.by_app and (reporter != members.me or standby.pinned):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from shlex import quote
 from typing import Any
@@ -27,8 +27,10 @@ from ood.control.settings.users import NEW, choose_user
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.weak_rules import check_new_access_rules, rule_change_warnings
+from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change, check_listeners
+from ood.model.data.engines import POSTGRES
 from ood.model.deployment.clones import check_isolated, new_password
 from ood.model.deployment.previews import preview_original
 from ood.model.document import App, Document, free_port, to_plain
@@ -46,6 +48,8 @@ from ood.model.schema.key import values_with_defaults
 from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
 from ood.model.schema.settings import effective_settings
 from ood.net import interfaces
+from ood.system.packages import install_packages
+from ood.system.requirements import create_extensions
 
 
 class ConfigCommands:
@@ -101,7 +105,9 @@ class ConfigCommands:
                 app = self._machines.pinned(app)  # other machines don't have its files
             return self.checked(document.with_app(name, app))
 
-        node = await self._machines.choose_node(name, change(self._store.document).apps[name])
+        app = change(self._store.document).apps[name]
+        await self._provide(name, app, values)
+        node = await self._machines.choose_node(name, app)
         await self._store.update(
             lambda document: with_app_values(change(document), name, node_choice=node)
         )
@@ -160,6 +166,9 @@ class ConfigCommands:
                 return self.checked(msgspec.structs.replace(document, settings=settings))
             return self.checked(self._with_changes(document, name, changes))
 
+        warnings = []
+        if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
+            warnings = await self._provide(name, change(self._store.document).apps[name], changes)
         before = self._store.document
         if name is None or not NODE_KEYS & set(changes):
             after = await self._store.update(change)
@@ -172,8 +181,24 @@ class ConfigCommands:
             with suppress(OodError):  # the settings are saved; the app's status shows the rest
                 await self._machines.settled(name, again=True)
         shown = self.show(name)
-        warnings = [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]
+        warnings += [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]
         return _with_warnings({**shown, "changed": after != before}, warnings)
+
+    async def _provide(self, name: str, app: App, keys: Collection[str]) -> list[str]:
+        """Install the packages and extensions that are about to be saved; return warnings."""
+        databases = self._deps.databases
+        if PACKAGES_KEY in keys:
+            await install_packages(app.system_packages)
+        if EXTENSIONS_KEY not in keys or not app.postgres_extensions:
+            return []
+        if any(login.engine == POSTGRES for login in databases.of(name)):
+            await create_extensions(databases, name, app.postgres_extensions)
+            return []
+        if POSTGRES in databases.engines(name):
+            reason = f"the database of {name} is on another server"
+            return [f"{reason}; to create its extensions: ood deploy {quote(name)}"]
+        command = f"ood database add {quote(name)} postgres"
+        return [f"{name} gets its extensions once it has a PostgreSQL database: {command}"]
 
     def _with_changes(self, document: Document, name: str, changes: Mapping[str, Any]) -> Document:
         before = document.app(name)

@@ -36,10 +36,10 @@ from ood.model.schema import check_app, check_settable
 
 SHARED_WITH_API = (
     *("env", "user", "node", "confine", "allowRead", "allowWrite", "installEnv"),
-    *("sourceAnalysis", "skipDetected", "snapshotRequired", "autoRollback"),
+    *("sourceAnalysis", "skipDetected", "snapshotRequired", "autoRollback", "systemPackages"),
 )
 """Settings of a new app that also apply to its API."""
-ONLY_FOR_API = ("releaseCommand",)
+ONLY_FOR_API = ("releaseCommand", "postgresExtensions")
 """Settings that apply only to the API, because it has the database."""
 
 _CLEANUP_FAILED = "can't remove the data or the user created for {}"

@@ -18,6 +18,7 @@ from ood.notify.core.secrets import mask_excerpt
 from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
 from ood.procmon.core.missing_schema import schema_still_lacks
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
+from ood.system.requirements import provide_command, unmet_requirement
 
 LOGGED = "it is running, but its log shows that"
 """Beginning of the warning of an error that an app has survived."""
@@ -30,7 +31,7 @@ REFUSALS = frozenset(
 
 
 async def logged_error_warnings(deps: Dependencies, name: str) -> list[str]:
-    """Return a warning if an app's current workers have logged a database error.
+    """Warn if an app's current workers have logged a database error, or lack a program.
 
     An error about a missing table or column is ignored if that exists by now.
     """
@@ -39,6 +40,9 @@ async def logged_error_warnings(deps: Dependencies, name: str) -> list[str]:
         return []
     log = await first_start.workers_log(name, deps.apps.find(name))
     cause = first_start.logged_cause(name, placed, log)
+    if cause is None and (found := unmet_requirement(placed, log)):
+        command = f"{provide_command(name, placed, found)} && ood restart {quote(name)}"
+        return [f"{LOGGED} {found.cause}; {found.purpose}: {command}"]
     if cause is None:
         return []
     is_mended = await _is_missing(deps, name, cause, log) is False

@@ -49,6 +49,7 @@ from ood.model.data.snapshots import ReplacementResult, split_remarks
 from ood.model.document import FOUND, App, to_plain
 from ood.model.logins import ClientProgram, ConnectionUsage, Database, DumpFile, Login
 from ood.model.values.placeholders import DATABASE
+from ood.system.requirements import create_extensions
 from ood.system.users.app_users import home_of
 
 DELETED = "No snapshot was taken, because the app is deleted."
@@ -159,6 +160,7 @@ class DatabaseAdmin:
         )
         if new := {f"env.{name}": wanted[name] for name in names if name not in settings.env}:
             await self._configure(app, new)
+        await create_extensions(self._databases, app, settings.postgres_extensions)
         notes = (*self._databases.remarks(app, login), *warnings)
         added = msgspec.structs.replace(self._describe(app, login), notes=notes)
         return (

@@ -34,9 +34,10 @@ from ood.databases.logins import new_login, unused_database_name
 from ood.databases.postgres.background_dump import BackgroundDump
 from ood.databases.postgres.core import sql
 from ood.databases.postgres.core.digest import differing_objects
-from ood.databases.postgres.core.properties import SCHEMAS, DumpMetadata
+from ood.databases.postgres.core.properties import ADDITIONS, SCHEMAS, AdminObjects, DumpMetadata
 from ood.databases.postgres.core.sessions import sample_sessions
 from ood.databases.postgres.dumps import DUMP, PostgresDump, write_metadata
+from ood.databases.postgres.extensions import create_as_superuser, install_extensions
 from ood.databases.postgres.server import (
     ADMINISTRATOR,
     PACKAGES,
@@ -56,6 +57,7 @@ from ood.interfaces.data import (
     IConnectionCountingEngine,
     ICountingEngine,
     IDescribingEngine,
+    IExtensibleEngine,
     IFingerprintingEngine,
     ILimitingEngine,
     IMeasuringEngine,
@@ -90,6 +92,7 @@ DIFFERENCES_MAX = 5
     IDumpStreamingEngine,
     IDescribingEngine,
     IEmptyingEngine,
+    IExtensibleEngine,
     IDumpCommandEngine,
     IFingerprintingEngine,
     ILimitingEngine,
@@ -197,6 +200,32 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
         async with self._roles_lock:
             await superuser.run(f"ALTER ROLE {sql.identifier(login.user)} PASSWORD '{verifier}';\n")
+
+    async def admin_extensions(self, login: Login) -> Mapping[str, str]:
+        if login.external:
+            return {}
+        superuser = await self._superuser(login.port)
+        added = await superuser.read(AdminObjects, ADDITIONS, login.database) or AdminObjects()
+        return {extension.name: extension.schema for extension in added.extensions}
+
+    async def create_extensions(
+        self, login: Login, names: Sequence[str], schemas: Mapping[str, str]
+    ) -> None:
+        if not login.external:
+            await create_as_superuser(await self._superuser(login.port), login, names, schemas)
+            return
+        for name in map(sql.identifier, names):  # hosting providers let a database's owner do this
+            await self._query(login, f"CREATE EXTENSION IF NOT EXISTS {name} CASCADE;")
+
+    async def allow_extensions(self, login: Login, directory: Path, names: Sequence[str]) -> None:
+        if login.external:
+            return
+        superuser = await self._superuser(login.port)
+        dump = PostgresDump(self._clients, login, directory)
+        if dump.metadata and dump.metadata.properties:  # it records the administrator's extensions
+            await install_extensions(names, await superuser.version())
+        elif needed := sorted({*names} & {*(await dump.summary()).extensions}):
+            await create_as_superuser(superuser, login, needed, {})
 
     def shell(self, login: Login) -> ClientProgram:
         return _as_app(login, program_path("psql"), "--set=ON_ERROR_STOP=1")

@@ -19,6 +19,7 @@ REMARKS_MAX = 20
 """Number of remarks to show; more would hide the result of the command."""
 MAINTAIN_VERSION = 17
 """The first version of PostgreSQL with the MAINTAIN privilege."""
+BY_SETTING = "add it to the app's setting postgresExtensions"
 
 DENIED = "42501"
 NO_OBJECT = "42704"
@@ -328,11 +329,14 @@ class DumpLoader:
         extension = statement.head.startswith("CREATE EXTENSION ")
         if extension and (name := name_after(statement, "EXTENSION")):
             if error.state in NOT_INSTALLED:
-                return missing_extension_error(name.name, self._server.version)
+                return DumpError(
+                    f"the dump needs the extension {name.name}, which isn't installed",
+                    "install it on the database's server" if load.in_place else BY_SETTING,
+                )
             if error.state == DENIED:
                 create = quote(f"CREATE EXTENSION {name.text} CASCADE")
                 command = f"{load.administrator} {quote(load.name)} -c {create}"
-                new = "" if load.in_place else "; for a new or temporary database, use template1"
+                new = "" if load.in_place else f"; or {BY_SETTING}"
                 return DumpError(
                     f"the dump needs the extension {name.name}, which only an administrator may "
                     "create",
@@ -353,13 +357,6 @@ def _shortened(remarks: Iterable[str]) -> list[str]:
     if len(listed) > REMARKS_MAX:
         listed[REMARKS_MAX:] = [f"and {len(listed) - REMARKS_MAX} more similar remarks"]
     return listed
-
-
-def missing_extension_error(extension: str, version: int) -> DumpError:
-    return DumpError(
-        f"the dump needs the extension {extension}, which isn't installed",
-        f"find its package: apt search {quote(f'postgresql-{version}-.*{extension}')}",
-    )
 
 
 def _hint(error: ServerError) -> str:

@@ -209,6 +209,16 @@ class SuperuserSession:
         client = self.client(program_path("psql"), database, *QUERY)
         return await self._clients.query(client, text, self.user)
 
+    async def run_with_extensions(self, text: str, database: str) -> None:
+        """Run SQL that creates extensions in schemas that have none of an app's objects.
+
+        Some of PostGIS's scripts switch to the session's initial search path, and store it.
+        """
+        client = self.client(program_path("psql"), database, *QUERY)
+        options = sql.format_pgoptions({**sql.ADMINISTRATION, "search_path": '"$user",public'})
+        client = msgspec.structs.replace(client, env={**client.env, "PGOPTIONS": options})
+        await self._clients.query(client, f"SET search_path = pg_catalog;\n{text}", self.user)
+
     async def read(self, kind: type[T], query: str, database: str = ADMINISTRATION) -> T | None:
         """Return the JSON value of a query; None if it finds nothing."""
         found = bytes.fromhex("".join(await self.run(sql.as_hex(query), database)))

@@ -29,7 +29,7 @@ from ood.databases.postgres.core.properties import (
 )
 from ood.databases.postgres.core.sql import identifier, literal
 from ood.databases.postgres.dumps import PostgresDump
-from ood.databases.postgres.loader import missing_extension_error
+from ood.databases.postgres.extensions import install_extensions
 from ood.databases.postgres.server import SuperuserSession
 from ood.databases.service import SCRATCH
 from ood.model.data.snapshots import AdaptationRemark
@@ -114,12 +114,15 @@ class StagedLoad:
         ]
 
         remarks = await self._create(_wanted_locale(saved, live, summary), live)
-        await self._in_loading(  # the app can't enter before the extensions' scripts have run
+        preparation = (  # the app can't enter before the extensions' scripts have run
+            "BEGIN;",
             sql.transfer_ownership(replace(login, database=self._loading)),
             *properties.create_admin_objects(additions, login.user),
             properties.set_extension_table_access(login.user, writable=True),
             *granting,
+            "COMMIT;",
         )
+        await self._superuser.run_with_extensions("\n".join(preparation), self._loading)
         if wanted is not None:
             remarks += await self._configure(wanted, roles)
         remarks += await self._postpone(saved)
@@ -222,7 +225,7 @@ class StagedLoad:
     async def _wanted_additions(self, dump: PostgresDump, summary: DumpSummary) -> AdminObjects:
         """Return what the administrator has added, now or when ood made the dump.
 
-        :raises OodError: an extension isn't installed.
+        :raises OodError: an extension can't be installed.
         """
         found = [dump.metadata.additions] if dump.metadata else []
         with suppress(DatabaseError):  # it is damaged or gone
@@ -233,10 +236,8 @@ class StagedLoad:
             found.append(AdminObjects(extensions=tuple(needed)))
         additions = properties.merge_admin_objects(found)
         if additions.extensions:
-            available = await self._superuser.run("SELECT name FROM pg_available_extensions;")
-            for extension in additions.extensions:
-                if extension.name not in available:
-                    raise missing_extension_error(extension.name, await self._superuser.version())
+            names = (extension.name for extension in additions.extensions)
+            await install_extensions(names, await self._superuser.version())
         return additions
 
     def _origin(self, dump: PostgresDump, summary: DumpSummary) -> str:

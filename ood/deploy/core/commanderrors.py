@@ -11,6 +11,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from ood.errors import Hint, ReleaseError, Remedy, mask_credentials
+from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
 from ood.text.truncation import truncate
@@ -109,6 +110,12 @@ _REASONS = (
         Remedy("install one, then repeat the command", "apt install build-essential python3"),
         FailureKind.NO_COMPILER,
     ),
+    _Rule(NO_EXTENSION, "it needs a PostgreSQL extension that only an administrator can add"),
+    _Rule(
+        r'extension \\?"[\w-]+\\?" already exists',
+        "it creates a PostgreSQL extension that the database already has",
+        "in the source code, write CREATE EXTENSION IF NOT EXISTS, then repeat the command",
+    ),
     _Rule(
         r"Required configuration option 'client' is missing",
         "knex finds no settings for production in its knexfile",
@@ -204,6 +211,7 @@ _REASONS = (
         detail="its name is in the lines above",
     ),
     # If the app's user can't enter a directory in PATH, the error is "permission denied".
+    _Rule(NO_PROGRAM, "it runs a program that can't be found"),
     _Rule(
         r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
         r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
@@ -295,7 +303,7 @@ class CommandErrors:
         if self._stack > STACK_LINES_KEPT:
             return
         self._last.append(line)
-        if _ERROR.match(line):
+        if _ERROR.match(line) or re.search(NO_EXTENSION, line):
             reason = _reason((line,))
             if reason is not None:
                 self._explanatory.setdefault(reason, line)

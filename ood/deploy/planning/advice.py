@@ -8,7 +8,9 @@ from shlex import join
 
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError, Remedy
+from ood.model.apps.requirements import PACKAGES_KEY
 from ood.model.plan import PlanEntry
+from ood.system.requirements import configured_names, unmet_requirement
 
 
 def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Remedy:
@@ -19,6 +21,20 @@ def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Reme
     if situation.is_first:
         return Remedy(f"{purpose}: repeat the command with {join(('-s', key, value))}")
     return Remedy(purpose, join(("ood", "config", "-a", situation.name, "-s", key, value)))
+
+
+@contextmanager
+def explain_unmet_requirement(situation: Situation) -> Iterator[None]:
+    """If the block fails for lack of a program or extension, say how to provide that."""
+    try:
+        yield
+    except ReleaseError as error:
+        if found := unmet_requirement(situation.app, error.log):
+            value = found.value(configured_names(situation.app, found.key))
+            remedy = how_to_set(situation, found.purpose, found.key, value)
+            # A build may have survived the lack of a program, and failed for another reason.
+            error.set_remedies(remedy, *(error.remedies if found.key == PACKAGES_KEY else ()))
+        raise
 
 
 @contextmanager

@@ -46,6 +46,7 @@ from ood.model.data.tables import abbreviate_names, has_own_tables, is_migration
 from ood.model.deployment.release import MIGRATING, SchemaSetup
 from ood.model.plan import Plan
 from ood.system.command import OWN_PROGRAMS
+from ood.system.requirements import provide_command, unmet_requirement
 from ood.text.encoding import without_colours
 
 VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
@@ -213,6 +214,10 @@ class MigrationStage:
             if not decision.is_trial:
                 raise
             self._report_failure(_summary(error))
+            name, app = self._situation.name, self._situation.app
+            if found := unmet_requirement(app, error.log):
+                command = provide_command(name, app, found)
+                self.notes.append(f"{found.purpose}: {command} && ood deploy {quote(name)}")
             self.notes.append(migrationplan.inferred_step_note(self._situation, decision.steps[0]))
         else:
             if decision.steps and decision.is_empty:

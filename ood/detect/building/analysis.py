@@ -12,6 +12,7 @@ from ood.detect import detection
 from ood.detect.building import appjson, backends, frontends, managers, serving, vercel, workspaces
 from ood.detect.building.adapters import ADD
 from ood.detect.building.commands import start_of_command
+from ood.detect.building.dockerfile import parse_dockerfile
 from ood.detect.building.edits import SourceEditor
 from ood.detect.building.facts import (
     API,
@@ -78,6 +79,7 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
         health_path=appjson.health_path(project),
         plugin_directories=plugin_directories(project),
         generated=dict(_generated(project)),
+        system_packages=_system_packages(root) | _system_packages(project),
         processes=(*_processes(project), *vercel.cron_jobs(project)),
         invalid_files={
             project.path(name): error
@@ -207,6 +209,13 @@ def _generated(project: Project) -> Iterator[tuple[str, str]]:
     ):
         if (value := table.get("path")) and (path := frontends.path_in(value)):
             yield posixpath.normpath(path), value.place
+
+
+def _system_packages(project: Project) -> dict[str, str]:
+    lines = (line.partition("#")[0] for line in project.text("Aptfile").splitlines())
+    listed = [word for line in lines if ":" not in line for word in line.split()]  # no URLs
+    words = {"Dockerfile": parse_dockerfile(project.text("Dockerfile")).packages, "Aptfile": listed}
+    return {word.partition("=")[0]: project.path(file) for file in words for word in words[file]}
 
 
 def _processes(project: Project) -> Iterator[DeclaredProcess]:

@@ -22,6 +22,7 @@ _OTHER_CONTAINER = re.compile(r"\w+://(?:[^/@]*@)?(?!localhost\b)[\w-]+(?::\d+)?
 _BUILDS = re.compile(r"(?:npm|pnpm|yarn)((?:\s+[\w@/.:=-]+)*\s+build[\w:.-]*(?:\s+[\w@/.:=-]+)*)")
 """A command that builds a package, and its arguments."""
 _SCRIPT = re.compile(r"(?:npm run|(?:pnpm|yarn)(?: run)?) (\w[\w:.-]*)")
+_APT = re.compile(r"\bapt(?:-get)?\s[^;&|]{0,200}?(?<!\S)(install|purge|remove)\s([^;&|>$`]*)")
 _NO_BUILD = re.compile(r"\s(?:install|i|ci|add|dlx|exec)\s")
 
 
@@ -38,6 +39,7 @@ class DockerStage:
         stage's working directory.
     :ivar builds: the package manager's arguments for each build command, in any stage.
     :ivar scripts: the scripts of package.json that any stage runs without changing its directory.
+    :ivar packages: the arguments of ``apt-get install``, except those that it removes again.
     """
 
     entrypoint: str = ""
@@ -49,6 +51,7 @@ class DockerStage:
     copies: tuple[tuple[str, str], ...] = ()
     builds: tuple[tuple[str, ...], ...] = ()
     scripts: tuple[str, ...] = ()
+    packages: tuple[str, ...] = ()
 
     def start(self) -> str:
         """The command for a shell."""
@@ -81,6 +84,7 @@ def parse_dockerfile(text: str) -> DockerStage:
             copies = (*current.copies, *_copied(value, current.directory, stages))
             current = replace(current, copies=copies)
         elif instruction == "RUN":
+            current = _with_packages(current, value)
             parts = [part.strip() for part in value.split("&&")]
             here = takewhile(lambda part: not part.startswith("cd "), parts)
             scripts += [
@@ -91,6 +95,13 @@ def parse_dockerfile(text: str) -> DockerStage:
                 tuple(one[1].split()) for one in found if one and not _NO_BUILD.search(one[0])
             ]
     return replace(current, builds=tuple(builds), scripts=tuple(dict.fromkeys(scripts)))
+
+
+def _with_packages(stage: DockerStage, command: str) -> DockerStage:
+    for verb, words in _APT.findall(command):
+        kept = [name for name in stage.packages if name not in words.split()]
+        stage = replace(stage, packages=(*kept, *(words.split() if verb == "install" else ())))
+    return stage
 
 
 def _copied(value: str, here: str, stages: Mapping[str, DockerStage]) -> Iterator[tuple[str, str]]:

@@ -188,6 +188,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar unshown_frontend: a likely front end's directory, to suggest if the app has no home page.
     :ivar plugin_directories: directories into which the running app installs programs.
     :ivar generated: maps source files that the app writes at startup to where that is configured.
+    :ivar system_packages: maps the words in its lists of Debian packages to their file.
     :ivar invalid_files: the syntax errors of files that may declare cron jobs, by file.
     :ivar postdeploy: the command of that name in app.json, which ood doesn't run.
     """
@@ -210,5 +211,6 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     plugin_directories: tuple[str, ...] = ()
     generated: Mapping[str, str] = {}
     processes: tuple[DeclaredProcess, ...] = ()
+    system_packages: Mapping[str, str] = {}
     invalid_files: Mapping[str, str] = {}
     postdeploy: str = ""

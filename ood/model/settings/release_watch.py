@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ood.model.settings.key import Group, Key, Needs
-from ood.model.settings.updates import UpdateSettings
+from ood.model.settings.requirements import RequirementSettings
 from ood.model.values import kinds
 
 WATCH_MS_MAX = 15 * 60_000
@@ -29,7 +29,7 @@ _WATCH_DURATION = replace(
 )
 
 
-class ReleaseWatchSettings(UpdateSettings, frozen=True, kw_only=True):
+class ReleaseWatchSettings(RequirementSettings, frozen=True, kw_only=True):
     """An app's settings for judging new releases, and rolling them back."""
 
     release_watch: Annotated[

@@ -13,6 +13,7 @@ from pathlib import PurePath
 
 from ood.errors import Remedy
 from ood.model.apps.program import PACKAGE_NAME
+from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY, Requirement
 from ood.model.data.engines import TITLES
 
 
@@ -47,6 +48,8 @@ class AppFacts:
     :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
         after a database's error.
     :ivar extra_packages: the app's setting ``extraPackages``.
+    :ivar system_packages: the app's setting ``systemPackages``.
+    :ivar postgres_extensions: the app's setting ``postgresExtensions``.
     :ivar database_user: the user in its variables for an SQL database; may be empty.
     :ivar database_name: the database in those variables; may be empty.
     :ivar database_ports: the ports of the databases that ood provides for it.
@@ -80,6 +83,8 @@ class AppFacts:
     serves: bool = False
     fixed_login: tuple[str, str] | None = None
     extra_packages: tuple[str, ...] = ()
+    system_packages: tuple[str, ...] = ()
+    postgres_extensions: tuple[str, ...] = ()
     database_user: str = ""
     database_name: str = ""
     database_ports: frozenset[str] = frozenset()
@@ -214,6 +219,21 @@ def advise_on_missing_module(facts: AppFacts, name: str) -> str | Remedy:
         command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
         return Remedy(f"{bug}; if it is on npm, install it in every release", command)
     return f"{bug}; {advise_package_change(facts, 'add it', 'install', package)}"
+
+
+def advise_on_missing_program(facts: AppFacts, name: str) -> Remedy:
+    """Suggest installing the Debian package of a program."""
+    return _provide(Requirement(PACKAGES_KEY, name), facts.system_packages)
+
+
+def advise_on_missing_extension(facts: AppFacts, name: str) -> Remedy:
+    """Suggest having ood create a PostgreSQL extension."""
+    return _provide(Requirement(EXTENSIONS_KEY, name), facts.postgres_extensions)
+
+
+def _provide(requirement: Requirement, present: tuple[str, ...]) -> Remedy:
+    quoted = requirement.option(present)
+    return Remedy(requirement.purpose, f"ood config -a {{app}} {quoted}{RESTART}")
 
 
 def _short_name(facts: AppFacts) -> str | Remedy:

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 
 from ood.errors import Remedy
+from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
 from ood.procmon.core.advice import (
     RESTART,
     Advise,
@@ -14,8 +15,10 @@ from ood.procmon.core.advice import (
     advise_legacy_openssl,
     advise_newer_node,
     advise_on_missing_config,
+    advise_on_missing_extension,
     advise_on_missing_file,
     advise_on_missing_module,
+    advise_on_missing_program,
     advise_on_mongodb_login,
     advise_on_mysql_database,
     advise_on_mysql_login,
@@ -164,6 +167,13 @@ ERRORS: tuple[KnownError, ...] = (
         r"Unknown database '([^'\n]+)'",
         "the database doesn't exist",
         advise_on_mysql_database,
+        anywhere=True,
+    ),
+    _error(
+        "no-extension",
+        NO_EXTENSION,
+        "it needs a PostgreSQL extension",
+        advise_on_missing_extension,
         anywhere=True,
     ),
     _error(
@@ -326,6 +336,9 @@ ERRORS: tuple[KnownError, ...] = (
         advise_on_permissions,
     ),
     _error(
+        "no-command", NO_PROGRAM, "a program that it runs was not found", advise_on_missing_program
+    ),
+    _error(
         "no-file",
         r"ENOENT: [^,]*, \w+ '([^']+)'|ENOENT",
         "a file doesn't exist",
@@ -450,7 +463,7 @@ STATUSES: Mapping[int, KnownExit] = {
         "no-command",
         "a command that it runs was not found",
         "the last log lines show which command. If it is an npm package, add it to the setting "
-        "extraPackages and deploy again; otherwise install it with apt",
+        "extraPackages and deploy again; otherwise add its Debian package to systemPackages",
     ),
     134: _killed(6, "SIGABRT"),
     137: _killed(9, "SIGKILL"),

@@ -115,6 +115,8 @@ def collect_app_facts(
         read_only=app.release is not None and app.confine,
         fixed_login=_login_in_code(facts.databases, output, ports),
         extra_packages=app.extra_packages,
+        system_packages=app.system_packages,
+        postgres_extensions=app.postgres_extensions,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
         database_ports=frozenset(filter(None, ports.values())),

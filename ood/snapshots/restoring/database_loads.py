@@ -15,11 +15,13 @@ from ood.databases.logins import includes_database, is_same_database
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError, Remedy
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
 from ood.model.data.snapshots import DataGap, split_remarks
+from ood.model.document import App
 from ood.model.logins import Login
 from ood.snapshots.restore_journal import RestoreJournal
 from ood.snapshots.restoring.restore_checks import scratch_database
 from ood.snapshots.saved_app import SavedDatabase
 from ood.snapshots.saving.database_dumper import database_bytes
+from ood.system.requirements import allow_extensions
 
 UNLOADED = ("redis",)
 """Engines whose external servers take no dumps."""
@@ -272,18 +274,21 @@ class DatabaseLoads:
                 with track_progress("testing the dump"):
                     await engine.load(scratch, dump)
 
-    async def stage(self, clone_of: str | None) -> None:
+    async def stage(self, app: App) -> None:
         """Create the missing databases, and load the dumps beside those that allow it."""
         for load in self.loads:
             if load.login is None:
                 load.login = await self.databases.provide(
-                    self.name, load.engine, load.saved_name, clone_of
+                    self.name, load.engine, load.saved_name, app.clone_of
                 )
                 self.notes += self.databases.remarks(self.name, load.login)
             elif load.is_new:
                 await self.databases.keep(self.name, load.login)
             engine = self._staging(load.login)
             if engine is not None and load.dump is not None:
+                if load.is_new:
+                    names = app.postgres_extensions
+                    await allow_extensions(self.databases, load.login, load.dump, names)
                 with track_progress(f"loading {engine.title}"):
                     self._note_arrival(load.engine, await engine.stage(load.login, load.dump))
 

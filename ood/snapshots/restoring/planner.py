@@ -49,6 +49,7 @@ from ood.snapshots.saved_app import (
     release_record_paths,
 )
 from ood.system.accounts import find_account
+from ood.system.packages import install_packages
 from ood.system.users.app_users import user_with_home
 from ood.system.users.usernames import PREFIX, candidate_usernames
 
@@ -152,6 +153,10 @@ class RestorePlanner:
         if self.needs_rebuild(saved):
             return await self._built(name, app, saved, saved_app)
         try:
+            await install_packages(app.system_packages)
+        except OodError as error:  # its data matters more
+            notes.append(f"warning: it lacks some of its systemPackages: {error}")
+        try:
             app = await self._with_node(app, saved, is_new=is_new_here(present))
         except OodError as error:  # its data matters more
             notes.append(f"its Node.js version isn't installed: {error}")
@@ -184,7 +189,7 @@ class RestorePlanner:
         return bool(saved_app.release) and saved_app.platform not in {"", platform()}
 
     async def check(self, name: str, saved: SavedAppDirectory) -> None:
-        """Install the Node that a saved app needs.
+        """Install the Node and the system packages that a saved app needs.
 
         :raises InvalidError: the settings refer to something that this machine lacks.
         """
@@ -192,6 +197,7 @@ class RestorePlanner:
         here = msgspec.structs.replace(app, port=_port(name, app, document), machines=())
         check_change(document, document.with_app(name, here), root=os.geteuid() == 0, stored=True)
         await self._with_node(app, saved, is_new=True)
+        await install_packages(app.system_packages)
 
     async def _with_node(self, app: App, saved: SavedAppDirectory, *, is_new: bool) -> App:
         """Install a saved app's Node; return its settings with that version."""

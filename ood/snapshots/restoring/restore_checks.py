@@ -15,6 +15,7 @@ from ood.snapshots.copying import sqlite, tree_jobs
 from ood.snapshots.copying.tree_copier import check_sqlite_copies
 from ood.snapshots.inventory import CWD, DATA, RELEASE
 from ood.snapshots.saved_app import SavedAppDirectory, SavedDatabase
+from ood.system.requirements import allow_extensions
 
 TEMPORARY = ".check-"
 """Prefix of temporary directories, which the next ood removes if this one is stopped."""
@@ -76,9 +77,12 @@ def check_row_counts(
             )
 
 
-async def check_saved_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:
+async def check_saved_database(
+    databases: IDatabases, database: SavedDatabase, dump: Path, extensions: Sequence[str]
+) -> None:
     """Load a dump into a temporary database, by the steps of a restore, and compare the result."""
     async with scratch_database(databases, database.engine) as login:
+        await allow_extensions(databases, login, dump, extensions)
         await load_and_compare(databases, login, database, dump)
 
 

@@ -319,7 +319,7 @@ class RestoreTransaction:
             await self._saver.certificates.restore(saved.certificates())
         if size := await target.loads.staged_bytes():
             await deps.snapshots.make_room(LOAD_SPACE_FACTOR * size)
-        await target.loads.stage(plan.app.clone_of)
+        await target.loads.stage(plan.app)
         if plan.app.running and plan.app.is_program and not target.loads.moving:
             target.counted = await target.loads.staged_counts()
 

@@ -83,9 +83,10 @@ class AppArchives(PathRestorer):
 
     async def _check(self, saved: SavedAppDirectory) -> None:
         await self._in_thread(check_saved_files, saved, self._snapshots.directory, self._interrupt)
+        extensions = saved.read_settings(saved.read_info().name).postgres_extensions
         for number, database in enumerate(saved.read_info().databases):
             await self._interrupt.run(
-                check_saved_database, self._databases, database, saved.dump(number)
+                check_saved_database, self._databases, database, saved.dump(number), extensions
             )
 
     async def copy_database(self, source: Login, target: Login, directory: Path) -> None:

@@ -45,6 +45,7 @@ NOT_FOLLOWED = {
     ),
     "it installs a package of the system": (
         "apt install {}",
+        "ood config -a {app} {}{}",
         "apt install build-essential",
         "apt install python3-venv",
     ),

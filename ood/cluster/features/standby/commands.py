@@ -126,7 +126,7 @@ class StandbyCommands:
         members, databases = self._members, self._deps.databases
         profile = await ISharedEngine(databases.engine("postgres")).profile(self._postgres(app))
         engines = tuple(login.engine for login in databases.of(app) if not login.external)
-        needs = requirements.server_needs(app, profile.version, engines)
+        needs = await requirements.server_needs(self._deps, app, profile.version, engines)
         path = "/cluster/standbys/prepare"
         asked = members.ask(peer, "POST", path, needs, seconds=WORK_SECONDS_MAX)
         free = {*(await cancel_if_gone(members, peer, asked))["ports"]}

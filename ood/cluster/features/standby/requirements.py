@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import platform
-import shlex
 import shutil
 from collections.abc import Collection, Iterator
 from shlex import quote
@@ -14,18 +13,19 @@ from twisted.internet.threads import deferToThread
 
 from ood.cluster.features.databases import is_on_loopback
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.packages import WantedPackages
 from ood.cluster.features.standby.patroni import PROGRAM
-from ood.common.apt import PATIENT, QUIET
-from ood.common.programs import run_program
-from ood.common.system import OUTSIDE_UNIT, SYSTEM_PATH
+from ood.common.apt import PackageError
+from ood.common.system import SYSTEM_PATH
 from ood.databases.postgres.server import PROGRAMS
 from ood.databases.redis.engine import program_path
-from ood.errors import ConflictError, NotFoundError, Remedy
+from ood.errors import ConflictError, NotFoundError
 from ood.model.cluster.standbys import PORTS, VOTERS_MIN
 from ood.net.listen import port_is_free
 from ood.snapshots.inventory import app_trees
 from ood.snapshots.loss_detection.sqlite_files import find_databases
 from ood.system.accounts import find_account
+from ood.system.requirements import admin_extensions
 from ood.system.users.usernames import PREFIX as OWN_USERS
 
 ENGINES = ("postgres", "redis")
@@ -37,12 +37,16 @@ class ServerNeeds(msgspec.Struct, frozen=True):
     :ivar system: see :func:`system_name`.
     :ivar postgres: the major version.
     :ivar redis: the name of its program and package; empty if the app has no Redis.
+    :ivar packages: the app's Debian packages.
+    :ivar extensions: those of its database.
     """
 
     app: str
     system: str
     postgres: str
     redis: str
+    packages: tuple[str, ...] = ()
+    extensions: tuple[str, ...] = ()
 
 
 def system_name() -> str:
@@ -52,10 +56,14 @@ def system_name() -> str:
     return f"{release['NAME']} {version} ({platform.machine()})"
 
 
-def server_needs(app: str, postgres: str, engines: Collection[str]) -> ServerNeeds:
+async def server_needs(
+    deps: FeatureDependencies, app: str, postgres: str, engines: Collection[str]
+) -> ServerNeeds:
     """Return the needs of an app that runs on this server."""
     redis = os.path.basename(program_path("server")) if "redis" in engines else ""
-    return ServerNeeds(app, system_name(), postgres, redis)
+    settings = deps.store.document.app(app)
+    extensions = (*settings.postgres_extensions, *await admin_extensions(deps.databases, app))
+    return ServerNeeds(app, system_name(), postgres, redis, settings.system_packages, extensions)
 
 
 def _refusal(app: str, reason: str, hint: str = "see: ood help failover") -> ConflictError:
@@ -124,8 +132,11 @@ async def prepare_server(needs: ServerNeeds, me: str) -> list[int]:
         raise _refusal(needs.app, f"ood doesn't run as root on {me}")
     if needs.system != system_name():
         raise _refusal(needs.app, f"it runs on {needs.system}, but {me} has {system_name()}")
-    if missing := [*_missing_packages(needs)]:
-        await deferToThread(_install, missing, me)
+    packages = (*_missing_packages(needs), *needs.packages)
+    try:
+        await WantedPackages(packages, needs.extensions, int(needs.postgres)).install()
+    except PackageError as error:
+        raise ConflictError(f"on {me}: {error.message}").with_advice_of(error) from None
     return [port for port in PORTS if all(map(port_is_free, range(port, port + PORTS.step)))]
 
 
@@ -139,15 +150,3 @@ def _missing_packages(needs: ServerNeeds) -> Iterator[str]:
     for name in filter(None, ("rsync", needs.redis)):
         if shutil.which(name, path=SYSTEM_PATH) is None:
             yield name
-
-
-def _install(packages: list[str], me: str) -> None:
-    """Install packages, which the service's own unit may not do; blocks."""
-    outside = () if os.access("/usr", os.W_OK) else OUTSIDE_UNIT
-    apt = (*outside, "env", *(f"{name}={value}" for name, value in QUIET.items()), "apt-get")
-    install = ("install", "-y", "--no-install-recommends", *packages)
-    if run_program((*apt, *install)).returncode:  # the lists of packages may be old
-        run_program((*apt, "update"))
-        if run_program((*apt, *install, *PATIENT)).returncode:
-            reason = f"can't install {', '.join(packages)} on {me}"
-            raise ConflictError(reason, Remedy("run there", f"sudo apt-get {shlex.join(install)}"))
