@@ -145,7 +145,7 @@ def advise_on_wrong_port(facts: AppFacts, port: str) -> str | Remedy:
             command,
         )
     return (
-        "the app must listen on the port in PORT (use {port} in args). If it can't, run it "
+        "the app must listen on the port in PORT ($PORT in startCommand). If it can't, run it "
         f"without a port, and add a proxy app that forwards to it: {AS_WORKER} && ood init NAME "
         f"--upstream {shlex.quote(f'http://127.0.0.1:{port}')}"
     )
@@ -502,5 +502,6 @@ def advise_on_port_in_use(_: AppFacts, address: str) -> str:
     which = f" 'sport = :{port[1]}'" if port else ""
     return (
         "if the app calls listen() twice, such as app.listen and server.listen, remove "
-        f"one of them. Otherwise another program uses the port: ss -ltnp{which}"
+        "one of them. A program other than Node.js must listen on the port in PORT. "
+        f"Otherwise another program uses the port: ss -ltnp{which}"
     )

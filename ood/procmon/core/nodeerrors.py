@@ -94,9 +94,10 @@ def _error(
 ERRORS: tuple[KnownError, ...] = (
     _error(
         "address-in-use",
-        r"address already in use (\S+)|EADDRINUSE",
+        r"address already in use (\S+)|Is port (\d+) in use|EADDRINUSE|[Aa]ddress already in use",
         "the port is in use",
         advise_on_port_in_use,
+        anywhere=True,
     ),
     _error(
         "no-address",
@@ -383,7 +384,7 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "variable",
-        r"(?:[Ee]nvironment|[Ee]nv|ENV)(?: [Vv]ar(?:iable)?s?)?\b[^A-Z\n]{0,40}"
+        r"(?:[Ee]nvironment|[Ee]nv|ENV)(?!\.PORT\b)(?: [Vv]ar(?:iable)?s?)?\b[^A-Z\n]{0,40}"
         r"\b(?!ERR_)([A-Z][A-Z0-9_]{2,})\b"
         r"|\b([A-Z][A-Z0-9_]{2,}) env(?:ironment)? var"
         rf"|{UNSET_VARIABLE}",
