@@ -13,7 +13,7 @@ from tests.support.debian import Debian
 from tests.support.hosts import Host
 
 SHOP = Path(__file__).with_name("shop")
-PACKAGES = "python3 libatomic1 git restic etcd-server postgresql redis-server"
+PACKAGES = "python3 libatomic1 git restic procps etcd-server postgresql redis-server"
 """Installed once for all hosts. ``ood standby add`` has to install what else it needs."""
 DRIVERS = ("pg@8.13.1", "ioredis@5.4.1")
 
