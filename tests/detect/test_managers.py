@@ -120,6 +120,12 @@ class ManagerTests(SynchronousTestCase):
         assert found is not None
         self.assertEqual((found.name, found.because), ("bun", "bun.lock"))
 
+    def test_app_that_npm_has_installed_keeps_npm_on_a_server_without_bun(self) -> None:
+        tree = Tree({"package.json": package(packageManager="bun@1.2.7"), "bun.lock": ""})
+        for programs, wanted in (((), "npm"), (("bun",), "bun")):
+            found = manager_of(Project(tree), programs, has_used_npm=True)
+            self.assertEqual(found and found.name, wanted)
+
     def test_checked_in_yarn_release_is_used(self) -> None:
         """A yarn release checked into the project is used if the file exists."""
         settings = "nodeLinker: node-modules\nyarnPath: .yarn/releases/yarn-4.5.0.cjs\n"

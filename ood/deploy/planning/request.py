@@ -12,10 +12,12 @@ from ood.detect.building.facts import (
     SCRIPT,
     START_COMMAND,
     STAYS,
+    WITH_NPM,
 )
 from ood.detect.request import SOURCES, AnalysisRequest, StartScript
 from ood.model.apps.types import STATIC
 from ood.model.plan import (
+    INSTALL,
     NONE,
     START,
 )
@@ -107,4 +109,8 @@ def _answers(situation: Situation) -> dict[str, str]:
         answers[STAYS] = "yes"
     if keeps_conventions(situation):
         answers[CONVENTIONS] = "yes"
+    if situation.current and app.release:
+        install = situation.current.plan.entry(INSTALL)
+        if install is None or install.value.startswith("npm "):
+            answers[WITH_NPM] = "yes"
     return answers

@@ -98,24 +98,29 @@ _LOCKS = (
 LOCK_FILES = tuple(file for _, file in _LOCKS)
 
 
-def manager_of(project: Project, programs: Collection[str] = ()) -> PackageManager | None:
+def manager_of(
+    project: Project, programs: Collection[str] = (), *, has_used_npm: bool = False
+) -> PackageManager | None:
     """Return the project's package manager; None if it has no package.json.
 
     :param project: the root of the sources, where lock files are.
     :param programs: the installed programs; without Bun, npm's lock file wins over Bun's.
+    :param has_used_npm: whether the app runs as npm installed it; then no Bun is fetched for that.
     """
     if not project.has("package.json"):
         return None
     locks = [(name, file) for name, file in _LOCKS if project.has(file)]
     pinned, version = _pinned(project)
+    keeps_npm = has_used_npm and "bun" not in programs
     if pinned and not any(name == pinned for name, _ in locks):
         locks = [] if pinned != "npm" else locks
     if pinned and not locks:
         return _versioned(project, pinned, version, "package.json")
     found = next(((name, file) for name, file in locks if name == pinned), None)
     name, file = found or next(iter(locks), (_by_settings(project), "package.json"))
-    if name == "bun" and "bun" not in (pinned, *programs):
-        name, file = next((lock for lock in locks if lock[0] == "npm"), (name, file))
+    if name == "bun" and (keeps_npm or "bun" not in (pinned, *programs)):
+        other = ("npm", "package.json") if keeps_npm else (name, file)
+        name, file = next((lock for lock in locks if lock[0] == "npm"), other)
     return _versioned(project, name, version if name == pinned else "", file)
 
 

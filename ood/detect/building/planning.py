@@ -15,7 +15,7 @@ from ood.detect.building.app_directory import (
     nested_api_directory,
 )
 from ood.detect.building.dockerfile import parse_dockerfile
-from ood.detect.building.facts import CONVENTIONS, DIRECTORY, STAYS
+from ood.detect.building.facts import CONVENTIONS, DIRECTORY, STAYS, WITH_NPM
 from ood.detect.building.startbuilds import start_builds
 from ood.detect.core.plan import (
     BuildCommand,
@@ -64,7 +64,7 @@ def plan(
     detector = serving.detector_of(project, detectors)
     title = serving.title_of(project, detector)
     base = root if _is_member(root, directory) else project
-    manager = managers.manager_of(base, programs)
+    manager = managers.manager_of(base, programs, has_used_npm=WITH_NPM in answers)
     present = next(
         serving.find_results(project, detectors, conventions=CONVENTIONS in answers), None
     )
