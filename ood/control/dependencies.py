@@ -33,12 +33,12 @@ from ood.interfaces import (
 from ood.interfaces.data import IAppSnapshots, IDatabases
 from ood.model.deployment.pushes import PushSecret
 from ood.model.deployment.release import DeployOrder
-from ood.model.deployment.updates import UpdateStatus
 from ood.model.document import App, Document
 from ood.model.monitoring.problems import Problem
 from ood.model.security.findings import SecurityFinding
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.status import AppCertificate
+from ood.model.values.revisions import UpdateStatus
 from ood.snapshots.loss_detection.detector import LossWatch
 
 

@@ -64,10 +64,10 @@ from ood.model.deployment.release import (
     PushOrder,
     Release,
 )
-from ood.model.deployment.updates import ResolvedRef
 from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
+from ood.model.values.revisions import ResolvedRef
 from ood.system.redaction import (
     blank_env_file,
     edit_text,

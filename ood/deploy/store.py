@@ -53,10 +53,10 @@ from ood.interfaces import IReleaseDraft, IReleases
 from ood.interfaces.data import IDatabases
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app
-from ood.model.deployment.updates import ResolvedRef, Revision
 from ood.model.document import App, Settings
 from ood.model.plan import Plan
 from ood.model.values.kinds import DURATION_MS_MAX
+from ood.model.values.revisions import ResolvedRef, Revision
 from ood.system import environment
 from ood.system.accounts import SystemUser, find_account
 from ood.system.command import NodeRuntime

@@ -6,10 +6,10 @@ import msgspec
 
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
-from ood.model.deployment.updates import UpdateStatus
 from ood.model.monitoring.problems import Problem
 from ood.model.remarks import NOT_READY, not_ready_text
 from ood.model.security.findings import SecurityFinding
+from ood.model.values.revisions import UpdateStatus
 
 CERTIFICATE_STATES = ("valid", "due", "expired", "pending", "failed")
 """``valid``; ``due``: will be renewed soon, or a renewal failed; ``expired``; ``pending``: is being

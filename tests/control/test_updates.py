@@ -15,8 +15,8 @@ from ood.deploy.core.refs import resolve_git
 from ood.errors import ConflictError, ReleaseError
 from ood.events.bus import EventBus
 from ood.model.deployment.release import DeployOrder
-from ood.model.deployment.updates import Revision
 from ood.model.document import App, Document
+from ood.model.values.revisions import Revision
 
 APP = App(source="/srv/a.git", ref="v*", release="v2.0", running=True, timezone="UTC")
 

@@ -18,9 +18,9 @@ from twisted.internet import reactor
 from twisted.trial.unittest import TestCase
 
 from ood.common import atomic, userfiles
+from ood.databases import unpack_program
 from ood.databases.clients import ClientRunner
 from ood.databases.core.dump_formats import DumpFormatError
-from ood.databases.dumps import unpack_program
 from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.databases.mongodb.archive import ArchiveReader
 from ood.errors import ConflictError, NotFoundError

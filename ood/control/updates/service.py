@@ -18,8 +18,8 @@ from ood.errors import ConflictError, OodError
 from ood.events.bus import EventBus
 from ood.interfaces import IStore
 from ood.model.deployment.release import PushOrder
-from ood.model.deployment.updates import ResolvedRef
 from ood.model.document import App
+from ood.model.values.revisions import ResolvedRef
 from ood.procmon.jobs.timetable import find_time_zone, is_due_between
 
 LOOK_SECONDS = 60.0

@@ -15,8 +15,8 @@ from ood.common.recordfile import RecordFile
 from ood.interfaces import IStore
 from ood.model.deployment.pushes import may_be_git
 from ood.model.deployment.release import DeployOrder, NothingNewError, PushOrder
-from ood.model.deployment.updates import ResolvedRef, Revision, UpdateStatus
 from ood.model.document import App, Document
+from ood.model.values.revisions import ResolvedRef, Revision, UpdateStatus
 from ood.procmon.jobs.timetable import find_time_zone, next_time
 
 VERSIONS_KEPT = 20

@@ -16,7 +16,7 @@ from ood.model.logins import Login
 from ood.system.programs.calling import ProgramCrashError
 from ood.system.programs.protocol import HelperProgram, HelperProgramError
 
-PROGRAM = HelperProgram("unpacking the dump", "ood.databases.dumps.unpack_program", str, type(None))
+PROGRAM = HelperProgram("unpacking the dump", "ood.databases.unpack_program", str, type(None))
 
 
 class DumpUnpacker:

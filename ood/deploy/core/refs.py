@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from ood.deploy.core.releases import may_be_short_commit, remote_url
 from ood.errors import ReleaseError
 from ood.model.deployment.pushes import BRANCH
-from ood.model.deployment.updates import ResolvedRef
 from ood.model.values import semver, tags
+from ood.model.values.revisions import ResolvedRef
 
 COMMIT = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _LISTED = re.compile(rf"({COMMIT.pattern})\s+(\S+)")

@@ -5,9 +5,9 @@ from __future__ import annotations
 from shlex import join
 
 from ood.deploy.planning.situation import Situation
-from ood.model.deployment.updates import ResolvedRef
 from ood.model.plan import DECLARED, OBSERVED, SETTING, Plan, PlanEntry, Suggestion
 from ood.model.values import tags
+from ood.model.values.revisions import ResolvedRef
 
 
 def plan_ref(situation: Situation, resolved: ResolvedRef | None) -> Plan:

@@ -22,8 +22,8 @@ from ood.deploy.releases.files import RELEASE_MODE
 from ood.deploy.releases.steps import StepRunner
 from ood.errors import Fault, InvalidError, ReleaseError, Remedy, mask_credentials
 from ood.model.deployment.release import Commit
-from ood.model.deployment.updates import ResolvedRef
 from ood.model.values import tags
+from ood.model.values.revisions import ResolvedRef
 from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
 
 FETCH_SECONDS_MAX = 900.0

@@ -33,10 +33,10 @@ from ood.model.deployment.release import (
     Release,
     SecurityFixOrder,
 )
-from ood.model.deployment.updates import ResolvedRef, Revision
 from ood.model.document import App, to_plain
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.values import tags
+from ood.model.values.revisions import ResolvedRef, Revision
 from ood.system.accounts import SystemUser
 
 _WITH_REF = re.compile(r"(.+) [A-Za-z0-9@][A-Za-z0-9._/@+-]*")

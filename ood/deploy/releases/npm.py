@@ -16,8 +16,8 @@ from ood.deploy.releases.managers import allow_all_sources
 from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import LOCK_FILES
 from ood.errors import ReleaseError
-from ood.model.deployment.updates import ResolvedRef
 from ood.model.values import semver
+from ood.model.values.revisions import ResolvedRef
 from ood.system.command import NodeRuntime, read_manifest
 from ood.text.jsontext import parse_as_node
 
