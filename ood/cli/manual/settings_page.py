@@ -97,7 +97,7 @@ def _default(value: object, entry: Key) -> str:
         return entry.default_doc
     if value is None or value in ("", (), {}):
         return ""
-    if entry.kind.unit == kinds.DURATION.unit and isinstance(value, int):
+    if entry.kind.unit == kinds.DURATION.unit and type(value) is int:  # not a bool
         return f"`{format_duration_ms(value)}`"
     if entry.kind is kinds.SIZE and isinstance(value, int):
         return f"`{format_size_bytes(value)}`"
