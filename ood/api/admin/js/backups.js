@@ -51,7 +51,7 @@ export async function backupsView(root) {
   const reason = h("p.error", { hidden: true });
   const gapList = h("ul", { hidden: true, "aria-label": "Not in the backup" });
   const running = h("span.doc", { role: "status" });
-  const factList = h("dl.facts");
+  const factList = h("dl.facts.long");
   const outcome = h("div.card.stack", { hidden: true, role: "status" });
   const none = empty("No backups yet.");
   const table = grid("Backups", "", [

@@ -97,8 +97,8 @@ export async function certificatesView(root) {
   const table = grid("Certificates", "", [
     ["Name", "name", names],
     ["State", "", stateCell((cert) => (cert.state === "pending" && cert.trouble ? "waiting" : cert.state), (cert) => [cert.needsTerms ? "" : cert.trouble, cert.nextTry && `next try ${dateTime(cert.nextTry)}`].filter(Boolean).join("; "))],
-    ["Source", "optional", (cert) => [SOURCES[cert.source] ?? cert.source, cert.issuer].filter(Boolean).join(": ")],
     ["Expires", "n", (cert) => day(cert.notAfter)],
+    ["Source", "optional whole", (cert) => [SOURCES[cert.source] ?? cert.source, cert.issuer].filter(Boolean).join(": ")],
     ["Apps", "optional whole", (cert) => cert.apps.map((app) => (app === domain ? "the web interface" : app)).join(", ") || "–"],
     ["", "acts", rowActions(() => load(), domain)],
   ], (cert) => cert.name);

@@ -32,7 +32,7 @@ async function invite() {
   try {
     const { host, token, expires } = await request("POST", "/cluster/invitations");
     dialog({
-      title: "Add a server", ok: "Done", submit: async () => {},
+      title: "Add a server",
       body: h("div.stack", h("p", "Install ood on the new server, then run:"), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command" }, `sudo ood cluster join ${host} --token ${token}`),
         h("p.doc", `The token is valid for one server, until ${dateTime(expires)}.`)),
     });

@@ -27,7 +27,7 @@ export function roleField(current, { alwaysLimited = false } = {}) {
   const options = ROLES.filter((role) => role.isLimited || !alwaysLimited).map((role) => {
     const id = newId("role");
     const onchange = () => show(appList, (chosen = role).isLimited);
-    return h("div.field.check", h("input", { type: "radio", name: "role", id, checked: role === chosen, "aria-describedby": `${id}-doc`, onchange }),
+    return h("div.field.check", h("input", { type: "radio", name: "role", id, checked: role === chosen, autofocus: role === chosen, "aria-describedby": `${id}-doc`, onchange }),
       h("label", { for: id }, role.name), h("p.doc", { id: `${id}-doc` }, role.doc));
   });
   return {

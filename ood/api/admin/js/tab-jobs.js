@@ -35,7 +35,7 @@ const KINDS = [{
   toEntry: (values) => ({ ...values, timezone: values.timezone || undefined }),
   columns: (app) => [
     ["Schedule", "", ({ job }) => job?.schedule ?? ""],
-    ["Next run", "", ({ job }) => (job?.nextRun ? dateTime(job.nextRun) : "–")],
+    ["Next run", "whole", ({ job }) => (job?.nextRun ? dateTime(job.nextRun) : "–")],
     ["Last run", "whole", lastRunCell(app)],
   ],
 }, {

@@ -54,7 +54,7 @@ export async function planTab(root, name) {
 
   const deployButton = button("Deploy now", () => {
     if (!actions.work.has(name)) deploy(name, appPath(name, "deploy"), { answers }).catch(showError);
-  }, { class: "btn primary" });
+  });
   root.append(h("div.heading", title, status, h("div.actions", button("Plan the next deployment", showNext), deployButton)), job.node, body);
   let shownRelease = apps.get(name).release;
   await showCurrent();
