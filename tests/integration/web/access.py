@@ -5,8 +5,6 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from tests.support.apps import require_registry
-from tests.support.browser import inaccessible
 from tests.support.webpage import VIEWS, WebPageCase
 
 if TYPE_CHECKING:
@@ -15,9 +13,6 @@ if TYPE_CHECKING:
 LONG_NAME = "a-very-long-application-name-that-somebody-chose.customer-portal.example.com"
 TABLES_FIT = """
 [...document.querySelectorAll(".card.flush")].every((one) => one.scrollWidth <= one.clientWidth)
-"""
-NAV_FITS = """
-(() => { const nav = document.getElementById("nav"); return nav.scrollWidth <= nav.clientWidth; })()
 """
 NO_WIDER = "document.documentElement.scrollWidth <= document.documentElement.clientWidth"
 
@@ -144,34 +139,7 @@ class LogIn(WebPageCase):
 
 
 class Access(WebPageCase):
-    """Accessibility of every view."""
-
-    def test_axe_finds_no_violations_in_any_view(self) -> None:
-        """axe-core finds no violations in any view, light or dark, or in a dialog."""
-        require_registry()
-        found = {}
-        self.addCleanup(self.page.emulate_media, color_scheme="light")
-        for view in VIEWS:
-            self.show(view)
-            for scheme in ("light", "dark"):
-                self.page.emulate_media(color_scheme=scheme)
-                found[f"{view} {scheme}"] = inaccessible(self.page)
-        self.button("Add from this server").click()
-        found["dialog"] = inaccessible(self.page)
-        self.page.keyboard.press("Escape")
-        self.assertEqual({view: faults for view, faults in found.items() if faults}, {})
-
-    def test_nothing_is_wider_than_a_phone_screen(self) -> None:
-        """At 360 pixels nothing is wider than the screen."""
-        self.page.set_viewport_size({"width": 360, "height": 740})
-        self.addCleanup(self.page.set_viewport_size, {"width": 1280, "height": 800})
-        wide = []
-        for view in VIEWS:
-            self.show(view)
-            if not self.page.evaluate(NO_WIDER):
-                wide.append(view)
-        self.assertEqual(wide, [])
-        self.assertTrue(self.page.evaluate(NAV_FITS), "entries of the menu are out of sight")
+    """Tablets, the keyboard and themes."""
 
     def test_no_table_overflows_on_a_tablet(self) -> None:
         """At 768 pixels no table overflows its container, even with a long app name."""

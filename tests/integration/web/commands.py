@@ -176,7 +176,7 @@ ANSWERS: dict[str, Any] = {
 """Stubbed API responses with one item of each kind."""
 MACHINE = """
 import("/ui/js/live.js").then(({ cluster, live }) => {
-  cluster.machines = [{ name: "server2", address: "10.0.0.2", answers: false }];
+  cluster.machines = [{ name: "server2", address: "10.0.0.2", answers: false, version: "1.0" }];
   live.dispatchEvent(new Event("draw"));
 })
 """
