@@ -73,7 +73,7 @@ def choose_stale_copy(scenario: Scenario) -> None:
     stale.run("systemctl start ood")
     stale.wait_for("ood problems | grep 'choose a copy'")
     assert stale.run(f"{PSQL} -c 'SELECT pg_is_in_recovery()'").endswith("t\n")
-    stale.wait_for(f"ood standby remove {APP} --force --yes")
+    stale.wait_for(f"ood standby remove {APP} --force --yes || [ $? = 3 ]")  # the leader is down
     scenario.leader, scenario.standby = stale, leader
     assert not [write for write in scenario.missing() if write.store == "orders"]
     leader.boot()
