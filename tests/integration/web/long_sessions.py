@@ -33,7 +33,8 @@ class Lasting(WebPageCase):
         ):
             page.context.set_offline(True)
             self.show(view, page)
-            page.get_by_text("ood isn't responding\nIs it running?").wait_for()
+            error = page.locator(".empty", has_text="ood isn't responding")
+            error.get_by_text("Is it running?").wait_for()
             page.get_by_role("button", name="Try again").wait_for()
             page.context.set_offline(False)
             page.evaluate(TRY_AGAIN)  # the page may already have retried

@@ -59,7 +59,7 @@ class DiagnosticsTests(PublicBrowserCase):
         page.on("response", lambda got: self.faults.append(got.url) if got.status >= 400 else None)
         page.on("pageerror", lambda error: self.faults.append(str(error)))
         page.goto(f"{self.url}/ui/#/apps/blog/releases")
-        page.locator("[data-label=Verdict] .badge").wait_for()
+        page.locator("[data-label=Verdict] .badge + .badge").wait_for()
         page.get_by_role("link", name="Overview").click()
         page.locator(".diagnoses", has_text=FAILS).wait_for()
         page.locator(".chart .mark").first.wait_for(state="attached")

@@ -453,7 +453,7 @@ class WebPageTests(
         self.show("#/")
         self.button("Start bad").click()
         alert = self.page.locator(".problems li", has_text="bad")
-        self.button("Silence", alert).click()
+        self.button("Silence", alert).click(timeout=120_000)  # a problem only after a minute
         self.dialog().get_by_label("Silence for").select_option("1 day")
         self.button("Silence", self.dialog()).click()
         alert.get_by_text("silenced until").wait_for()

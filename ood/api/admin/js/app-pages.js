@@ -22,7 +22,7 @@ const TABS = {
   Deployments: [
     {
       key: 'releases',
-      label: 'Deployments',
+      label: 'All deployments',
       make: lazy('./tab-releases.js', 'releasesTab'),
       notFor: ['proxy'],
     },

@@ -17,7 +17,7 @@ import { verdictView } from './verdict.js';
  */
 
 /** As many as fit beside the other cards. */
-const CHANGES_SHOWN = 4;
+const CHANGES_SHOWN = 3;
 /** @type {Record<string, string>} */
 const ICONS = { ok: 'online', idle: 'stopped', busy: 'busy' };
 /** @type {Record<string, Figure>} */

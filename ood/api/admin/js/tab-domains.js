@@ -153,9 +153,10 @@ export async function domainsTab(root, name) {
     throw problem;
   });
   return {
-    /** @param {object} app its status */
+    /** @param {any} app its status */
     draw(app) {
-      terms.draw();
+      if (app.certificate?.needsTerms) terms.draw();
+      else show(terms.node, false);
       table.update(domainsOf(app, config.values));
     },
     close() {
