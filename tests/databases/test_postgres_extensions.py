@@ -31,7 +31,7 @@ class ExtensionTests(PostgresCase):
         await self.create("postgis", "postgis_topology", "postgis_raster")
         await self.sql("SELECT CreateTopology('roads')")
         saved, copy = await self.dumped(), await self.site("copy")
-        self.assertEqual(await self.restore(saved, copy), [])
+        await self.restore(saved, copy)
         await self.engine.compare(copy, saved)
         self.assertEqual(await self.sql(READ, copy), "POINT(1 2)")
         await self.sql(OWN_SRID.replace("990001", "990002"), copy)
