@@ -39,6 +39,9 @@ class AppProvisioner:
         :raises OodError: something isn't available.
         """
         await install_packages(app.system_packages)  # first: a release starts once it is here
+        await self._provision_release(name, app)
+
+    async def _provision_release(self, name: str, app: App) -> None:
         if app.release is not None and not self._releases.has(name, app.release):
             await self._make_user(name, app)
             await self._releases.fetch(name, app, app.release)
@@ -47,10 +50,13 @@ class AppProvisioner:
             _ = await self._nodes.choose(structs.replace(app, node=version, node_args=()))
 
     async def take_over(self, name: str, app: App) -> None:
-        """Provision what is left of an app whose machines are gone; a backup brings the rest."""
+        """Provision what is left of an app whose machines are gone; a backup brings the rest.
+
+        A failover must not depend on apt, so standbys and restores install packages themselves.
+        """
         await self._make_user(name, app)
         with suppress(OodError):
-            await self.provision(name, app)
+            await self._provision_release(name, app)
 
     async def _make_user(self, name: str, app: App) -> None:
         """Create the user of an app, as ``ood init`` does.

@@ -302,6 +302,20 @@ class PlaceTests(AppsCase):
             await self.fails(WorkerError, needs.provision("shop", app))
             self.assertEqual(data.users, {"shop": "ood-nobody-has-this"})
 
+    async def test_failover_fetches_the_release_without_waiting_for_packages(self) -> None:
+        fetched: list[str] = []
+
+        async def fetch(name: str, *_: object) -> None:
+            fetched.append(name)
+
+        parts: Any = SimpleNamespace(
+            data=MemoryAppData(), nodes=MemoryNodeVersions(), has=lambda *_: False, fetch=fetch
+        )
+        app = App(release="20260102-030405-0001", system_packages=("dpkg",))
+        done = Deferred.fromCoroutine(AppProvisioner(parts, parts).take_over("shop", app))
+        self.assertEqual(fetched, ["shop"])
+        await done
+
     async def test_corrupt_archive_is_fetched_from_another_machine(self) -> None:
         """A corrupt release archive is detected, and fetched from another machine."""
         one, two = await self.begin("a", "b")
