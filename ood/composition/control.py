@@ -135,7 +135,7 @@ class ControlSubsystem:
                 events=base.events,
                 versions=versions,
                 leads=self.controller.machines.updates_here,
-                lock=self.controller.deployments.housekeeping_lock,
+                lock=self.controller.deployments.cache_lock,
                 resolve=runtime.releases.resolve,
                 deploy=partial(network.pushes.deploy_if_new, by=Actor(OOD)),
             )

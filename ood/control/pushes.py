@@ -178,7 +178,7 @@ class PushHooks(Service):
         for _ in range(BUSY_TRIES_MAX):
             try:
                 if not await self._pass_on(app, order):
-                    await self.deploy_if_new(app, order, Actor(PUSH))
+                    await self.deploy_if_new(app, order, by=Actor(PUSH))
             except ConflictError:
                 await deferLater(self._clock, BUSY_SECONDS, lambda: None)
                 continue
@@ -210,10 +210,14 @@ class PushHooks(Service):
                     self._remark(app, f"the push has to wait: {error.message}")
             await deferLater(self._clock, BUSY_SECONDS, lambda: None)
 
-    async def deploy_if_new(self, app: str, order: PushOrder, by: Actor) -> None:
+    async def deploy_if_new(
+        self, app: str, order: PushOrder, on_step: Callable[[], None] = lambda: None, *, by: Actor
+    ) -> None:
         """Deploy; add a line to the history if there is something new."""
 
         def report(step: Step) -> None:
+            if step.step:
+                on_step()
             if step.step == HELD_BACK and not step.note:
                 self._remark(app, f"{HELD_BACK}; to deploy it anyway: ood update {quote(app)}")
 

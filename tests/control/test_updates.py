@@ -5,11 +5,12 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.dependencies import with_app_values
-from ood.control.updates.service import Updater, UpdaterDependencies
+from ood.control.updates.service import ATTEMPTS_MAX, Updater, UpdaterDependencies
 from ood.control.updates.versions import KnownVersions
 from ood.deploy.core.refs import resolve_git
 from ood.errors import ConflictError, ReleaseError
@@ -17,6 +18,7 @@ from ood.events.bus import EventBus
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
 from ood.model.values.revisions import Revision
+from tests.control.test_controller import ControllerCase
 
 APP = App(source="/srv/a.git", ref="v*", release="v2.0", running=True, timezone="UTC")
 
@@ -28,13 +30,30 @@ class Store:
         pass
 
 
+class CheckLockTests(ControllerCase):
+    def test_check_delays_a_deployment_but_makes_no_command_fail(self):
+        async def hold(lock, until):
+            async with lock("a"):
+                await until
+
+        deployments, answered = self.controller.deployments, Deferred()
+        check = Deferred.fromCoroutine(hold(deployments.cache_lock, answered))
+        command = Deferred.fromCoroutine(hold(deployments.locked, ended := Deferred()))
+        self.successResultOf(self.controller.renew())
+        answered.callback(None)
+        self.assertTrue(deployments.is_locked("a"))
+        ended.callback(None)
+        self.successResultOf(check)
+        self.successResultOf(command)
+
+
 class UpdaterTests(SynchronousTestCase):
     def setUp(self):
         self.directory = TemporaryDirectory()
         self.addCleanup(self.directory.cleanup)
         self.clock, self.store, self.events = Clock(), Store(), EventBus()
         self.tag, self.checks, self.deployed, self.published = "v2.1", 0, [], []
-        self.leads, self.is_busy = True, False
+        self.leads, self.is_busy, self.refusals = True, False, []
         self.events.subscribe(self.published.append)
         self.start()
 
@@ -75,7 +94,10 @@ class UpdaterTests(SynchronousTestCase):
             raise ReleaseError("unreachable")
         return resolve_git(app.ref, [f"{'a' * 40} refs/tags/{self.tag}"])
 
-    async def deploy(self, *_):
+    async def deploy(self, _name, _order, on_step):
+        if self.refusals:
+            raise self.refusals.pop()
+        on_step()
         self.deployed.append(self.tag)
         raise ReleaseError("the build failed")
 
@@ -126,6 +148,14 @@ class UpdaterTests(SynchronousTestCase):
         self.hours(2)
         self.is_busy = False
         self.hours(1)
+        self.assertEqual(self.deployed, ["v2.1"])
+
+    def test_update_that_never_began_waits_for_a_while_and_then_for_its_next_time(self):
+        self.change(update_schedule="0 1 1,9 * *")
+        self.refusals = [ConflictError("its component is busy")] * ATTEMPTS_MAX
+        self.hours(5 * 24)
+        self.assertEqual((self.refusals, self.deployed), ([], []))
+        self.hours(5 * 24)
         self.assertEqual(self.deployed, ["v2.1"])
 
     def test_other_members_and_stopped_apps_are_left_alone(self):

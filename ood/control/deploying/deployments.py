@@ -409,12 +409,26 @@ class Deployments:
             yield
 
     @asynccontextmanager
-    async def _locked(self, name: str, *, is_tidying: bool = False) -> AsyncIterator[None]:
+    async def cache_lock(self, name: str) -> AsyncIterator[None]:
+        """Lock only an app's download cache here: commands wait, but the app isn't busy."""
+        await self._wait_for_turn(name)
+        self._tidying.add(name)
+        try:
+            yield
+        finally:
+            self._tidying.discard(name)
+            self._unlocked.release()
+
+    async def _wait_for_turn(self, name: str) -> None:
         while name in self._tidying:
             await self._unlocked.wait()
         if name in self._busy:
             hint = "wait until it has finished, or cancel it with Ctrl-C where it was started"
             raise ConflictError(f"{name} is already being deployed, restored or moved", hint)
+
+    @asynccontextmanager
+    async def _locked(self, name: str, *, is_tidying: bool = False) -> AsyncIterator[None]:
+        await self._wait_for_turn(name)
         self._busy.add(name)
         if is_tidying:
             self._tidying.add(name)

@@ -24,6 +24,8 @@ from ood.procmon.jobs.timetable import find_time_zone, is_due_between
 
 LOOK_SECONDS = 60.0
 """Interval between looks for apps that are due: the resolution of a schedule."""
+ATTEMPTS_MAX = 60
+"""Looks for which a scheduled update waits for other commands: no deployment takes longer."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -33,7 +35,8 @@ class UpdaterDependencies:
     :ivar leads: whether this is the one machine of a cluster that checks and updates an app.
     :ivar lock: excludes deployments, which use the same deploy key and cache.
     :ivar resolve: asks an app's source what its ref stands for.
-    :ivar deploy: runs an ordinary deployment, which reports its own outcome.
+    :ivar deploy: runs an ordinary deployment, which reports its own outcome; calls back at each
+        step.
     """
 
     store: IStore
@@ -43,7 +46,7 @@ class UpdaterDependencies:
     leads: Callable[[str], bool]
     lock: Callable[[str], AbstractAsyncContextManager[None]]
     resolve: Callable[[str, App], Awaitable[ResolvedRef]]
-    deploy: Callable[[str, PushOrder], Awaitable[None]]
+    deploy: Callable[[str, PushOrder, Callable[[], None]], Awaitable[None]]
     wall: Callable[[], datetime] = wall_time
 
 
@@ -56,7 +59,7 @@ class Updater(Service):
     def __init__(self, deps: UpdaterDependencies) -> None:
         self._deps, self._versions = deps, deps.versions
         self._looked = deps.wall()
-        self._scheduled: set[str] = set()
+        self._scheduled: dict[str, int] = {}  # attempts left
         self._is_sweeping = False
         self._background = Background()
         self._timer = PeriodicCall(deps.clock, LOOK_SECONDS, self._look)
@@ -73,12 +76,12 @@ class Updater(Service):
     def _look(self) -> None:
         since, self._looked = self._looked, self._deps.wall()
         apps = {name: app for name, app in self._deps.store.document.apps.items() if app.source}
-        self._scheduled &= apps.keys()
+        self._scheduled = {name: left for name, left in self._scheduled.items() if name in apps}
         for name, app in apps.items():
             if app.update_schedule and is_due_between(
                 app.update_schedule, since.astimezone(find_time_zone(app.timezone)), self._looked
             ):
-                self._scheduled.add(name)
+                self._scheduled[name] = ATTEMPTS_MAX
         if apps and not self._is_sweeping:
             self._is_sweeping = True
             self._background.run("looking for newer versions", self._sweep(list(apps)))
@@ -93,8 +96,8 @@ class Updater(Service):
 
     async def _visit(self, name: str) -> None:
         app = self._deps.store.document.app(name)
-        is_scheduled = name in self._scheduled and _takes_updates(app)
-        self._scheduled.discard(name)
+        attempts = self._scheduled.pop(name, 0)
+        is_scheduled = attempts > 0 and _takes_updates(app)
         is_watched = app.update_check and app.running and not app.clone_of
         if not (self.running and (is_scheduled or is_watched) and self._is_ours(name, app)):
             return
@@ -104,7 +107,8 @@ class Updater(Service):
             if is_scheduled:
                 await self._update(name)
         except ConflictError:  # another command has the app, so it waits for the next look
-            self._scheduled.update([name] if is_scheduled else [])
+            if is_scheduled:
+                self._scheduled.setdefault(name, attempts - 1)
         if is_watched:
             self._announce(name)
 
@@ -139,9 +143,12 @@ class Updater(Service):
             return
         if not resolved.is_update_of(deployed) or versions.was_tried(name, resolved):
             return
-        async with self._deps.lock(name):  # a command that waited for the check goes first
-            versions.mark_tried(name, resolved)  # now, because ood may be killed
-        await self._deps.deploy(name, PushOrder(if_new=True, commits=frozenset({""})))
+
+        def mark_tried() -> None:  # not at the end, because ood may be killed
+            if not versions.was_tried(name, resolved):
+                versions.mark_tried(name, resolved)
+
+        await self._deps.deploy(name, PushOrder(if_new=True, commits=frozenset({""})), mark_tried)
 
     def _announce(self, name: str) -> None:
         status = self._versions.status(name)
