@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.previews.queue import QUEUED_MAX, SWEEP_SECONDS, PreviewQueue
+from ood.control.previews.reports import LAST_POST_SECONDS, PreviewReporter
 from ood.control.settings.checks import check_unreferenced
 from ood.errors import ConflictError
 from ood.model.apps.former_names import Rename
@@ -40,6 +42,30 @@ REPOSITORY = {"default_branch": "main", "full_name": "ann/shop"}
 def events(app: App = SHOP, header: str = "X-GitHub-Event: push", **more: Any) -> list[BranchEvent]:
     body = json.dumps({"ref": "refs/heads/cart", "after": SHA, "repository": REPOSITORY, **more})
     return [*branch_events(app, read_push(body.encode(), f"{header}\r\n".encode()))]
+
+
+class InterruptionTests(SynchronousTestCase):
+    def test_interruption_is_posted_without_waiting_long_for_the_forge(self) -> None:
+        states: list[str] = []
+
+        async def call(_url: str, body: bytes, _headers: object) -> None:
+            states.append(json.loads(body)["state"])
+            if states[1:]:
+                await Deferred()
+
+        async def deploy() -> None:
+            async with reporter.pending("shop", BranchEvent("cart", SHA, GITHUB)):
+                await Deferred()
+
+        document = Document().with_app("shop", replace(SHOP, forge_token="t" * 8))
+        parts: Any = SimpleNamespace(document=document, call=call)
+        reporter = PreviewReporter(parts, clock := Clock(), parts, parts, lambda *_: None)
+        work = Deferred.fromCoroutine(deploy())
+        work.cancel()
+        self.assertNoResult(work)
+        clock.advance(LAST_POST_SECONDS)
+        self.failureResultOf(work, CancelledError)
+        self.assertEqual(states, ["pending", "error"])
 
 
 class BranchTests(SynchronousTestCase):
@@ -106,9 +132,9 @@ class StatusTests(SynchronousTestCase):
             self.assertEqual(escape_url(url), f"https://{expected}/statuses/{SHA}")
 
     def test_gitlab_pipeline_is_not_blocked_by_a_limit_or_an_unfinished_build(self) -> None:
-        for state in (PENDING, OVER_LIMIT):
+        for state, posted in ((PENDING, "pending"), (OVER_LIMIT, "error")):
             self.assertEqual(status_body(GITLAB, "shop", "cart", state, ""), {})
-            self.assertEqual(status_body(GITHUB, "shop", "cart", state, "")["state"], state)
+            self.assertEqual(status_body(GITHUB, "shop", "cart", state, "")["state"], posted)
 
     def test_message_cannot_choose_the_path(self) -> None:
         self.assertEqual(status_url(SHOP, GITHUB, "../hooks"), "")

@@ -77,9 +77,9 @@ class PreviewLifecycle:
             if machine and self.pass_on and not here:
                 await self.pass_on(machine, name, event)
             elif not event.deleted:
-                await self.reports.post_status(name, event, forges.PENDING)
-                with self.reports.recorded(name, event):
-                    url = await self._deploy(name, event.branch)
+                async with self.reports.pending(name, event):
+                    with self.reports.recorded(name, event):
+                        url = await self._deploy(name, event.branch)
                 self.reports.remark(name, f"preview of {event.branch}: ready at {url}")
                 await self.reports.post_status(name, event, forges.SUCCESS, url)
             elif preview:

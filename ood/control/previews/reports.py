@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
 
 import msgspec
+from twisted.internet import defer
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from ood.common.background import with_timeout
 from ood.errors import OodError, WorkerError
 from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
-from ood.model.deployment.forges import status_body, status_url
+from ood.model.deployment.forges import INTERRUPTED, PENDING, status_body, status_url
 from ood.model.deployment.previews import BranchEvent
 from ood.model.monitoring.actions import DONE, PUSH, Actor
 from ood.notify.senders import NotificationSender, SendError
 
 RETRY_SECONDS = (2.0, 10.0)
 """Pauses between attempts to post a status; the app's other previews wait meanwhile."""
+LAST_POST_SECONDS = 3.0
+"""Timeout for reporting an interruption, which delays a stop of the service."""
 
 
 @dataclass(frozen=True)
@@ -57,6 +61,18 @@ class PreviewReporter:
             self.actions.end(action, *outcome_of(error))
             raise
         self.actions.end(action, DONE, "")
+
+    @asynccontextmanager
+    async def pending(self, name: str, event: BranchEvent) -> AsyncIterator[None]:
+        """Mark a commit as pending; the caller posts the result, unless it is interrupted."""
+        try:
+            await self.post_status(name, event, PENDING)
+            yield
+        except defer.CancelledError:
+            with suppress(defer.TimeoutError):
+                post = self.post_status(name, event, INTERRUPTED)
+                await with_timeout(post, LAST_POST_SECONDS, self.clock)
+            raise
 
     async def post_status(self, name: str, event: BranchEvent, state: str, link: str = "") -> None:
         """Post a commit's status if the app has a token; a failure is only logged."""

@@ -8,7 +8,8 @@ from urllib.parse import quote
 from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB
 from ood.model.document import App
 
-PENDING, SUCCESS, FAILURE, OVER_LIMIT = "pending", "success", "failure", "error"
+PENDING, SUCCESS, FAILURE = "pending", "success", "failure"
+OVER_LIMIT, INTERRUPTED = "over limit", "interrupted"
 _GITLAB_STATES = {SUCCESS: "success", FAILURE: "failed"}
 """GitLab gets only a deployment's result. There a status is a job of the branch's pipeline, so one
 that is left running, or fails through no fault of the commit, would block merging.
@@ -17,6 +18,7 @@ _DESCRIPTIONS = {
     PENDING: "The preview is being deployed",
     SUCCESS: "The preview is ready",
     FAILURE: "The preview failed; see the app's log in ood",
+    INTERRUPTED: "The preview was interrupted; push again to deploy it",
     OVER_LIMIT: "The preview would exceed a limit; see the app's log in ood",
 }
 """Descriptions of commit statuses. They never quote an error, because a repository may be public.
@@ -65,7 +67,8 @@ def status_body(forge: str, name: str, branch: str, state: str, link: str) -> di
     """Return the JSON body of the commit status for a preview's state; empty if none is posted."""
     if forge == GITLAB and state not in _GITLAB_STATES:
         return {}
-    body = {"state": state, "context": f"ood/{name}", "description": _DESCRIPTIONS[state]}
+    posted = "error" if state in {OVER_LIMIT, INTERRUPTED} else state
+    body = {"state": posted, "context": f"ood/{name}", "description": _DESCRIPTIONS[state]}
     if link:
         body["target_url"] = link
     if forge == GITLAB:
