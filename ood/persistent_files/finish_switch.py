@@ -24,8 +24,10 @@ from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
 from ood.persistent_files import offloading, own_directory, parking
 from ood.persistent_files.handover import file_handover, written_files
+from ood.persistent_files.records import read_pending_switch
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, directories_in_use
 from ood.system import processes
+from ood.system.accounts import find_account
 from ood.system.processes import Process
 from ood.system.processtree import KILLED_SECONDS
 
@@ -165,7 +167,7 @@ def _gather(
     *,
     tell: bool,
 ) -> _Pass:
-    if not home.is_dir():
+    if not home.is_dir() or (before is None and _has_never_run_here(home, app)):
         return _Pass()
     with AppFiles.of(home, app, named) as app_files:
         pending, earlier = app_files.pending, set(app_files.pending.notes)
@@ -198,6 +200,15 @@ def _gather(
             app_files.save()
         commanded = frozenset(commanded).intersection(pending.releases)
         return _Pass(notes, lingering, failed, commanded, is_postponed)
+
+
+def _has_never_run_here(home: Path, app: App) -> bool:
+    """Whether an app has neither its user nor a switch here, as on another cluster member."""
+    try:
+        find_account(app.user, app.group)
+    except WorkerError:
+        return not read_pending_switch(home).releases
+    return False
 
 
 def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> list[Process]:

@@ -58,6 +58,12 @@ class DataTests(AppDataCase):
         verifyObject(IAppData, self.keeper)
 
     @run
+    async def test_member_without_the_apps_user_has_nothing_to_gather(self) -> None:
+        self.release(self.app, "server.js")
+        elsewhere = msgspec.structs.replace(self.app, user="ood-elsewhere")
+        self.assertEqual(await self.keeper.gather("shop", elsewhere), [])
+
+    @run
     async def test_second_release_sees_the_files_of_the_first(self) -> None:
         """The second release sees the first one's files, and both can write there."""
         first = self.release(self.app, "server.js", "db.json", "public/logo.png")
