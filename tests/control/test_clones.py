@@ -59,6 +59,10 @@ class SettingsTests(SynchronousTestCase):
     def test_clone_keeps_the_limits_for_developers_but_not_their_access(self) -> None:
         self.assertEqual(cloned({"accessId": "shop/1"}).access_id, NO_GRANT)
 
+    def test_secret_is_withheld_even_if_it_resembles_a_placeholder(self) -> None:
+        env = {"HOOK": "https://h.example/s3cret?u={req.url}", "CACHE": "{redis.url}"}
+        self.assertEqual(cloned({"env": env}, secrets=False).env.keys() & env, {"CACHE"})
+
     def test_clone_is_harmless_by_default(self) -> None:
         clone = cloned({"allowOutgoing": "25", "onPush": True, "user": "www-data", "cwd": "/srv"})
         self.assertEqual((clone.confine, clone.allow_outgoing), (True, ("none",)))

@@ -103,7 +103,8 @@ class CloneBlueprint:
         """Whether a variable only says where the app or its data is."""
         value = self._env[name]
         is_place = value.removeprefix("file:").startswith((placeholders.DATA, placeholders.URL))
-        return is_place or placeholders.DATABASE.search(value) is not None
+        engines = (login.engine for login in self.logins)
+        return is_place or placeholders.names_database(value, engines)
 
     @cached_property
     def overrides(self) -> dict[str, str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 DATA = "{data}"
 """The app's data directory, if it has a source."""
@@ -50,6 +50,12 @@ _ESCAPED = re.compile(r"\{literal:([\w.:]+\})")
 def find_placeholders(text: str) -> list[str]:
     """Return the placeholders in ``text``, except those of plugins' database engines."""
     return [*dict.fromkeys(_ANY.findall(text))]
+
+
+def names_database(text: str, engines: Iterable[str]) -> bool:
+    """Whether ``text`` has a placeholder of a built-in engine, or of one of ``engines``."""
+    named = {found[1:].partition(".")[0] for found in DATABASE.findall(text)}
+    return bool(_BUILT_IN_DATABASE.search(text) or named.intersection(engines))
 
 
 def escape(text: str) -> str:
