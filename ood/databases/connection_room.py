@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 
 from twisted.internet import defer
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import with_timeout
+from ood.databases.clients import DatabaseError
 from ood.databases.service import Databases
 from ood.errors import OodError
 from ood.interfaces.data import IConnectionCountingEngine
@@ -15,6 +17,10 @@ from ood.model.logins import Login
 
 QUERY_SECONDS = 5.0
 """Longest wait for a database: one that hangs must not hold up a restart."""
+_FULL = re.compile(
+    r"too many (?:connections|clients)|remaining connection slots|max_user_connections", re.I
+)
+"""A server's refusal of the very connection that would count the others."""
 
 
 async def connection_shortage(databases: Databases, clock: IReactorTime, app: str) -> str:
@@ -24,7 +30,11 @@ async def connection_shortage(databases: Databases, clock: IReactorTime, app: st
         engine = databases.engine_of(login)
         if not IConnectionCountingEngine.providedBy(engine):
             return ""
-        used, free = await IConnectionCountingEngine(engine).count_connections(login)
+        try:
+            used, free = await IConnectionCountingEngine(engine).count_connections(login)
+        except DatabaseError as error:
+            is_full = _FULL.search(f"{error.message} {error.stderr}")
+            return f"{engine.title} accepts no more connections" if is_full else ""
         free = max(free, 0)
         text = f"the app has {used} connections to {engine.title}, which has room for {free} more"
         return text if used > free else ""
