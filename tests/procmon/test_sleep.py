@@ -181,7 +181,7 @@ class WorkTests(SynchronousTestCase):
             pid=1,
             backend=SimpleNamespace(busy=0, waiting=0),
             servers=SimpleNamespace(additional=tuple),
-            ask_work=lambda: None,
+            ask_work=lambda _ports: None,
         )
         settings = SimpleNamespace(may_sleep=True, idle_timeout=900_000)
         app = SimpleNamespace(

@@ -210,8 +210,8 @@ _REASONS = (
         ),
         detail="its name is in the lines above",
     ),
-    # If the app's user can't enter a directory in PATH, the error is "permission denied".
     _Rule(NO_PROGRAM, "it runs a program that can't be found"),
+    # If the app's user can't enter a directory in PATH, the error is "permission denied".
     _Rule(
         r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
         r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",

@@ -39,14 +39,11 @@ class EnvRead:
 
     :ivar node: the expression, or the name that a destructuring or an import binds.
     :ivar fallback: what the code uses if it is unset; this may read another variable.
-    :ivar is_direct: whether it is certainly of the environment, and not of a getter or an object
-        that is only named like it.
     """
 
     name: str
     node: Node
     fallback: Node | None = None
-    is_direct: bool = True
 
     @property
     def place(self) -> str:
@@ -101,7 +98,7 @@ def _of_objects(file: SourceFile) -> Iterator[EnvRead]:
         for use in uses_of(alias) if alias and is_renamed else [owner]:
             for name, node, default in _members(use):
                 if name and (is_direct or UPPER_CASE.fullmatch(name)):
-                    yield EnvRead(name, node, default, is_direct)
+                    yield EnvRead(name, node, default)
 
 
 def _is_environment(node: Node) -> bool:
@@ -143,7 +140,7 @@ def _of_getters(file: SourceFile) -> Iterator[EnvRead]:
         if _GETTER.search(call.dotted):
             second = call.argument(1)
             default = second.get("default") if second and second.type == "object" else second
-            yield EnvRead(string.name, call, default or _fallback(call), is_direct=False)
+            yield EnvRead(string.name, call, default or _fallback(call))
 
 
 def _imported(file: SourceFile) -> Iterator[EnvRead]:
