@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import shutil
 from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING
@@ -61,6 +62,8 @@ NOT_OPENED = {
 class TourTests(TeamCase):
     if NEEDS_ROOT:
         skip = NEEDS_ROOT
+    elif not shutil.which("restic"):
+        skip = "restic is not installed"
 
     tour: Tour
 
