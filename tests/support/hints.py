@@ -65,6 +65,8 @@ def _strings(node: ast.AST) -> Iterator[str]:
             return
         case ast.Constant(value=str(text)):
             yield text
+        case ast.Call(func=ast.Name(id="Remedy"), args=[text_node, command]):
+            yield ": ".join("".join(_strings(part)) or "{}" for part in (text_node, command))
         case ast.JoinedStr(values=parts):
             yield "".join(
                 str(part.value) if isinstance(part, ast.Constant) else "{}" for part in parts

@@ -45,9 +45,9 @@ NOT_FOLLOWED = {
     ),
     "it installs a package of the system": (
         "apt install {}",
-        "ood config -a {app} {}{}",
-        "apt install build-essential",
-        "apt install python3-venv",
+        "{}: ood config -a {app} {}{}",
+        "install one, then repeat the command: apt",
+        "install it, then repeat the command: apt",
     ),
     "it needs a machine that is out of memory, or other releases of Node": (
         "give the server or the service",
