@@ -79,6 +79,7 @@ class Standbys(BackgroundService):
         self._dispatcher = deps.api.dispatcher
         self._packages = PackageFollower(deps.clock, self._background)
         self._loaded: StandbyCommands | None = None
+        self._excused_until: dict[str, float] = {}
         if any((deps.home.path / STANDBYS_DIRECTORY).glob("*")):
             records.holds = self._commands.copies.holds  # before any app starts
 
@@ -215,7 +216,15 @@ class Standbys(BackgroundService):
             apps=(app,),
             relation=relation,
             after_seconds=ALERT_SECONDS,
+            is_reported_elsewhere=kind == "standby" and any(map(self._is_away, standby.addresses)),
         )
+
+    def _is_away(self, machine: str) -> bool:
+        """Whether a member has its own alert for being away, or has only just returned."""
+        now = self._deps.clock.seconds()
+        if machine in self._members.machines and machine not in self._members.answering:
+            self._excused_until[machine] = now + ALERT_SECONDS
+        return now < self._excused_until.get(machine, now)
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:

@@ -228,7 +228,8 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
 
     def unreachable() -> Iterator[Trouble]:
         is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
-        yield from find_unreachable_machines(others.summary(), is_member=is_member)
+        standbys = cluster.standbys.by_app.values() if cluster.standbys else ()
+        yield from find_unreachable_machines(others.summary(), standbys, is_member=is_member)
         yield from explain_unreachable_apps(cluster.members, deps.store.document.apps)
 
     deps.problems.add("the machines", unreachable)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from shlex import join
 from typing import Any
 
@@ -16,6 +16,7 @@ from ood.cluster.versions import VERSION_0_1, choose_coordinator
 from ood.errors import NotFoundError
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
+from ood.model.cluster.standbys import Standby
 from ood.model.document import App
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
@@ -23,7 +24,9 @@ AWAY_SECONDS = 45.0
 """A machine is away for less than this when ood restarts or is upgraded."""
 
 
-def find_unreachable_machines(cluster: Plain, *, is_member: bool = True) -> Iterator[Trouble]:
+def find_unreachable_machines(
+    cluster: Plain, standbys: Collection[Standby] = (), *, is_member: bool = True
+) -> Iterator[Trouble]:
     """Yield a problem for each unreachable machine, or for the loss of quorum.
 
     Only the first responsive machine with a recent ood reports the others, to avoid duplicates.
@@ -51,10 +54,12 @@ def find_unreachable_machines(cluster: Plain, *, is_member: bool = True) -> Iter
             if not machine["answers"]
         }
     for subject, cause in causes.items():
+        apps = sorted(standby.app for standby in standbys if subject in standby.addresses)
+        exposed = f" Until it returns, the standby of {', '.join(apps)} is not in sync."
         yield Trouble(
             kind="machine",
             subject=subject,
-            cause=cause,
+            cause=cause + exposed if apps else cause,
             command="ood cluster",
             after_seconds=AWAY_SECONDS,
             is_reported_elsewhere=not is_member,
