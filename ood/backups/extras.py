@@ -142,6 +142,10 @@ class ExtraBackups:
             seconds, lambda: self._background.run("an extra backup", self._on_timer())
         )
 
+    def make_due(self, name: str) -> None:
+        self._attempts_of(name).tried = self._context.wall() - NIGHTLY
+        self.schedule()
+
     def stop(self) -> Deferred[None]:
         """Cancel work in progress; fire when it has ended."""
         if self._timer is not None and self._timer.active():

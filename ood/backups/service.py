@@ -217,6 +217,10 @@ class Backups(TaskService):
         await self._ready()
         await self._exclusively(lambda _, progress: self._extras.save_due(progress), lambda _: None)
 
+    def save_soon(self, name: str) -> None:
+        """Bring forward the next extra backup of an app whose data has come from another member."""
+        self._extras.make_due(name)
+
     # -- for the API
 
     @property

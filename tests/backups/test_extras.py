@@ -52,6 +52,12 @@ class ExtraBackupTests(BackupCase):
         await here.make(days=2)
         self.assertEqual(await listed(here), [["blog", "shop"]] * 2)
 
+    async def test_app_that_has_arrived_is_saved_before_its_interval_ends(self) -> None:
+        here = await self.with_apps()
+        here.backups.save_soon("blog")
+        await here.save_due(seconds=30)
+        self.assertEqual(await listed(here), [["blog"], ["blog", "shop"]])
+
     async def test_repeated_restore_ignores_extra_backups_made_meanwhile(self) -> None:
         async def load_except_shop(app: str, *arguments: Any, **options: Any) -> object:
             if app == "shop":

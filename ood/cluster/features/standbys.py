@@ -216,7 +216,7 @@ class Standbys(BackgroundService):
             apps=(app,),
             relation=relation,
             after_seconds=ALERT_SECONDS,
-            is_reported_elsewhere=kind == "standby" and any(map(self._is_away, standby.addresses)),
+            is_reported_elsewhere=kind == "standby" and self._is_away(status.standby),
         )
 
     def _is_away(self, machine: str) -> bool:

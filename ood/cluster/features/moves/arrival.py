@@ -88,6 +88,7 @@ class Arrival:
                 error.with_details(f"{self._name} stays on {', '.join(machines)}")
             raise
         await run_shielded(self._end())
+        self._deps.backups.save_soon(self._name)
         return MemberMoveResult(
             machine=self._me,
             sources=tuple(self._move.sources),

@@ -294,6 +294,7 @@ class DataCopy:
             await self._deps.store.update(
                 lambda document: with_app_values(document, self.app, machines=machines)
             )
+            self._deps.backups.save_soon(self.app)
 
     async def _follow(self) -> None:
         """Follow the peer, and start over if PostgreSQL can't catch up with it."""

@@ -228,7 +228,8 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
 
     def unreachable() -> Iterator[Trouble]:
         is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
-        standbys = cluster.standbys.by_app.values() if cluster.standbys else ()
+        records = cluster.standbys
+        standbys = [*map(records.describe, records.by_app.values())] if records else []
         yield from find_unreachable_machines(others.summary(), standbys, is_member=is_member)
         yield from explain_unreachable_apps(cluster.members, deps.store.document.apps)
 

@@ -16,7 +16,7 @@ from ood.cluster.versions import VERSION_0_1, choose_coordinator
 from ood.errors import NotFoundError
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
-from ood.model.cluster.standbys import Standby
+from ood.model.cluster.standbys import StandbyStatus
 from ood.model.document import App
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
@@ -25,7 +25,7 @@ AWAY_SECONDS = 45.0
 
 
 def find_unreachable_machines(
-    cluster: Plain, standbys: Collection[Standby] = (), *, is_member: bool = True
+    cluster: Plain, standbys: Collection[StandbyStatus] = (), *, is_member: bool = True
 ) -> Iterator[Trouble]:
     """Yield a problem for each unreachable machine, or for the loss of quorum.
 
@@ -54,12 +54,15 @@ def find_unreachable_machines(
             if not machine["answers"]
         }
     for subject, cause in causes.items():
-        apps = sorted(standby.app for standby in standbys if subject in standby.addresses)
-        exposed = f" Until it returns, the standby of {', '.join(apps)} is not in sync."
+        exposed = (
+            f"{status.app} runs on {status.leader}, and its standby is not in sync."
+            for status in standbys
+            if status.standby == subject
+        )
         yield Trouble(
             kind="machine",
             subject=subject,
-            cause=cause + exposed if apps else cause,
+            cause=" ".join((cause, *exposed)),
             command="ood cluster",
             after_seconds=AWAY_SECONDS,
             is_reported_elsewhere=not is_member,

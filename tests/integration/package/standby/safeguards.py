@@ -45,7 +45,7 @@ def outrun_standby(scenario: Scenario) -> None:
     standby.run("systemctl stop ood")
     segments = "-c 'SELECT txid_current()' -c 'SELECT pg_switch_wal()' " * 140
     leader.run(f"{PSQL} {segments} -c CHECKPOINT")
-    leader.wait_for("ood problems | tr -s '\\n ' ' ' | grep 'respond. Until .* not in sync'")
+    leader.wait_for("ood problems | tr -s '\\n ' ' ' | grep 'respond. .* runs on .* not in sync'")
     assert "The standby of" not in leader.attempt("ood problems").stdout, "one cause, two alerts"
     assert "not in sync" in leader.attempt(f"ood standby switch {APP}").stdout
     standby.run("systemctl start ood")
