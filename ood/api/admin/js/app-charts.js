@@ -90,3 +90,16 @@ export function deploymentMarks(builds = [], releases = []) {
       return { time, label, tag: commit ? commitId(commit) : 'deployed' };
     });
 }
+
+/**
+ * Returns a chart's marks for the rollbacks in an app's history.
+ * @param {{ kind: string, outcome: string, time: string }[]} [actions]
+ */
+export const rollbackMarks = (actions = []) =>
+  actions
+    .filter(({ kind, outcome }) => kind === 'rollback_app' && ['done', 'partial'].includes(outcome))
+    .map(({ time }) => ({
+      time: Date.parse(time),
+      label: `Rolled back ${dateTime(time)}`,
+      tag: 'rollback',
+    }));

@@ -71,8 +71,8 @@ function secretValue(name, value, label) {
   return { node: h("div.veiled", text, reveal.node), get };
 }
 
-/** An editor for an object; `paste(text)` parses pasted text into rows, or throws. */
-function pairs([first, second], add, { valueField = plainValue, paste = () => [] } = {}) {
+/** An editor for an object; `paste(text)` parses pasted text into rows, or throws. `noteOn(row)` comments on a changed row. */
+function pairs([first, second], add, { valueField = plainValue, paste = () => [], noteOn = () => "" } = {}) {
   const refusal = h("p.error", { role: "alert", hidden: true });
   const note = h("p", { role: "status", hidden: true });
   const editor = rows(([name = "", value = ""]) => {
@@ -95,15 +95,24 @@ function pairs([first, second], add, { valueField = plainValue, paste = () => []
       editor.node.value = JSON.stringify([...editor.all().filter(([item]) => item && !names.has(item)), ...found]);
       editor.node.focus();
       editor.notify();
-      note.textContent = found.map(placeholderNote).filter(Boolean).join(" ");
-      show(note, note.textContent !== "");
     });
     return { nodes: [key, text.node], get: () => [key.value.trim(), text.get()] };
   }, add);
   editor.node.append(refusal, note);
-  editor.node.addEventListener("input", () => show(refusal, false));
+  let stored = {};
+  function updateNotes() {
+    show(refusal, false);
+    note.textContent = editor.all().filter(([name, value]) => stored[name] !== value).map(noteOn).filter(Boolean).join(" ");
+    show(note, note.textContent !== "");
+  }
+  editor.node.addEventListener("input", updateNotes);
   return {
     ...editor,
+    set(value) {
+      stored = value ?? {};
+      editor.set(value);
+      updateNotes();
+    },
     get() {
       const all = editor.all();
       if (all.some(([name]) => !name)) throw new Error(`has a row without a ${first.toLowerCase()}`);
@@ -119,7 +128,7 @@ function objectOf(entries) {
   return Object.fromEntries(entries);
 }
 
-export const variablesEditor = () => pairs(["Name", "Value"], "Add a variable", { valueField: secretValue, paste: readEnv });
+export const variablesEditor = () => pairs(["Name", "Value"], "Add a variable", { valueField: secretValue, paste: readEnv, noteOn: placeholderNote });
 
 function redirects() {
   const editor = pairs(["From", "To"], "Add a redirect");

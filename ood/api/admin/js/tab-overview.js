@@ -1,7 +1,7 @@
 // An app's Overview tab: its findings and summary, then traffic, charts and details.
 
 import { appPath, request, rights } from "./api.js";
-import { appCharts, deploymentMarks, storedRange, storedSeries } from "./app-charts.js";
+import { appCharts, deploymentMarks, rollbackMarks, storedRange, storedSeries } from "./app-charts.js";
 import { appSummary } from "./app-summary.js";
 import { attention } from "./attention.js";
 import { diagnosisCard } from "./diagnoses.js";
@@ -37,7 +37,7 @@ function liveRange(name, history) {
   };
 }
 
-/** Return the shortest period that shows the latest deployment, but at most a day. */
+/** Return the shortest period that shows the latest mark, but at most a day. */
 function periodWith([latest]) {
   const seconds = latest ? (Date.now() - latest.time) / 1000 : 0;
   return seconds < SAMPLES ? "" : seconds < 3 * 3600 ? 3 : 24;
@@ -146,8 +146,11 @@ export async function overviewTab(root, name) {
   const totals = requestTotals(name);
   const clones = cloneList(name);
   const details = rendered(detailsView);
-  await builds.ready;
-  const time = period(name, periodWith(deploymentMarks(builds.get()?.builds)));
+  const history = polled(() => `/actions?${new URLSearchParams({ app: name })}`, RELOAD_MS);
+  const marksAt = (revision, known) => [...deploymentMarks(builds.get(revision)?.builds, known), ...rollbackMarks(history.get(link.actions)?.actions)]
+    .sort((a, b) => b.time - a.time);
+  await Promise.all([builds.ready, history.ready]);
+  const time = period(name, periodWith(marksAt()));
   const [problems, remarks] = findings.nodes;
   root.append(
     problems, summary.node, diagnoses.node, remarks,
@@ -162,7 +165,7 @@ export async function overviewTab(root, name) {
       const revision = `${app.release} ${runningBuilds.some((build) => build.app === name)}`;
       const known = releases.get(revision)?.releases;
       const release = known?.find(({ current }) => current);
-      const marks = deploymentMarks(builds.get(revision)?.builds, known);
+      const marks = marksAt(revision, known);
       const backup = backups.get(link.actions)?.backup;
       const found = diagnostics.get()?.diagnoses;
       diagnoses.update(found);
