@@ -56,6 +56,11 @@ class HintTests(SynchronousTestCase):
                     found += [f"{where}: {ast.unparse(part)}" for part in unquoted(node)]
         self.assertEqual(found, [])
 
+    def test_web_interface_knows_every_command(self) -> None:
+        script = (SOURCES / "api/admin/js/role-text.js").read_text()
+        (listed,) = re.findall(r"COMMAND_NAMES = `([^`]*)`", script)
+        self.assertEqual(listed.split(), sorted(NAMES.split("|")))
+
     def test_directory_name_is_quoted_in_the_hint(self) -> None:
         error = QuestionError("which one?", "directory", (Choice("apps/$(id)", ""),))
         self.assertEqual(error.hint, "answer with --directory 'apps/$(id)'")

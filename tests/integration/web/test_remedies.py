@@ -36,6 +36,14 @@ OFFERS = {
     "ood config -a blog -s env.URL 'https://***@a.example'": ("Copy", ASK, ASK),
 }
 """What an administrator, a developer and a viewer get for a command."""
+SENTENCES = {
+    "create it: sudo mysql -e 'A; B'; then wait": "create it: ask an administrator; then wait",
+    "its last error (see: ood log blog.test): no": "its last error (see the Log tab): no",
+    "first run: ood scale blog 1 && ood restart blog.": "first ask an administrator.",
+    "it is slow: ood restarts it": "it is slow: ood restarts it",
+    "add swap, see: ood help memory": 'add swap, see "memory" in the manual',
+}
+"""What users without a shell read instead."""
 
 
 class CheckedCase(TeamCase):
@@ -77,6 +85,9 @@ class DeploymentTests(CheckedCase):
         self.submit("Roll back")
         self.said(f"blog now runs {old}")
         self.assertEqual(self.ask("/", "blog"), "old")
+        self.row("Say new").get_by_role("button", name="Roll back").click()
+        self.dialog().get_by_text("newer than the current one").wait_for()
+        self.submit("Cancel")
 
         (self.source / "server.js").write_text("process.exit(3)")
         self.git("commit", "-qam", "Break it")
@@ -171,8 +182,10 @@ class RemedyTests(CheckedCase):
                 access = {"apps": ["blog"], "readOnly": role == "viewer"}
                 self.api(f"/users/{role}", "PUT", {"password": PASSWORD, **access})
                 self.page = self.log_in(role)
-                prose = self.remedy("", "create it: sudo mysql -e 'A; B'; then wait").inner_text()
-                self.assertEqual(prose, "create it: ask an administrator; then wait")
+                for sentence, reworded in SENTENCES.items():
+                    self.assertEqual(self.remedy("", sentence).inner_text(), reworded)
+                retry = self.remedy("", "to try again: ood update blog").inner_text()
+                self.assertEqual("use Deploy" in retry, role == "developer")
             self.show("#/apps/blog")
             for command, labels in OFFERS.items():
                 shown = self.remedy(command).locator("> *").text_content()

@@ -5,7 +5,7 @@ import { h, icon, rendered } from './dom.js';
 import { feed } from './events.js';
 import { ago, appLink, commitId, count, dateTime, day, lastRun, number } from './format.js';
 import { apps, isSite, problemsOf } from './live.js';
-import { forRole } from './remedies.js';
+import { forRole } from './role-text.js';
 import { button, factRows, showError } from './ui.js';
 import { verdictView } from './verdict.js';
 

@@ -4,7 +4,8 @@ import { request, rights } from "./api.js";
 import { List, attribute, h, icon, rendered, show, text } from "./dom.js";
 import { ago, appLink, count, dateTime, onMachine } from "./format.js";
 import { apps, problems, sorted } from "./live.js";
-import { forRole, remedyView } from "./remedies.js";
+import { remedyView } from "./remedies.js";
+import { forRole } from "./role-text.js";
 import { button, dialog, field, showError, toast } from "./ui.js";
 
 const SHOWN_AT_FIRST = 5;
@@ -109,7 +110,7 @@ function remarkRow(withName) {
   return {
     node: h("li", h("span.pic.warn", icon("warning")), line, remedy.node, look),
     update({ name, others, message, label, tab, command }) {
-      text(line, withName ? `${name}${others ? ` and ${count(others, "other app")}` : ""}: ${message}` : message);
+      text(line, withName ? `${name}${others ? ` and ${count(others, "other app")}` : ""}: ${forRole(message)}` : forRole(message));
       remedy.update(!others && command);
       setLink(look, label, (others || !command) && appLink(name, tab));
     },

@@ -6,7 +6,7 @@ import { h, show, text } from "./dom.js";
 import { bytes, dateTime } from "./format.js";
 import { reloadOn } from "./live.js";
 import { serverLoss } from "./storage.js";
-import { forRole } from "./remedies.js";
+import { forRole } from "./role-text.js";
 import { badge, button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
 
 const DESCRIPTIONS = {

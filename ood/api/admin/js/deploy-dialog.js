@@ -94,7 +94,7 @@ async function openDialog(name, preset) {
   const progress = h('span.summary', { role: 'status' });
   const pin = h(
     'p.warn',
-    `${name} is pinned to ${shortRef(update?.ref ?? '')}, so nothing newer is deployed.`,
+    `${name} is pinned to ${shortRef(update?.ref ?? '')}, so that version is deployed.`,
     !isNpm && ' To get new commits, enter a branch, or HEAD for the default one.'
   );
 
@@ -105,18 +105,14 @@ async function openDialog(name, preset) {
     };
     text(target, targetText(order, origin, update));
     pin.hidden = !update?.pinned || Boolean(order.source || order.ref);
+    useNewer.hidden = !update?.newerRef || update.newerRef === (order.ref || update.ref);
   }
   function chooseNewer() {
     ref.control.value = update?.newerRef;
     describe();
   }
-  const newer =
-    update?.newer &&
-    h(
-      'span.actions',
-      update.newer,
-      update.newerRef && button('Use this version', chooseNewer, { class: 'btn small' })
-    );
+  const useNewer = button('Use this version', chooseNewer, { class: 'btn small' });
+  const newer = update?.newer && h('span.actions', update.newer, useNewer);
   const body = h(
     'div.stack',
     { oninput: describe, onchange: describe, ondrop: describe },

@@ -11,6 +11,7 @@ import { who } from "./events.js";
 import { commitId, dateTime, duration } from "./format.js";
 import { apps, builds as runningBuilds, redraw, reloadOn } from "./live.js";
 import { OWN_DIRECTORY, rollbackDialog } from "./rollback-dialog.js";
+import { forRole } from "./role-text.js";
 import { snapshotView, takeSnapshot } from "./snapshots.js";
 import { badge, button, customCell, empty, grid, showError } from "./ui.js";
 import { isPending, verdictView } from "./verdict.js";
@@ -38,7 +39,7 @@ function result({ build, release }) {
   if (release?.current) state.set("online", "current");
   else if (build) state.set(...outcome({ ended: build.state }));
   const [verdict, summary] = verdictView(build?.verdict) ?? [];
-  return [h("div.actions", state.node, verdict), summary, build?.reason && h("small.reason", build.reason)];
+  return [h("div.actions", state.node, verdict), summary, build?.reason && h("small.reason", forRole(build.reason))];
 }
 
 /** A build that asked a question has done nothing, and a later one has settled it. */

@@ -3,7 +3,7 @@
 import { List, attribute, h, icon, show, text } from "./dom.js";
 import { appLink, dateTime, escapeRegExp, onMachine } from "./format.js";
 import { apps, link, polled, redraw } from "./live.js";
-import { forRole } from "./remedies.js";
+import { forRole } from "./role-text.js";
 import { button, heading, searchInput } from "./ui.js";
 
 /** This machine announces its new lines; those of a cluster's other machines come by asking. */

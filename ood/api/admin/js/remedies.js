@@ -1,23 +1,12 @@
 // Shows remedies: as buttons where the user's role allows them, and otherwise in words.
 
 import { h } from './dom.js';
+import { forRole, hasShell, inWords, pageAccess } from './role-text.js';
 
 /**
  * @typedef {{ text?: string, command?: string }} Remedy
  * @typedef {{ message?: string, hint?: string, details?: string[], remedies?: Remedy[] }} Failure
  */
-
-/** Undefined in a report, which has no user. */
-const pageAccess = () => document.documentElement.dataset.access;
-const hasShell = () => !['develop', 'read'].includes(pageAccess() ?? '');
-const ROOT_COMMAND = /(?:\bsudo |\bas root: )(?:'[^']*'|(?!; |\. ).)*/g;
-
-/**
- * Returns one of ood's sentences without the root commands that the user can't run.
- * @param {string} sentence
- */
-export const forRole = (sentence) =>
-  hasShell() ? sentence : sentence.replace(ROOT_COMMAND, 'ask an administrator');
 
 /** @param {string} command */
 function commandView(command) {
@@ -39,9 +28,8 @@ async function remedyControl(command) {
       .then(({ remedyButton }) => remedyButton(command))
       .catch(() => null));
   if (control) return control;
-  return hasShell() || command.startsWith('ood help ')
-    ? commandView(command)
-    : h('span', 'Ask an administrator.');
+  if (hasShell()) return commandView(command);
+  return h('span', command.startsWith('ood help ') ? inWords(command) : 'Ask an administrator.');
 }
 
 /** @param {Remedy} remedy */

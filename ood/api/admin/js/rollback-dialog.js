@@ -71,11 +71,13 @@ export async function rollbackDialog(name, wanted) {
   const otherwise = snapshot
     ? 'To restore its data too, ask an administrator.'
     : 'No snapshot of its data is available.';
+  const isNewer = from && to && to.name > from.name;
   dialog({
     title: `Roll back ${name}?`,
     ok: 'Roll back',
     fields: mayRestore ? [restore] : [],
     body: [
+      isNewer && h('p.warn', 'This release is newer than the current one.'),
       h('dl.facts', factRows({ From: versionView(from), To: versionView(to), Data: data })),
       !mayRestore && h('p.doc', otherwise),
     ],

@@ -5,7 +5,8 @@ import { List, h, show, text } from "./dom.js";
 import { bytes, dateTime, duration, onMachine, stripAnsi } from "./format.js";
 import { reloadOn } from "./live.js";
 import { logLink } from "./overview.js";
-import { adviceView, forRole } from "./remedies.js";
+import { adviceView } from "./remedies.js";
+import { forRole } from "./role-text.js";
 import { empty, showError } from "./ui.js";
 
 /** Slower memory growth per minute is too small to explain a crash. */
@@ -26,7 +27,7 @@ const death = (name) => (item) => {
     node: h("details.card.death", { open: item.newest },
       h("summary", h("time", { datetime: item.time }, dateTime(item.time)), h("b", `${item.task || `Worker ${item.instance}`}${onMachine(item)}: ${item.reason}`),
         item.error && h("code.bad", item.error)),
-      item.explanation && h("p", item.explanation),
+      item.explanation && h("p", forRole(item.explanation)),
       item.advice && h("div.advice", adviceView({ remedies: item.remedies, hint: item.advice })),
       h("p", h("a", { href: logLink(name, item.time) }, "Log at that time")),
       h("p.doc", facts.filter(Boolean).join(" · ")),
@@ -54,7 +55,7 @@ export async function crashList(root, name, hasErrorGroups) {
       resizeList.replaceChildren(...resizings.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),
         ` ${item.workers ? `${item.before} → ${item.workers}` : "asleep"}${onMachine(item)}, ${item.reason}`)));
       refusalList.replaceChildren(...refusals.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),
-        `${onMachine(item)} ${item.explanation}; ${item.advice}`)));
+        `${onMachine(item)} ${item.explanation}; ${forRole(item.advice)}`)));
       faultList.replaceChildren(...[...needs, ...symptoms].map((item) => h("li", forRole(item))));
       show(faultCard, needs.length + symptoms.length);
       show(refusalCard, refusals.length);

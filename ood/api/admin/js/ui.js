@@ -1,7 +1,8 @@
 // Shared components: badges, buttons, tables, toasts, form fields and dialogs.
 
 import { List, attribute, h, icon, show, text } from "./dom.js";
-import { adviceView, errorView, forRole } from "./remedies.js";
+import { adviceView, errorView } from "./remedies.js";
+import { forRole } from "./role-text.js";
 
 const STATES = {
   online: ["ok", "online"],

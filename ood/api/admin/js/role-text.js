@@ -1,0 +1,57 @@
+// Rewords ood's sentences for users who have no shell on the server. It never creates a control.
+
+/** The list tells "ood restart" from "ood restarts". A test compares it with the command line's. */
+const COMMAND_NAMES = `
+  audit backup cache cert clone cluster completion config cron database delete deploy dismiss
+  doctor env help import init install lb log maintenance monit move nginx node notify password
+  plan preview problems profile releases rename report restart restore rollback rotate-secrets
+  run scale shell signal snapshots standby start status stop token traffic update user web why
+  worker`;
+const START = `(?:sudo |as root: |ood (?:${COMMAND_NAMES.trim().replace(/\s+/g, '|')})\\b)`;
+/** A command that is suggested, up to the punctuation that ends it. */
+const SUGGESTION = new RegExp(
+  `(?:\\b(?:[Ss]ee|[Rr]un):? |(?<=^|: |\\()|\\b(?=sudo |as root: ))` +
+    `((?:echo [^|]*\\| )?${START}(?:'[^']*'|\\([^)]*\\)|(?![;,.:] |\\.$)[^)\\n])*)`,
+  'gm'
+);
+
+/** @type {[RegExp, string][]} */
+const FOR_ALL = [
+  [/^ood help ([\w-]+)$/, 'see "$1" in the manual'],
+  [/^ood log \S+$/, 'see the Log tab'],
+  [/^ood (why|traffic) \S+$/, 'see the Diagnostics tab'],
+  [/^ood status \S+$/, 'see the Overview tab'],
+  [/^ood (audit|plan|releases|snapshots) \S+$/, 'see the Deployments tab'],
+];
+/** @type {[RegExp, string][]} */
+const FOR_DEVELOPERS = [
+  [/^ood (deploy|update) \S+$/, 'use Deploy'],
+  [/^ood (deploy|update) \S+ --fresh$/, 'use Deploy, and build without caches'],
+  [/^ood restart \S+$/, 'use Restart'],
+  [/^ood rollback \S+( \w\S*)?$/, 'use Roll back'],
+  [/^ood config -a \S+ -s env\.(\w+) VALUE$/, 'set $1 under Settings'],
+];
+
+/** Undefined in a report, which has no user. */
+export const pageAccess = () => document.documentElement.dataset.access;
+export const hasShell = () => !['develop', 'read'].includes(pageAccess() ?? '');
+
+/**
+ * Says where the page does what a command does, or else whom to ask.
+ * @param {string} command
+ */
+export function inWords(command) {
+  const known = [...FOR_ALL, ...(pageAccess() === 'develop' ? FOR_DEVELOPERS : [])];
+  const steps = command.split(' && ').map((step) => {
+    const found = known.find(([form]) => form.test(step));
+    return found && step.replace(...found);
+  });
+  return steps.every(Boolean) ? steps.join(', then ') : 'ask an administrator';
+}
+
+/**
+ * Returns one of ood's sentences without the commands that the user can't run.
+ * @param {string} sentence
+ */
+export const forRole = (sentence) =>
+  hasShell() ? sentence : sentence.replace(SUGGESTION, (_, command) => inWords(command));
