@@ -413,8 +413,13 @@ class Databases(Service):
         return [one for one in own if not one.external and self._engines.is_shared(one.engine)]
 
     def misplaced(self, app: str) -> Sequence[Login]:
-        logins = () if self.has_standby(app) else self.movable(app)
-        return [one for one in logins if bool(one.instance) != bool(self._apps()[app].clone_of)]
+        if app not in self._known.apps or self.has_standby(app):
+            return []
+        return [
+            one
+            for one in self.movable(app)
+            if bool(one.instance) != bool(self._apps()[app].clone_of)
+        ]
 
     @asynccontextmanager
     async def successor(

@@ -46,8 +46,8 @@ class ProxyStateSync:
 
         :param but: a proxy process to skip, because it already has the update.
         """
-        self.state.apply(update)
         if update.sections():
+            self.state.apply(update)
             for receiver in self.receivers():
                 if receiver is not but:
                     receiver.send(update)

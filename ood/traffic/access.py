@@ -116,7 +116,7 @@ class AccessLogs:
 
     def of(self, app: str) -> AccessLog:
         if app not in self._logs:
-            file = LogFile(self._directory / app / DIRECTORY, wall_time, compress)
+            file = LogFile(self._directory.joinpath(app, DIRECTORY), wall_time, compress)
             self._logs[app] = AccessLog(app, file, self._schedule_flush)
         return self._logs[app]
 
