@@ -153,6 +153,16 @@ class BlockedTests(SiteCase):
         )
         return self.look()
 
+    def test_crash_names_the_whole_refused_path_after_a_change_of_directory(self) -> None:
+        code = "with (process) { getuid() || setuid(65534); chdir('/usr'); } fs.mkdirSync('saved/')"
+        done = subprocess.run(
+            (NodeRuntime().node(), "-r", PRELOAD, "-e", code),
+            check=False,
+            env={**os.environ, "OOD_BLOCKED": str(self.list)},
+            capture_output=True,
+        )
+        self.assertIn(b"mkdir '/usr/saved'", done.stderr)
+
     def test_blocked_program_is_told_however_node_starts_it(self) -> None:
         for code in (
             "spawn('.x/kworker').on('error', () => {})",

@@ -111,7 +111,18 @@ function watchSynchronous() {
   };
 }
 
+/** Put the whole path into the stack of a refusal: only this process knows that it has changed its directory. */
+function resolveRefusedPath(error) {
+  try {
+    if (error.code !== 'EACCES' || !/^EACCES: /.test(error.message)) return;
+    error.stack = error.stack.split("'" + error.path + "'").join("'" + path.resolve(error.path) + "'");
+  } catch (failure) {
+    // Anything can be thrown.
+  }
+}
+
 if (LIST) {
+  process.on('uncaughtExceptionMonitor', resolveRefusedPath);
   try {
     watchAsynchronous();
     watchSynchronous();
