@@ -169,7 +169,7 @@ class KnownVersions:
             checked=to_rfc3339(check.answered) if check.answered else "",
             error=check.error,
             next_update=next_update,
-            skipped=resolved.label if was_tried and app.update_schedule else "",
+            skipped=resolved.label if was_tried else "",
         )
 
 

@@ -243,7 +243,7 @@ class FormTests(WebPageCase):
         self.labelled("Name").last.fill("KEY")
         self.labelled("Value").fill("given")
         self.button("Install and start").click()
-        self.page.get_by_text("ood config -a twice -s env.KEY given").first.wait_for()
+        self.button("Set KEY").first.wait_for()
         self.page.reload()  # drops the draft
         self.page.locator("main[data-view]").wait_for()
 

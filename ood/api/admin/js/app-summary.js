@@ -13,7 +13,7 @@ import { verdictView } from './verdict.js';
  * @typedef {[text: string, tone?: string]} Figure
  * @typedef {{ state: string, good?: string }} Backup
  * @typedef {{ ref: string, pinned: boolean, current: string, newer: string, newerRef: string,
- *   nextUpdate: string }} Update
+ *   nextUpdate: string, skipped: string }} Update
  */
 
 /** As many as fit beside the other cards. */
@@ -119,11 +119,11 @@ function statusView({ lead: [words, tone = ''], trouble, figures }) {
  * @param {string} name
  * @param {Update} update
  */
-function newerVersion(name, { newer, newerRef }) {
+function newerVersion(name, { newer, newerRef, skipped }) {
   const open = () => deployDialog(name, newerRef ? { ref: newerRef } : {}).catch(showError);
   return h(
     'p.offer',
-    h('span.grow', `${newer} is available`),
+    h('span.grow', `${newer} is available`, newer === skipped && ', but was already tried'),
     rights.mayDevelop && button('Update', open, { class: 'btn small' })
   );
 }
