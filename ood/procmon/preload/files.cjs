@@ -25,8 +25,8 @@ const STARTUP_MILLISECONDS = 30000;
 const STOP_SIGNAL = /^SIG(TERM|INT|HUP|QUIT|USR2)$/;
 /** Modules are most of what a process reads, and would crowd out its data. */
 const MODULE = /(\.([cm]?[jt]sx?|map|node)|\/package\.json)$/;
-/** The kernel's files, and the one directory among the packages that ood leaves writable and never keeps. */
-const NEVER_DATA = /^\/(proc|sys|dev(?!\/shm))\/|\/node_modules\/\.cache\//;
+/** The kernel's files, the one directory among the packages that ood leaves writable and never keeps, and npm's cache. */
+const NEVER_DATA = /^\/(proc|sys|dev(?!\/shm))\/|\/node_modules\/\.cache\/|\/_cacache\//;
 
 const { appendFileSync, existsSync, realpathSync, statSync } = fs;
 const { O_APPEND, O_RDWR, O_TRUNC, O_WRONLY } = fs.constants;
