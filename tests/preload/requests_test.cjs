@@ -167,7 +167,7 @@ test('ten thousand made-up hosts leave no trace', async (t) => {
 function toldBy(address, scheme, host, port = scheme === 'https' ? 443 : 80) {
   const node = address.includes(':') ? `"[${address}]"` : address;
   return ['X-Forwarded-For', address, 'X-Forwarded-Proto', scheme, 'X-Forwarded-Host', host, 'X-Forwarded-Port', String(port),
-    'X-Real-IP', address, 'Forwarded', `for=${node};proto=${scheme};host="${host}"`];
+    'X-Real-IP', address, 'Forwarded', `for=${node};proto=${scheme};host=${/^$|:/.test(host) ? `"${host}"` : host}`];
 }
 
 test("headers of ood's own are removed, from clients without being believed", async (t) => {

@@ -192,6 +192,7 @@ class RequestHeadTests(SynchronousTestCase):
     def test_ipv6_client_is_bracketed_and_quoted_in_forwarded(self) -> None:
         head = forward.request_head(request(), Peer("::1", 1, b"https", 443), pipe=False)
         self.assertIn(b'Forwarded: for="[::1]";proto=https;', head)
+        self.assertNotIn(b'host="', head)
 
     def test_the_absolute_form(self) -> None:
         """The host of an absolute-form target replaces Host, and the path is kept."""

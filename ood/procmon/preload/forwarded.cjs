@@ -25,6 +25,7 @@ const UPPER_O = 79;
 const ANYONE = 0;
 const PROXY = 1;
 const OOD = 2;
+const PLAIN_HOST = /^[\w.-]+$/;
 const MAPPED = '::ffff:';
 /** The cache of clients on pipes is cleared at this size. */
 const MAX_PEERS = 1000;
@@ -40,7 +41,9 @@ class ProxyHeaders {
     const port = HOST_PORT.exec(host);
     this.port = port === null ? DEFAULT_PORTS[this.scheme] : port[1];
     const node = this.address.includes(':') ? `"[${this.address}]"` : this.address;
-    this.forwarded = `for=${node};proto=${this.scheme};host="${host.replace(/["\\]/g, '\\$&')}"`;
+    // Some apps don't remove quotes, so only hosts that need them get them.
+    const name = PLAIN_HOST.test(host) ? host : `"${host.replace(/["\\]/g, '\\$&')}"`;
+    this.forwarded = `for=${node};proto=${this.scheme};host=${name}`;
   }
 
   set(headers) {

@@ -41,6 +41,7 @@ _REQUEST_DROPPED = re.compile(
     % (_HOP_BY_HOP, _FORWARDING_NAMES)
 )
 _LOCAL_DROPPED = re.compile(rb"\n(?:%b|[Xx][-_](?i:ood[-_][^:\n]*)):[^\n]*(?=\n)" % _HOP_BY_HOP)
+_PLAIN_HOST = re.compile(rb"[\w.-]+")
 _HOST_PORT = re.compile(rb":([0-9]{1,5})\Z")
 _DEFAULT_PORTS = {b"http": 80, b"https": 443}
 _FORWARDING_FIELD = re.compile(rb"\n(?i:forwarded|x[-_](?:%b)):" % _FORWARDING_NAMES)
@@ -125,10 +126,11 @@ def forwarded_fields(peer: Peer, host: bytes) -> bytes:
         host_port = _HOST_PORT.search(host)
         port = int(host_port[1]) if host_port else _DEFAULT_PORTS[peer.scheme]
     node = b'"[%b]"' % address if b":" in address else address
+    name = host if _PLAIN_HOST.fullmatch(host) else b'"%b"' % host  # some apps keep the quotes
     return (
         b"X-Forwarded-For: %b\r\nX-Forwarded-Proto: %b\r\nX-Forwarded-Host: %b\r\n"
-        b'X-Forwarded-Port: %d\r\nX-Real-IP: %b\r\nForwarded: for=%b;proto=%b;host="%b"\r\n'
-    ) % (address, peer.scheme, host, port, address, node, peer.scheme, host)
+        b"X-Forwarded-Port: %d\r\nX-Real-IP: %b\r\nForwarded: for=%b;proto=%b;host=%b\r\n"
+    ) % (address, peer.scheme, host, port, address, node, peer.scheme, name)
 
 
 def may_forward(request: Request) -> bool:
