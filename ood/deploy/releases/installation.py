@@ -17,6 +17,7 @@ from ood.deploy.planning.build import BuildJob, BuildTask
 from ood.deploy.planning.serving import OLD_OPENSSL
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import install_scripts
+from ood.deploy.releases.global_layout import link_hoisted_dependencies
 from ood.deploy.releases.managers import (
     BUN,
     add_to_path,
@@ -142,6 +143,7 @@ class Installation:
         bun = await self._provide_bun()
         if self.job.tasks:
             await self._run_tasks()
+            await link_hoisted_dependencies(self._steps)
         await self._link(BUN.name, bun)
         if manager := self.job.recipe.manager:
             await self._link(manager.name, self._manager[-1])
