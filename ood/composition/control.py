@@ -136,7 +136,7 @@ class ControlSubsystem:
                 versions=versions,
                 leads=self.controller.machines.updates_here,
                 lock=self.controller.deployments.cache_lock,
-                resolve=runtime.releases.resolve,
+                resolve_ref=runtime.releases.resolve,
                 deploy=partial(network.pushes.deploy_if_new, by=Actor(OOD)),
             )
         )

@@ -69,7 +69,7 @@ class UpdaterTests(SynchronousTestCase):
                 versions=self.versions,
                 leads=lambda _: self.leads,
                 lock=self.lock,
-                resolve=self.resolve,
+                resolve_ref=self.resolve,
                 deploy=self.deploy,
                 wall=self.wall,
             )

@@ -34,7 +34,7 @@ class UpdaterDependencies:
 
     :ivar leads: whether this is the one machine of a cluster that checks and updates an app.
     :ivar lock: excludes deployments, which use the same deploy key and cache.
-    :ivar resolve: asks an app's source what its ref stands for.
+    :ivar resolve_ref: asks an app's source what its ref stands for.
     :ivar deploy: runs an ordinary deployment, which reports its own outcome; calls back at each
         step.
     """
@@ -45,7 +45,7 @@ class UpdaterDependencies:
     versions: KnownVersions
     leads: Callable[[str], bool]
     lock: Callable[[str], AbstractAsyncContextManager[None]]
-    resolve: Callable[[str, App], Awaitable[ResolvedRef]]
+    resolve_ref: Callable[[str, App], Awaitable[ResolvedRef]]
     deploy: Callable[[str, PushOrder, Callable[[], None]], Awaitable[None]]
     wall: Callable[[], datetime] = wall_time
 
@@ -129,7 +129,7 @@ class Updater(Service):
     async def _check(self, name: str, app: App) -> None:
         async with self._deps.lock(name):
             try:
-                self._versions.answered(name, app, await self._deps.resolve(name, app))
+                self._versions.answered(name, app, await self._deps.resolve_ref(name, app))
             except OodError as error:
                 self._versions.failed(name, error.message)
             except OSError as error:  # a full disk must not keep the other apps from their turn
