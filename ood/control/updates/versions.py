@@ -68,11 +68,14 @@ class KnownVersions:
         self._files: dict[str, RecordFile[_Record]] = {}
         self._deployed: dict[str, tuple[str, Revision]] = {}
         self._fetches: dict[str, Check] = {}
+        self._apps = {*store.document.apps}
         store.subscribe(self._forget_deleted)
 
     def _forget_deleted(self, document: Document) -> None:
-        for name in self._files.keys() - document.apps.keys():
-            self._files.pop(name).forget()
+        known, self._apps = {*self._apps, *self._files}, {*document.apps}
+        for name in known - self._apps:
+            self._file(name).forget()
+            del self._files[name]
             self._deployed.pop(name, None)
 
     def _file(self, name: str) -> RecordFile[_Record]:
