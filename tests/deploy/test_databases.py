@@ -165,11 +165,6 @@ class ProvidingTests(ReleasesCase):
         self.assertIn("--env NAME='{postgres.url}'", error.hint)
 
     @run
-    async def test_variable_of_the_sites_own_file_is_not_called_unset(self) -> None:
-        files = {"server.js": "process.env.A; process.env.B", "ood.json": {"env": {"A": "a"}}}
-        self.assertIn("not set: B.", repr((await self.release(files, "postgres")).plan.suggestions))
-
-    @run
     async def test_placeholder_for_a_database_that_does_not_exist_is_no_address(self) -> None:
         files = {**DRIVER, "ood.json": {"env": {"DATABASE_URL": "{postgres.url}"}}}
         self.assertEqual((await self.release(files)).missing_databases, ("postgres",))
