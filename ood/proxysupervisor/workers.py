@@ -188,9 +188,10 @@ class WorkerSync:
             removed["availability"] = (app,)
         if not states:
             del self._by_app[app]
-        for proxy in self._sync.receivers():
-            self._add_sender(proxy, changed.workers)
-        self._sync.send(Update(changed, removed))
+        if changed.workers or changed.availability or gone or "availability" in removed:
+            for proxy in self._sync.receivers():
+                self._add_sender(proxy, changed.workers)
+            self._sync.send(Update(changed, removed))
         for endpoint in new:
             for proxy in self._sync.receivers():
                 self._open_channel(proxy, endpoint)

@@ -46,6 +46,8 @@ def opened_access_warnings(before: Document, after: Document) -> list[str]:
 def _allowing_proxies(document: Document) -> set[str]:
     """Return the apps whose ``allow`` names a trusted proxy; this machine is also a client."""
     proxies = set(document.settings.trusted_proxies) - {"127.0.0.1/32", "::1/128", *EVERYBODY}
+    if not proxies:
+        return set()
     return {
         name
         for name, app in document.apps.items()

@@ -277,6 +277,8 @@ def _rules_in_force(document: Document) -> dict[str, list[object]]:
     """Return, by app, the settings that refuse its visitors: its own, and of the apps in front."""
     own = {name: _access_settings(app) for name, app in sorted(document.apps.items())}
     found: dict[str, list[object]] = {name: [own[name]] if own[name] else [] for name in own}
+    if not any(own.values()):
+        return found
     for name, access_rules in own.items():
         found[name] += filter(None, map(_access_settings, document.ancestors(name)))
         for prefix, route in sorted(document.apps[name].routes.items()):
