@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -24,6 +24,7 @@ from ood.common.checksums import directory_checksum
 from ood.common.clock import run_with_checks
 from ood.errors import OodError
 from ood.model.data.backups import OFF, BackupInterruptedError
+from ood.model.document import App
 
 PAUSE = timedelta(seconds=30)
 """Minimum time between two extra backups. Apps that are due within it are saved together."""
@@ -96,6 +97,7 @@ class ExtraBackups:
         self._saved_settings: object = None
         self._timer: IDelayedCall | None = None
         self._timer_due = 0.0
+        self._apps: Mapping[str, App] = {}
         self._is_running = self.is_saving = False
         self._background = Background()
 
@@ -123,6 +125,12 @@ class ExtraBackups:
             and (attempts := self._attempts_of(name)).error is not None
             and (attempts.failures > FAILURES_TOLERATED or attempts.lacks_space)
         }
+
+    def converge(self, apps: Mapping[str, App]) -> None:
+        """Schedule anew, unless the timer is already set for these very apps."""
+        before, self._apps = self._apps, apps
+        if apps != before or self._timer is None or not self._timer.active():
+            self.schedule()
 
     def schedule(self) -> None:
         """Set the timer for the app that is due first."""

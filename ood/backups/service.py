@@ -210,7 +210,7 @@ class Backups(TaskService):
             record.change(deleted=record.record.deleted | deleted, saved=remaining, costs=costs)
         if self.running:
             self._schedule.converge(wanted=document.settings.backup_to != OFF)
-            self._extras.schedule()
+            self._extras.converge(document.apps)
 
     async def save_due(self) -> None:
         """Create an extra backup of the apps whose interval has passed."""
