@@ -72,6 +72,9 @@ class PreloadTests(TestCase):
         """Requests are counted, and reported individually if there is an access log."""
         return Deferred.fromCoroutine(self._passes("traffic"))
 
+    def test_observers_cannot_hurt_the_app(self) -> Deferred[None]:
+        return Deferred.fromCoroutine(self._passes("observers"))
+
     def test_in_flight_requests_can_be_read_after_a_death(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("flight"))
 

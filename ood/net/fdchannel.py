@@ -88,6 +88,7 @@ class FdChannel:
         self._queue: deque[tuple[bytes, int]] = deque()
         self._queued_bytes = 0
         self._retry: IDelayedCall | None = None
+        self._pause: IDelayedCall | None = None
         self.received = received
         self.lost = lost
         self.blocked_changed: Callable[[bool], None] = lambda _: None
@@ -95,6 +96,16 @@ class FdChannel:
 
     def start(self) -> None:
         self._reactor.addReader(self)
+
+    def pause_reading(self, seconds: float) -> None:
+        """Leave the peer's messages in the kernel for a while."""
+        if self.open and self._pause is None:
+            self._reactor.removeReader(self)
+            self._pause = self._clock.callLater(seconds, self._resume_reading)
+
+    def _resume_reading(self) -> None:
+        self._pause = None
+        self.start()
 
     @property
     def sock(self) -> socket.socket:
@@ -226,9 +237,10 @@ class FdChannel:
         self.open = False
         self._reactor.removeReader(self)
         self._reactor.removeWriter(self)
-        if self._retry is not None:
-            self._retry.cancel()
-            self._retry = None
+        for call in (self._retry, self._pause):
+            if call is not None:
+                call.cancel()
+        self._retry = self._pause = None
         close_in_background(fd for _, fd in self._queue if fd >= 0)
         self._queue.clear()
         close_in_background((self._sock.detach(),))

@@ -9,7 +9,7 @@ from typing import Protocol
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.common.lines import LineSplitter, TooLongError
+from ood.common.lines import LineSplitter
 from ood.interfaces import OnRefused
 from ood.net.bytesonly import refuse_descriptors
 from ood.net.closing import as_untrusted, close_in_background
@@ -142,7 +142,7 @@ class HandoffChannel(HandoffTracker):
         self.descriptors: list[int] = []
         self._head = self._ktls_head = b""
         channel.received = with_cost_limit(
-            self._received, cost or MessageCost(), clock, self._misbehaved
+            self._received, cost or MessageCost(), clock, channel.pause_reading
         )
         channel.lost = self._lost
         channel.blocked_changed = self.blocked_changed
@@ -215,11 +215,11 @@ class HandoffChannel(HandoffTracker):
     def _received(self, data: bytes, descriptors: list[int]) -> None:
         self.descriptors += descriptors
         try:
-            for line in self.lines.feed(data):
+            for line in self.lines.feed_pieces(data):  # pieces of a long line don't decode
                 if not self._channel.open:
                     return
                 self._owner.line_received(line)
-        except (InvalidMessageError, TooLongError) as error:
+        except InvalidMessageError as error:
             self._misbehaved(str(error))
             return
         if len(self.descriptors) > LOOSE_DESCRIPTORS_MAX:

@@ -201,7 +201,8 @@ test('only ood says what proxies say: an app that trusts its proxy must not beli
   const kept = ['Origin', 'X-Forwarded', 'api_key', 'X_Kept'];
   const told = toldBy('', '', '', '').filter((_, i) => i % 2 === 0);
   for (const [to, from, names] of [
-    [client.socket, client.reader, [...kept, ...told]], [socket, reader, [...said, ...kept]], [direct, new Reader(direct), [...said, ...kept]],
+    [client.socket, client.reader, [...kept, ...told]], [socket, reader, [...said, ...kept]],
+    [direct, new Reader(direct), [...said, 'Origin', 'X-Forwarded', 'x_ood_peer', 'api_key', 'X_Kept']],
   ]) {
     to.write(head);
     assert.deepStrictEqual(JSON.parse((await from.answer()).body), ['Host', ...names]);
@@ -304,7 +305,7 @@ test("the app's own unix clients are not believed", async (t) => {
   const socket = net.connect(own);
   t.after(() => socket.destroy());
   socket.write(get('/', 'a.test', 'X-Ood-Peer: 6.6.6.6 6\r\n'));
-  assert.strictEqual((await new Reader(socket).answer()).body, 'undefinedundefined');
+  assert.strictEqual((await new Reader(socket).answer()).body, 'undefined6.6.6.6 6');
 });
 
 test("a stranger's request and answer are relayed whole", async (t) => {

@@ -11,13 +11,13 @@ from shutil import rmtree
 from typing import Any
 
 from twisted.internet.task import Clock
+from twisted.internet.testing import MemoryReactor
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import WorkerError
 from ood.interfaces import Backend, ReservedRequests
 from ood.model.document import App, Document, Settings, app_urls
 from ood.model.http.rules import Maintenance, Redirect
-from ood.net import messagecost
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import REST_SECONDS
 from ood.net.returned import is_unread, verify_returned_socket
@@ -258,10 +258,11 @@ class AcknowledgementTests(ConnectionTestCase):
         self.complaints: list[str] = []
         self.remarks: list[str] = []
         self.clock = Clock()
-        machine: Any = Machine()
+        self.reactor: Any = MemoryReactor()
         ours, theirs = socket.socketpair()
         self.addCleanup(theirs.close)
-        self.channel = FdChannel(machine, Clock(), ours, lambda _d, _f: None, lambda: None)
+        self.channel = FdChannel(self.reactor, self.clock, ours, lambda _d, _f: None, lambda: None)
+        self.channel.start()
         owner: Any = self
         worker = Backend(app="app", instance=0)
         self.endpoint = JoinedEndpoint(
@@ -352,13 +353,37 @@ class AcknowledgementTests(ConnectionTestCase):
         os.close(reader)
         self.assertEqual(len(self.complaints), 1)
 
-    def test_process_with_costly_messages_is_disconnected(self) -> None:
-        """A process whose messages take too much time to handle is disconnected."""
-        self.patch(messagecost, "TIME_SECONDS_MAX", 0.0)
-        self.say(b'{"ood":"stats"}\n')
-        self.assertEqual(len(self.complaints), 1)
-        self.assertIn("too much time", self.complaints[0])
-        self.assertFalse(self.channel.open)
+    def test_flood_of_reports_is_read_more_slowly(self) -> None:
+        line = b'{"ood":"access","lines":[]}'.ljust(65_535) + b"\n"
+        for _ in range(4200):
+            self.say(line)
+        self.assertEqual(([], []), (self.complaints, self.reactor.getReaders()))
+        self.clock.advance(1)
+        self.assertEqual([self.channel], self.reactor.getReaders())
+
+    def test_invalid_report_is_only_a_sign_of_life(self) -> None:
+        self.say(b'{"ood":"stats","requests":7}\n')
+        for line in (
+            b'{"ood":"stats","inFlight":-1}',
+            b'{"ood":"stats","handed":{"bytes":null}}',
+            b'{"ood":"stats","slow":[["GET","\\ud800",1]]}',
+            b'{"ood":"access","lines":[[]]}',
+            b'{"ood":"access","lines":["%b"]}' % (b"x" * 200_000),
+            b'{"ood":"work","idle":-1}',
+            b'{"ood":"drained","left":-1}',
+            b"undefined",
+        ):
+            self.clock.advance(60)
+            self.say(line + b"\n")
+            self.assertEqual(([], 0), (self.complaints, self.endpoint.silent_seconds()))
+        self.say(b'{"ood":"ack","n":3}\n')
+        self.assertEqual(({}, 7), (self.endpoint.handoffs.pending, self.endpoint.stats.requests))
+        self.assertEqual(1, len(self.remarks), self.remarks)
+
+    def test_error_in_counting_a_report_keeps_the_channel_open(self) -> None:
+        self.patch(self.endpoint.request_stats, "count", lambda *_: 1 / 0)
+        self.say(b'{"ood":"stats"}\n{"ood":"ack","n":3}\n')
+        self.assertEqual(({}, []), (self.endpoint.handoffs.pending, self.complaints))
 
     def test_decreasing_ack_is_a_protocol_violation(self) -> None:
         self.say(b'{"ood":"ack","n":2}\n{"ood":"ack","n":1}\n')

@@ -112,9 +112,9 @@ class ToldTests(SynchronousTestCase):
             self.stats.write(self.access(*[LINE] * 4), now)
         self.assertEqual((len(seen), self.lost()), (9, 3))
 
-    def test_malformed_access_lines_are_a_protocol_error(self) -> None:
-        """Malformed access lines are a protocol error, but extra fields are allowed."""
-        for index, value in ((5, 99), (5, 600), (0, -1), (0, 1e18), (6, -1), (1, 7)):
+    def test_malformed_access_lines_are_invalid(self) -> None:
+        """Malformed access lines are invalid, but extra fields are allowed."""
+        for index, value in ((5, 99), (5, 1000), (0, -1), (0, 1e18), (6, -1), (1, 7)):
             line = [*LINE]
             line[index] = value
             self.assertRaises(InvalidMessageError, self.access, line)

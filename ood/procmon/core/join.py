@@ -22,10 +22,6 @@ LAST_MOMENT_MS = 253_402_300_799_000
 """The end of the year 9999 since the epoch: later times can't be formatted."""
 ACCESS_PREFIX = b'{"ood":"access",'
 """Beginning of this message, the only frequent one."""
-REPLY_PREFIX = b'{"ood":"reply",'
-"""Beginning of a :class:`ReplyPiece`. An invalid one is ignored: diagnostics never end a worker."""
-SAMPLES_PREFIX = b'{"ood":"samples",'
-"""Beginning of a :class:`SampleBatch`. An invalid one is ignored, too."""
 SLOW_REQUESTS_MAX = 16
 """Slow requests in a message; the preload module sends half as many."""
 FAILED_MAX = 32
@@ -152,7 +148,7 @@ class AccessLogEntry(msgspec.Struct, frozen=True, array_like=True, gc=False):
     method: str
     target: str
     version: str
-    status: Annotated[int, Meta(ge=100, le=599)]
+    status: Annotated[int, Meta(ge=100, le=999)]
     size: Count
     ms: Milliseconds
     referer: str

@@ -80,14 +80,14 @@ class JoinedEndpoint(HandoffEndpoint):
         self.request_stats = ProcessRequestStats(backend, traffic)
         self._rate = 0.0
         self._strain = deque[LoopStrain](maxlen=STRAIN_SECONDS)
-        self._stats_at = clock.seconds()
+        self._stats_at = self._heard_at = clock.seconds()
         self._drained = self._left = False
         self._has_reported = False
         self.long_lived = 0
         self.work: join.ActivityReport | None = None
         self._requested_channels: dict[int, ChannelCallback] = {}
         self._recipient: Backend | None = None
-        self._counting = self._maybe_truncated = self._uncounted = False
+        self._counting = self._uncounted = self._has_ignored = False
 
     # -- to the process
 
@@ -181,7 +181,7 @@ class JoinedEndpoint(HandoffEndpoint):
 
     def silent_seconds(self) -> float:
         """Return the time since its last message; 0 if there was none."""
-        return self._clock.seconds() - self._stats_at if self._has_reported else 0.0
+        return self._clock.seconds() - self._heard_at if self._has_reported else 0.0
 
     # -- from one version of ood to the next
 
@@ -220,7 +220,7 @@ class JoinedEndpoint(HandoffEndpoint):
 
     def _request_count(self) -> None:
         """Ask the process for its connection count, and pause handoffs until it answers."""
-        self._counting = self._maybe_truncated = self._uncounted = True
+        self._counting = self._uncounted = True
         self.handoffs.blocked_changed(True)
         self._send(join.COUNT)
 
@@ -233,22 +233,25 @@ class JoinedEndpoint(HandoffEndpoint):
     # -- from the process
 
     def line_received(self, line: bytes) -> None:
-        """Process a message.
-
-        The first may be truncated, if the previous ood read part of it before being killed.
-        """
+        """Process a message. Only a false one about a connection breaks the protocol."""
+        self._heard_at = self._clock.seconds()
         if self._counting and line.startswith(ACK_PREFIXES):
             return  # it is about a connection that the previous ood handed over
-        maybe_truncated, self._maybe_truncated = self._maybe_truncated, False
         try:
             message = join.decode(line)
-            if not self.handoffs.take(message):
-                self._dispatch(message)
-        except InvalidMessageError:
-            if not maybe_truncated and not line.startswith(
-                (join.REPLY_PREFIX, join.SAMPLES_PREFIX)
-            ):
-                raise
+            if self._take_report(message):
+                return
+        except Exception as error:
+            self._ignore(error)
+            return
+        if not self.handoffs.take(message):
+            self._dispatch(message)
+
+    def _ignore(self, error: Exception) -> None:
+        # While counting, a line may be the rest of one that the previous ood had begun to read.
+        if not self._has_ignored and not self._counting:
+            self._has_ignored = True
+            self.owner.log(f"ignored a report from process {self.pid}: {error}")
 
     def acknowledged(self) -> None:
         if not self.backend.accepting:
@@ -261,18 +264,29 @@ class JoinedEndpoint(HandoffEndpoint):
     def misbehaved(self, why: str) -> None:
         self.owner.misbehaved(f"process {self.pid}: {why}")
 
-    def _dispatch(self, message: msgspec.Struct | None) -> None:
+    def _take_report(self, message: msgspec.Struct | None) -> bool:
+        """Handle a measurement; return False for any other message."""
         match message:
-            case join.ReturnedConnection():
-                self._connection_returned()
             case join.ProcessStats():
                 self._stats_received(message)
-            case join.ServerListening():
-                self._listening(message)
             case join.AccessLogBatch():
                 self.request_stats.write(message, self._clock.seconds())
             case join.SampleBatch():
                 self.request_stats.count_samples(message, self._clock.seconds())
+            case join.ActivityReport():
+                self.work = message
+            case join.ReplyPiece():
+                self.calls.received(message)
+            case _:
+                return False
+        return True
+
+    def _dispatch(self, message: msgspec.Struct | None) -> None:
+        match message:
+            case join.ReturnedConnection():
+                self._connection_returned()
+            case join.ServerListening():
+                self._listening(message)
             case join.ServerClosed(id=server):
                 self.servers.remove(server)
                 self._servers_changed()
@@ -283,12 +297,8 @@ class JoinedEndpoint(HandoffEndpoint):
             case join.ReadyToStop():
                 self._left = True
                 self.owner.endpoint_changed()
-            case join.ActivityReport():
-                self.work = message
             case join.ConnectionCount(n=number):
                 self._counted(number)
-            case join.ReplyPiece():
-                self.calls.received(message)
             case join.AppReady():
                 self.owner.ready()
             case join.PreloadUnsupported(why=why):

@@ -32,10 +32,7 @@ Send = Callable[[bytes, int], bool]
 
 
 class IpcChannel(FdChannel):
-    """ood's end of Node's IPC channel; received data is never trusted.
-
-    :param misbehaved: called with the reason if its messages take too much time.
-    """
+    """ood's end of Node's IPC channel; received data is never trusted."""
 
     def __init__(
         self,
@@ -45,9 +42,8 @@ class IpcChannel(FdChannel):
         *,
         message: Callable[[node_ipc.Message], None],
         lost: Callable[[], None],
-        misbehaved: Callable[[str], None],
     ) -> None:
-        taken = with_cost_limit(self._data_received, MessageCost(), clock, misbehaved)
+        taken = with_cost_limit(self._data_received, MessageCost(), clock, self.pause_reading)
         super().__init__(reactor, clock, socket.socket(fileno=descriptor), taken, lost)
         self._message = message
         self._lines = LineSplitter(node_ipc.MESSAGE_BYTES_MAX)

@@ -1,5 +1,6 @@
 'use strict';
 /** Sends access log entries to ood in batches. Loaded only if the app has an access log. */
+const { guarded, setTimeout } = require('./guarded.cjs');
 
 /** Maximum delay of an entry; ood itself writes the log once a second. */
 const FLUSH_MILLISECONDS = 250;
@@ -12,8 +13,6 @@ const MAX_TARGET = 2048;
 const MAX_REFERER = 1024;
 const MAX_VALUE = 512;
 
-const { setTimeout } = globalThis;
-
 class Access {
   constructor(join) {
     this.join = join;
@@ -21,7 +20,7 @@ class Access {
     this.length = 0;
     this.lost = 0;
     this.due = false;
-    process.once('exit', () => this.flush());
+    process.once('exit', guarded(() => this.flush()));
   }
 
   /** Copy the fields to log before the app can change them; Express's routers rewrite `url`, for example. */
@@ -40,13 +39,14 @@ class Access {
 
   /** Log a finished request. `entry` is from `begin`; `bytes` counts the response body only. */
   end(entry, status, bytes, ms) {
-    if (this.join.backlog > MAX_BACKLOG_BYTES) {
+    // An app can change the status after its response, and ood would drop the whole batch.
+    if (this.join.backlog > MAX_BACKLOG_BYTES || !(status >= 100 && status <= 999)) {
       this.lost++;
       return;
     }
     const { client, method, target, httpVersion, referer, agent, host, id } = entry;
     const line = JSON.stringify([
-      Date.now(), client, method, target, httpVersion, status, bytes, Math.round(ms * 1000) / 1000,
+      Date.now(), client, method, target, httpVersion, status | 0, bytes, Math.round(ms * 1000) / 1000,
       referer, agent, host, id,
     ]);
     this.lines.push(line);

@@ -2,9 +2,9 @@
 /** Tells for which request code is running. The hooks slow every promise down, so use them only briefly. */
 const { createHook, executionAsyncResource } = require('async_hooks');
 const { channel } = require('diagnostics_channel');
-const { setImmediate } = require('timers');
 const { promiseHooks } = require('v8');
 const { pathOf } = require('./flight.cjs');
+const { guarded, setImmediate } = require('./guarded.cjs');
 
 /** @typedef {import('http').IncomingMessage} Request */
 /** @typedef {import('http').ServerResponse} Response */
@@ -45,22 +45,6 @@ class Context {
     const response = this.response.deref();
     return response === undefined || response.writableEnded || response.destroyed;
   }
-}
-
-/**
- * Return a function that ignores errors: in a hook or subscriber, one would end the process.
- * @template {any[]} A
- * @param {(...args: A) => void} hook
- * @returns {(...args: A) => void}
- */
-function guarded(hook) {
-  return (...args) => {
-    try {
-      hook(...args);
-    } catch {
-      // Only a measurement is lost.
-    }
-  };
 }
 
 /** @returns {Context | undefined} */
@@ -147,4 +131,4 @@ function follow(observer) {
   };
 }
 
-module.exports = { Context, assign, current, follow, guarded };
+module.exports = { Context, assign, current, follow };

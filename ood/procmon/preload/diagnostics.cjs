@@ -10,7 +10,7 @@ const LONE_SURROGATE = /(\\\\)|\\ud[89a-f]../g;
 /** @typedef {import('./member.cjs').Member} Member */
 
 /**
- * Call `MODULE.FUNCTION(request, member)`, and send its result or error. Never rejects.
+ * Call `MODULE.FUNCTION(request, member)`, and send its result or error.
  * @param {Member} member
  * @param {{id: number, request: {type: string}}} message
  */

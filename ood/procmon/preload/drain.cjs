@@ -7,13 +7,14 @@
  */
 const { afterTurn, isQuiet } = require('./handback.cjs');
 const { httpSockets, isHttp2, parsersOf } = require('./internals.cjs');
+const { clearInterval, setInterval } = require('./guarded.cjs');
 
 /** Sweeps catch connections that arrived late, or became idle without a response. */
 const SWEEP_MILLISECONDS = 20;
 /** An idle connection that can't move is closed after Node's default keepAliveTimeout, even if the app set more. */
 const IDLE_MILLISECONDS = 5000;
 
-const { performance, setInterval, clearInterval } = globalThis;
+const { performance } = globalThis;
 
 class Drain {
   constructor(servers, requests, join, handBack) {

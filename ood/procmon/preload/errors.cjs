@@ -2,7 +2,8 @@
 /** Captures the errors of failed requests for a short time; see ood/diagnostics/errors/capture.py. */
 const { channel } = require('diagnostics_channel');
 const { inspect } = require('util');
-const { current, follow, guarded } = require('./context.cjs');
+const { current, follow } = require('./context.cjs');
+const { clearTimeout, guarded, setTimeout } = require('./guarded.cjs');
 
 /** Limits of a reply, which must match ood's. */
 const REQUESTS_PER_ROUTE = 3;
@@ -19,7 +20,7 @@ const PAUSES_MAX = 30;
 /** Enough to get from a response's head through a framework to the app's code. */
 const ORIGIN_FRAMES = 20;
 
-const { performance, setTimeout, clearTimeout } = globalThis;
+const { performance } = globalThis;
 const fastifyErrors = channel('tracing:fastify.request.handler:error');
 
 /**
@@ -234,7 +235,8 @@ class Capture {
       this.suspects -= Number(withExceptions);
       this.arm();
       const isWanted = response.statusCode >= 500 && route.taken++ < REQUESTS_PER_ROUTE;
-      if (isWanted) setTimeout(guarded(settle), SETTLE_MILLISECONDS, found.promises ?? []).unref();
+      const promises = found.promises ?? [];
+      if (isWanted) setTimeout(() => settle(promises), SETTLE_MILLISECONDS).unref();
       found.promises = null;
     };
     response.once('close', guarded(onClose));

@@ -9,6 +9,7 @@ const fs = require('fs');
 const path = require('path');
 const { isMainThread } = require('worker_threads');
 const { httpSockets } = require('./internals.cjs');
+const { guarded } = require('./guarded.cjs');
 
 /** Requests older than this are listed in `stats`. */
 const SLOW_MILLISECONDS = 1000;
@@ -51,8 +52,8 @@ class FlightRecorder {
     // ood may have to inspect several processes at once.
     if (process.debugPort === INSPECTOR_PORT) process.debugPort = FIRST_PORT + Math.floor(Math.random() * PORTS);
     Object.defineProperty(process, kFlight, { value: () => JSON.stringify(this.list(MAX_REPORTED)) });
-    process.on('uncaughtExceptionMonitor', (error) => this.onUncaught(error));
-    process.on('exit', (code) => this.writeReport(code));
+    process.on('uncaughtExceptionMonitor', guarded((error) => this.onUncaught(error)));
+    process.on('exit', guarded((code) => this.writeReport(code)));
   }
 
   /** Return `[method, path, age in ms]` for the newest requests. */
@@ -91,23 +92,16 @@ class FlightRecorder {
   onUncaught(error) {
     const at = performance.now();
     if (this.fatal !== null && at - this.fatal.at < SNAPSHOT_MILLISECONDS) return;
-    try {
-      this.fatal = { at, error: describeError(error), requests: this.list(MAX_REPORTED) };
-    } catch {
-      this.fatal = null; // anything can be thrown
-    }
+    this.fatal = null; // anything can be thrown, so describing it may fail
+    this.fatal = { at, error: describeError(error), requests: this.list(MAX_REPORTED) };
   }
 
   writeReport(code) {
-    try {
-      const { fatal } = this;
-      const recent = fatal !== null && performance.now() - fatal.at < FATAL_MILLISECONDS;
-      const requests = recent ? fatal.requests : this.list(MAX_REPORTED);
-      if (code === 0 && !recent && requests.length === 0) return;
-      writeFileSync(this.file, JSON.stringify({ error: recent ? fatal.error : null, requests }), { mode: 0o600 });
-    } catch {
-      // Exit without a report.
-    }
+    const { fatal } = this;
+    const recent = fatal !== null && performance.now() - fatal.at < FATAL_MILLISECONDS;
+    const requests = recent ? fatal.requests : this.list(MAX_REPORTED);
+    if (code === 0 && !recent && requests.length === 0) return;
+    writeFileSync(this.file, JSON.stringify({ error: recent ? fatal.error : null, requests }), { mode: 0o600 });
   }
 
   /** Start or stop the journal. */

@@ -1,11 +1,11 @@
 'use strict';
 /** Hands an idle client connection back to ood. The client notices nothing; the app sees 'close'. */
 const { isKernelTls } = require('./ktls.cjs');
+const { setImmediate } = require('./guarded.cjs');
 
 /** Descriptors in transit count against the user's limit on open files. */
 const MAX_IN_TRANSIT = 64;
 
-const { setImmediate } = globalThis;
 const noop = () => {};
 
 class HandBack {

@@ -1,7 +1,6 @@
 'use strict';
 /** Measures the memory that survives garbage collection, and samples where it is allocated. */
 const { PerformanceObserver, constants, performance } = require('node:perf_hooks');
-const { setTimeout, clearTimeout } = require('node:timers');
 const v8 = require('node:v8');
 
 const MB = 1 << 20;
@@ -13,6 +12,7 @@ const SWEEP_MILLISECONDS = 50;
 const SAMPLE_BYTES = 128 * 1024;
 /** Pause of a blocking collection for a megabyte of small objects, and of large arrays or strings. */
 const SMALL_MILLISECONDS = require('node:os').availableParallelism?.() === 1 ? 4 : 2.5;
+const { clearTimeout, guarded, setTimeout } = require('./guarded.cjs');
 const LARGE_MILLISECONDS = 0.4;
 /** The same for the young generation, of which an unknown part is garbage. */
 const YOUNG_MILLISECONDS = 1;
@@ -74,15 +74,6 @@ function expectedPause() {
   return calibration.measured + Math.max(pauseBySize() - calibration.bySize, 0);
 }
 
-/** @param {() => unknown} work */
-function guarded(work) {
-  try {
-    work();
-  } catch {
-    // Reading the RSS fails when the app is out of descriptors.
-  }
-}
-
 /** @param {{startTime: number, duration: number, detail?: unknown}} entry */
 function collected({ startTime, duration, detail }) {
   const { kind } = /** @type {{kind: number}} */ (detail);
@@ -95,17 +86,15 @@ function collected({ startTime, duration, detail }) {
   if (measured < expectedPause()) calibration = { measured, bySize: pauseBySize() };
   live = readSizes();
   collections++;
-  setTimeout(guarded, SWEEP_MILLISECONDS, readSizes).unref();
+  setTimeout(readSizes, SWEEP_MILLISECONDS).unref();
 }
 
 /** Report the memory, and follow garbage collections from now on. */
 function measure() {
   clearTimeout(lease);
-  lease = setTimeout(guarded, LEASE_MILLISECONDS, stop).unref();
+  lease = setTimeout(stop, LEASE_MILLISECONDS).unref();
   if (observer === undefined) {
-    observer = new PerformanceObserver((list) =>
-      guarded(() => list.getEntries().forEach(collected))
-    );
+    observer = new PerformanceObserver(guarded((list) => list.getEntries().forEach(collected)));
     observer.observe({ entryTypes: ['gc'] });
   }
   const used = readSizes();

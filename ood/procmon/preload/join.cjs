@@ -3,6 +3,7 @@
  * A connection to ood's join socket. It carries JSON lines both ways, and from ood also client connections, each as two
  * bytes with a descriptor.
  */
+const { guarded, setTimeout } = require('./guarded.cjs');
 
 /** Acks are batched for this long: a write per connection would cost the worker a fifth of its time. */
 const ACK_MILLISECONDS = 5;
@@ -19,8 +20,6 @@ const NEWLINE = 10;
 const EAGAIN = -11;
 const EPIPE = -32;
 
-// Apps may replace the global timers with fake ones.
-const { setTimeout } = globalThis;
 const noop = () => {};
 
 class Join {
@@ -110,7 +109,8 @@ class Join {
   }
 
   /** Like `send`, for a message that is already serialized. */
-  sendText(message, handle, done) {
+  sendText(message, handle, callback) {
+    const done = callback && guarded(callback);
     if (this.pipe === null) {
       if (done !== undefined) process.nextTick(done, EPIPE);
       else if (!this.closed) this.outbox.push(message);

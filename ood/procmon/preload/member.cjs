@@ -14,6 +14,7 @@ const { Uploads } = require('./uploads.cjs');
 const { KernelTls } = require('./ktls.cjs');
 const { MisroutedRequests } = require('./misrouted.cjs');
 const { Shutdown } = require('./shutdown.cjs');
+const { guarded } = require('./guarded.cjs');
 
 const PROTOCOL_VERSION = 1;
 
@@ -35,6 +36,7 @@ class Member {
     this.drain = new Drain(servers, this.requests, this.join, handBack);
     this.rebalance = new Rebalance(servers, this.requests, handBack);
     this.backlog = new Backlog(this.requests, handBack);
+    this.connectionReady = guarded(() => this.backlog.connectionReady());
     this.hello(this.join);
     this.flight = new FlightRecorder(servers, this.requests, env);
     this.stats = new Stats(this.join, this.requests, servers, this.flight);
@@ -65,19 +67,25 @@ class Member {
   connection(id, handle, ktls) {
     if (handle instanceof this.node.Pipe) this.requests.trust(handle);
     else if (ktls) this.kernelTls.mark(handle);
-    this.backlog.connectionReady();
+    this.connectionReady();
     return this.servers.connection(id, handle);
   }
 
   message(message) {
+    if (message.ood !== 'shutdown') guarded(() => this.dispatch(message))();
+    else if (!process.connected) process.emit('message', 'shutdown');
+  }
+
+  dispatch(message) {
     switch (message.ood) {
       case 'hosts':
         this.hosts.update(message);
         this.shutdown.update(message);
-        this.setAccessLog(message.log === true);
-        this.setSampling(message.diagnostics === true);
         this.requests.backlog = message.unlimited === true ? null : this.backlog;
+        // These load modules, which fails when the app is out of descriptors; the next `hosts` tries again.
+        this.setAccessLog(message.log === true);
         this.setIdleTracking(message);
+        this.setSampling(message.diagnostics === true);
         break;
       case 'drain':
         this.drain.start();
@@ -92,11 +100,7 @@ class Member {
         if (this.requests.idle !== null) this.join.send({ ood: 'work', ...this.requests.idle.report(message) });
         break;
       case 'ask':
-        try {
-          require('./diagnostics.cjs').answer(this, message);
-        } catch {
-          // Loading fails when the app is out of descriptors; ood's request then times out.
-        }
+        require('./diagnostics.cjs').answer(this, message).catch(() => {}); // ood's request times out
         break;
       case 'leave':
         this.leave();
@@ -107,19 +111,15 @@ class Member {
       case 'watch':
         this.flight.setRecording(message.on === true);
         break;
-      case 'shutdown':
-        if (!process.connected) process.emit('message', 'shutdown');
-        break;
       default: // ignore messages of a newer ood
     }
   }
 
   /** Send the last reports. ood sends the stop signal when it gets `left`. */
   leave() {
-    this.stats.report();
-    if (this.requests.access !== null) this.requests.access.flush();
-    if (this.samples !== null) this.samples.flush();
-    this.shutdown.leave();
+    guarded(() => this.stats.report())();
+    for (const batch of [this.access, this.samples]) if (batch !== null) guarded(() => batch.flush())();
+    guarded(() => this.shutdown.leave())();
     this.join.send({ ood: 'left' });
   }
 
@@ -133,12 +133,8 @@ class Member {
 
   setSampling(on) {
     if (on && this.samples === null) {
-      try {
-        this.samples = new (require('./samples.cjs').Samples)(this.join);
-        process.once('exit', (code) => this.requests.sampleAtExit(code));
-      } catch {
-        // Loading fails when the app is out of descriptors; the next `hosts` message tries again.
-      }
+      this.samples = new (require('./samples.cjs').Samples)(this.join);
+      process.once('exit', guarded((code) => this.requests.sampleAtExit(code)));
     }
     this.requests.samples = on ? this.samples : null;
   }

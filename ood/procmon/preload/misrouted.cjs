@@ -128,12 +128,12 @@ class MisroutedRequests {
    * Finish an upgrade that the other app accepted, but that arrived as a 'request' for lack of an 'upgrade' listener.
    */
   completeUpgrade({ headers, socket }, { statusMessage, rawHeaders }, upstream, head) {
-    if (socket.destroyed) {
+    if (socket.destroyed || !socket.parser) {
       upstream.destroy();
       return;
     }
     const client = new net.Socket({ handle: detach(socket) });
-    this.onUpgrade(client, headers.upgrade);
+    this.onUpgrade(client, String(headers.upgrade));
     splice(client, upstream);
     client.write(formatHead(`HTTP/1.1 101 ${statusMessage}`, rawHeaders), 'latin1');
     client.write(head);
@@ -183,7 +183,7 @@ function refuse(response, status = 502) {
     response.destroy(); // a truncated response must not look complete
     return;
   }
-  response.writeHead(status, { 'Content-Type': 'text/plain', Connection: 'close' });
+  response.writeHead(status, http.STATUS_CODES[status], { 'Content-Type': 'text/plain', Connection: 'close' });
   response.end('ood: the request could not be passed on to this host\n');
 }
 

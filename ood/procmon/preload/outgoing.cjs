@@ -3,7 +3,8 @@
 const { channel } = require('diagnostics_channel');
 const net = require('net');
 const { performance } = require('perf_hooks');
-const { assign, current, guarded } = require('./context.cjs');
+const { assign, current } = require('./context.cjs');
+const { guarded } = require('./guarded.cjs');
 
 /** A connection that is used again within this much idle time had a queue. */
 const REUSE_MILLISECONDS = 2;

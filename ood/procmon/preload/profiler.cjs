@@ -1,8 +1,8 @@
 'use strict';
 /** Records CPU profiles and request traces. Each recording ends by its own timer, even if ood is gone. */
 const { performance } = require('perf_hooks');
-const { setTimeout, clearTimeout } = require('timers');
 const { collectGarbage } = require('./collect.cjs');
+const { clearTimeout, setTimeout } = require('./guarded.cjs');
 
 const SAMPLE_MICROSECONDS = 5000;
 /** Starting the profiler walks the heap; this is the measured time for a heap of small objects. */

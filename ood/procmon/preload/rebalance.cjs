@@ -6,6 +6,7 @@
  */
 const { afterTurn, isQuiet } = require('./handback.cjs');
 const { httpSockets } = require('./internals.cjs');
+const { clearTimeout, setTimeout } = require('./guarded.cjs');
 
 /** The last connection chosen may exceed the remaining rate by this factor; a small excess won't be moved back. */
 const OVERSHOOT = 1.5;
@@ -14,7 +15,6 @@ const MAX_CONNECTIONS = 500;
 /** Time for a chosen connection to become idle. */
 const WAIT_MILLISECONDS = 2000;
 
-const { setTimeout, clearTimeout } = globalThis;
 const noop = () => {};
 
 class Rebalance {

@@ -3,6 +3,7 @@
  * Corrects redirects to the worker's own address, as ood's proxy does for the requests that it sees. Next.js, for one,
  * builds `request.url` from the port that it listens on.
  */
+const { guarded } = require('./guarded.cjs');
 
 /** The same hosts as in `ood/proxy/core/forward.py`. */
 const OWN_LOCATION = /(\r\nlocation: )https?:\/\/(?:localhost|127\.0\.0\.1|0\.0\.0\.0|\[::1?\]):(\d+)(?=[/?#\r])/i;
@@ -13,13 +14,15 @@ const CREATED = 201;
 function correctRedirects(ServerResponse, requests) {
   const { prototype } = ServerResponse;
   const { _storeHeader: storeHeader } = prototype;
+  const correct = guarded((response) => {
+    const { req: request, _header: head } = response;
+    if (requests.fromClient(request.socket)) response._header = corrected(head, request, request.socket.server);
+  });
   // Every way to set a header ends here, and the head is sent afterwards.
   prototype._storeHeader = function storeCorrected(firstLine, headers) {
     storeHeader.call(this, firstLine, headers);
     const status = this.statusCode;
-    if (status < CREATED || status >= 400 || !this.req) return;
-    const { socket } = this.req;
-    if (socket && requests.fromClient(socket)) this._header = corrected(this._header, this.req, socket.server);
+    if (status >= CREATED && status < 400) correct(this);
   };
 }
 

@@ -1,11 +1,15 @@
 'use strict';
-/** Intercepts every request before the app sees it, to check its host, set proxy headers and count it. */
+/**
+ * Intercepts each request on a connection from ood before the app sees it, to check its host, set proxy headers and
+ * count it.
+ */
 const http = require('http');
 const { ANYONE, PROXY, ownerOf, isLocal, hasProxyHeaders, setPeer, proxyHeadersFor } = require('./forwarded.cjs');
 const { correctRedirects } = require('./redirects.cjs');
 const { Failures, Meter } = require('./stats.cjs');
 const { Sessions } = require('./sessions.cjs');
 const { httpSockets, isHttp2 } = require('./internals.cjs');
+const { guarded } = require('./guarded.cjs');
 
 const { performance } = globalThis;
 
@@ -17,6 +21,8 @@ const kInFlight = Symbol('ood.inFlight');
 const kMeter = Symbol('ood.meter');
 /** On a socket: `bytesWritten` at the end of the last response. */
 const kWritten = Symbol('ood.written');
+/** On a response: true while it counts as in flight, then false. */
+const kCounted = Symbol('ood.counted');
 /** On a response: when the app got the request. Unset for misrouted requests. */
 const kBegan = Symbol('ood.began');
 /** On a response: the request's target before the app could rewrite it. */
@@ -34,6 +40,7 @@ const RATE_MILLISECONDS_MIN = 1000;
 /** Clients with longer pauses don't count as load, and ood would close their connections after 75 s idle. */
 const SILENT_MILLISECONDS = 15000;
 
+const BAD_REQUEST = 400;
 /** nginx's status for a client that disconnected early; ood's proxy uses it too. */
 const CLIENT_CLOSED = 499;
 /** For a request that the app dropped without a response, which is what ood's proxy would send. */
@@ -42,6 +49,10 @@ const DROPPED = 502;
 const SLOW_MILLISECONDS = 2000;
 
 const MISDIRECTED = 'HTTP/1.1 421 Misdirected Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
+
+/** The methods that only observe. Their exceptions reach neither the request nor the app. */
+const OBSERVERS = ['count', 'begin', 'beginUpgraded', 'unparsed', 'done', 'closed'];
+const noop = () => {};
 
 class Requests {
   constructor(node, servers, hosts, misrouted) {
@@ -67,6 +78,7 @@ class Requests {
     this.headersCountKey = Object.getOwnPropertySymbols(new http.IncomingMessage()).find(
       (symbol) => symbol.description === 'kHeadersCount',
     );
+    for (const name of OBSERVERS) this[name] = guarded(this[name].bind(this));
     misrouted.onUpgrade = (socket, protocol) => this.trackUpgrade(socket, protocol);
     this.patchResponses();
     correctRedirects(http.ServerResponse, this);
@@ -81,6 +93,12 @@ class Requests {
   trusts(socket) {
     const handle = socket._handle;
     return handle !== null && handle !== undefined && handle[kTrusted] === true;
+  }
+
+  /** Whether a server that listens through ood has this socket, or has passed it on to another server. */
+  fromOod(socket) {
+    const { open } = this.servers;
+    return open.has(socket.server) || open.has((socket._parent || socket)._server);
   }
 
   /** Whether ood handed this socket over; false for pipes, and for servers that bind a port themselves. */
@@ -112,11 +130,19 @@ class Requests {
     const requests = this;
     const { emit } = server;
     server.emit = function emitChecked(event, first, second, third, fourth) {
-      const admitted =
-        event === 'stream' ? requests.stream(first, second, fourth)
-          : !(first instanceof http.IncomingMessage) || requests.admits(event, first, second, third);
+      const admitted = event === 'stream' ? requests.admitsStream(first, second, fourth)
+        : !(first instanceof http.IncomingMessage) || requests.admits(event, first, second, third);
       return admitted ? emit.apply(this, arguments) : true;
     };
+  }
+
+  admitsStream(stream, headers, raw) {
+    try {
+      return !Array.isArray(raw) || this.stream(stream, headers, raw);
+    } catch {
+      stream.destroy(); // unchecked, it could get round an access rule
+      return false;
+    }
   }
 
   /**
@@ -131,7 +157,7 @@ class Requests {
     const host = headers[':authority'] || headers.host;
     if (!this.hosts.belongs(host, socket)) {
       this.counts.misdirected++;
-      stream.respond({ ':status': 421 }, { endStream: true });
+      stream.on('error', noop).respond({ ':status': 421 }, { endStream: true });
       return false;
     }
     if (!this.fromClient(socket) || (!this.isUntrusted(socket) && hasProxyHeaders(headers))) return true;
@@ -157,12 +183,27 @@ class Requests {
       case 'request':
       case 'checkContinue':
       case 'checkExpectation':
-        return !first || !first.socket || this.request(event, first, second);
+        return this.check(this.request, event, first, second);
       case 'upgrade':
       case 'connect':
-        return !first || !first.socket || this.upgrade(event, first, second, third);
+        return this.check(this.upgrade, event, first, second, third);
+      case 'clientError':
+        this.unparsed(second);
+        return true;
       default:
         return true;
+    }
+  }
+
+  /** Call `method`, unless the request didn't come through ood: apps have private servers, and make requests up. */
+  check(method, event, request, second, third) {
+    const socket = request && request.socket;
+    if (!socket || !second || !request.rawHeaders || !this.fromOod(socket)) return true;
+    try {
+      return method.call(this, event, request, second, third);
+    } catch {
+      socket.destroy(); // unchecked, it could get round an access rule
+      return false;
     }
   }
 
@@ -177,17 +218,9 @@ class Requests {
   }
 
   request(event, request, response) {
+    if (response[kCounted] !== undefined) return true; // the app emits it again, as after 'checkContinue'
     const { socket } = request;
-    this.counts.requests++;
-    if (socket[kInFlight] === undefined) this.track(socket);
-    if (socket[kInFlight] !== null) {
-      socket[kInFlight]++;
-      socket[kCount]++;
-      socket[kMeter].inFlight++;
-      this.inFlight++;
-    }
-    socket[kSince] = this.now;
-    if (this.journal !== null) this.journal.begin(socket, request);
+    this.count(request, response, socket);
     if (this.mustClose !== null && this.mustClose(socket)) response.shouldKeepAlive = false;
     if (this.belongs(request, socket)) {
       this.cleanHeaders(request, socket);
@@ -201,7 +234,22 @@ class Requests {
     return false;
   }
 
+  count(request, response, socket) {
+    this.counts.requests++;
+    if (socket[kInFlight] === undefined) this.track(socket);
+    response[kCounted] = true;
+    if (socket[kInFlight] !== null) {
+      socket[kInFlight]++;
+      socket[kCount]++;
+      socket[kMeter].inFlight++;
+      this.inFlight++;
+    }
+    socket[kSince] = this.now;
+    if (this.journal !== null) this.journal.begin(socket, request);
+  }
+
   upgrade(event, request, socket, head) {
+    if (this.upgraded.has(socket)) return true; // the app emits it again
     this.counts.requests++;
     this.trackUpgrade(socket, String(request.headers.upgrade || event));
     if (this.belongs(request, socket)) {
@@ -212,16 +260,16 @@ class Requests {
     }
     this.counts.misdirected++;
     if (event === 'upgrade' && this.misrouted.canRelay(socket)) this.misrouted.tunnel(request, socket, head);
-    else socket.end(MISDIRECTED);
+    else socket.on('error', noop).end(MISDIRECTED); // Node has removed its own listener
     return false;
   }
 
   trackUpgrade(socket, protocol) {
     this.upgraded.set(socket, protocol.toLowerCase());
-    socket.once('close', () => {
+    socket.once('close', guarded(() => {
       this.upgraded.delete(socket);
       this.onResponseEnd(socket);
-    });
+    }));
   }
 
   belongs(request, socket) {
@@ -269,14 +317,16 @@ class Requests {
     socket[kFirst] = this.now;
     socket[kMeter] = this.meterOf(socket);
     socket[kWritten] = 0;
-    socket.once('close', () => {
-      this.inFlight -= socket[kInFlight];
-      socket[kMeter].inFlight -= socket[kInFlight];
-      socket[kInFlight] = null;
-      if (socket._httpMessage) this.aborted(socket._httpMessage, socket);
-      if (this.journal !== null) this.journal.end(socket);
-      this.onResponseEnd(socket);
-    });
+    socket.once('close', () => this.closed(socket));
+  }
+
+  closed(socket) {
+    this.inFlight -= socket[kInFlight];
+    socket[kMeter].inFlight -= socket[kInFlight];
+    socket[kInFlight] = null;
+    this.onResponseEnd(socket);
+    if (this.journal !== null) this.journal.end(socket);
+    if (socket._httpMessage) this.aborted(socket._httpMessage, socket);
   }
 
   meterOf(socket) {
@@ -299,10 +349,28 @@ class Requests {
     const began = performance.now();
     const written = socket.bytesWritten;
     const entry = this.access.begin(request, socket);
-    socket.once('close', () => {
+    socket.once('close', guarded(() => {
       if (this.access === null) return;
       this.access.end(entry, 101, socket.bytesWritten - written, performance.now() - began);
-    });
+    }));
+  }
+
+  /** Count a request that Node has answered without an event: for its `Expect`, no `Host`, or `maxRequestsPerSocket`. */
+  beginUnannounced(response, socket) {
+    if (!response.finished || !socket.parser || !this.fromOod(socket)) return;
+    const { req: request } = response;
+    this.count(request, response, socket);
+    this.cleanHeaders(request, socket);
+    this.addProxyHeaders(request, socket);
+    this.begin(request, response, socket);
+  }
+
+  /** Count a request whose head is malformed, too long or too slow. */
+  unparsed(socket) {
+    if (!socket.writable || socket._httpMessage || !this.fromOod(socket)) return;
+    this.counts.requests++;
+    this.counts.s4++;
+    this.meterOf(socket).count(BAD_REQUEST, 0, 0);
   }
 
   /** Count a response whose connection closed early. */
@@ -315,22 +383,21 @@ class Requests {
   /** Send the last samples as the process exits. If it has crashed, the unanswered requests have failed. */
   sampleAtExit(code) {
     if (this.samples === null) return;
-    try {
-      for (const { _httpMessage: response } of code === 0 ? [] : httpSockets(this.servers.open)) {
-        if (!response || response._headerSent) continue;
-        this.samples.end(response, response[kTarget], DROPPED, response[kBegan], performance.now());
-      }
-      this.samples.flush();
-    } catch {
-      // Exit without them.
+    for (const { _httpMessage: response } of code === 0 ? [] : httpSockets(this.servers.open)) {
+      if (!response || response._headerSent) continue;
+      this.samples.end(response, response[kTarget], DROPPED, response[kBegan], performance.now());
     }
+    this.samples.flush();
   }
 
   done(response, socket) {
-    if (typeof socket[kInFlight] !== 'number') return;
+    if (response[kCounted] === undefined) this.beginUnannounced(response, socket);
+    if (response[kCounted] !== true || !(socket[kInFlight] > 0)) return;
+    response[kCounted] = false;
     socket[kInFlight]--;
     socket[kMeter].inFlight--;
     this.inFlight--;
+    this.onResponseEnd(socket);
     if (this.journal !== null) this.journal.end(socket);
     const status = response.statusCode;
     if (status < 300) this.counts.s2++;
@@ -338,13 +405,12 @@ class Requests {
     else if (status < 500) this.counts.s4++;
     else this.counts.s5++;
     this.measure(response, socket, status);
-    this.onResponseEnd(socket);
   }
 
   measure(response, socket, status) {
     const began = response[kBegan];
     const written = socket.bytesWritten;
-    const bytes = written - socket[kWritten];
+    const bytes = written > socket[kWritten] ? written - socket[kWritten] : 0;
     socket[kWritten] = written;
     if (began === undefined) return; // misrouted
     const now = performance.now();

@@ -1,6 +1,7 @@
 'use strict';
 /** Reports handed-off requests for the statistics by route. Loaded only if the app has `diagnostics` on. */
 const { ServerResponse } = require('http');
+const { guarded, setImmediate, setTimeout } = require('./guarded.cjs');
 
 /** These must match ood/traffic/routes/sampler.py and samples.py, which explain them. */
 const SAMPLE_MILLISECONDS = 5;
@@ -24,7 +25,7 @@ const kHeadSent = Symbol('ood.headSent');
 const kUpload = Symbol('ood.upload');
 
 // Apps may replace these with fakes.
-const { performance, setImmediate, setTimeout } = globalThis;
+const { performance } = globalThis;
 const { random } = Math;
 
 /**
@@ -70,7 +71,7 @@ class Samples {
   begin({ method }, response) {
     response[kHeadSent] = 0;
     // By then, Node has parsed a body that came with the head.
-    if (method !== 'GET') setImmediate(timeUpload, response);
+    if (method !== 'GET') setImmediate(() => timeUpload(response));
   }
 
   /**
@@ -127,6 +128,10 @@ class Samples {
   }
 }
 
+const timeHead = guarded((/** @type {Response} */ response) => {
+  response[kHeadSent] = performance.now();
+});
+
 /** Record when heads are sent. `writeHead` only stores them. */
 function timeHeads() {
   const prototype = /** @type {{ _send?: (...args: unknown[]) => unknown }} */ (
@@ -137,23 +142,20 @@ function timeHeads() {
   /** @this {Response} */
   prototype._send = function sendTimed(data, encoding, callback, length) {
     const isShort = (this._contentLength ?? Infinity) <= SHORT_BODY_BYTES;
-    if (!isShort && this[kHeadSent] === 0) this[kHeadSent] = performance.now();
+    if (!isShort && this[kHeadSent] === 0) timeHead(this);
     return send.call(this, data, encoding, callback, length);
   };
 }
 
 /** @param {Response} response */
 function timeUpload(response) {
-  try {
-    if (response[kHeadSent] !== 0 || response.req.complete) return;
-    const upload = { began: performance.now(), ended: 0 };
-    response[kUpload] = upload;
-    response.req.prependOnceListener('end', () => {
-      if (response[kHeadSent] === 0) upload.ended = performance.now();
-    });
-  } catch {
-    // The app has replaced the request.
-  }
+  if (response[kHeadSent] !== 0 || response.req.complete) return;
+  const upload = { began: performance.now(), ended: 0 };
+  response[kUpload] = upload;
+  const onEnd = guarded(() => {
+    if (response[kHeadSent] === 0) upload.ended = performance.now();
+  });
+  response.req.prependOnceListener('end', onEnd);
 }
 
 /**

@@ -4,6 +4,7 @@
 const fs = require('fs');
 const path = require('path');
 const { eventStreams } = require('./drain.cjs');
+const { guarded } = require('./guarded.cjs');
 
 /** A WebSocket close frame with status 1012, "service restart", which tells clients to reconnect. */
 const SERVICE_RESTART = Buffer.from([0x88, 0x02, 0x03, 0xf4]);
@@ -38,15 +39,16 @@ class Shutdown {
       this.closeLongLived();
       return;
     }
-    setTimeout(() => this.closeLongLived(), GRACE_MILLISECONDS).unref();
-    process.once('exit', () => this.closeLongLived());
+    const close = guarded(() => this.closeLongLived());
+    setTimeout(close, GRACE_MILLISECONDS).unref();
+    process.once('exit', close);
   }
 
   closeLongLived() {
     for (const socket of eventStreams(this.requests.servers)) socket.destroy();
     for (const [socket, protocol] of this.requests.upgraded) {
       if (protocol === 'websocket' && socket.writable) socket.write(SERVICE_RESTART);
-      setTimeout(() => socket.end(), CLOSE_MILLISECONDS).unref();
+      setTimeout(guarded(() => socket.end()), CLOSE_MILLISECONDS).unref();
     }
   }
 
@@ -54,7 +56,7 @@ class Shutdown {
   writeMarker() {
     try {
       fs.writeFileSync(this.marker, '');
-      process.once('exit', () => fs.rmSync(this.marker, { force: true }));
+      process.once('exit', guarded(() => fs.rmSync(this.marker, { force: true })));
     } catch {
       // At worst the process gets the signal twice.
     }
@@ -73,7 +75,7 @@ class Shutdown {
       // Run the app's handler. It exits, lets the event loop run empty, or hits the timeout.
       const limit = setTimeout(() => process.exit(code), this.timeout);
       process.prependOnceListener(this.signal, () => limit.unref());
-      this.leave();
+      guarded(() => this.leave())();
       process.kill(process.pid, this.signal);
     }, POLL_MILLISECONDS);
   }

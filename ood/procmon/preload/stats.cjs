@@ -1,6 +1,7 @@
 'use strict';
 /** Request counters, and the `stats` message, which is also the heartbeat. */
 const { pathOf } = require('./flight.cjs');
+const { setInterval } = require('./guarded.cjs');
 
 /** Interval between samples of event loop lag; a real delay may be up to this much longer than reported. */
 const SAMPLE_MILLISECONDS = 100;
@@ -14,7 +15,7 @@ const BOUNDS = [0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 100
 /** Paths of failed requests in one report; further ones are only counted. Must match ood/procmon/core/join.py. */
 const MAX_FAILED = 32;
 
-const { performance, setInterval } = globalThis;
+const { performance } = globalThis;
 
 /** Counts finished requests by status and duration. */
 class Meter {
@@ -49,7 +50,7 @@ class Failures {
   }
 
   count(target, status) {
-    // An app can put anything into both, and ood replaces a process whose report is invalid.
+    // An app can put anything into both, and ood drops a report that is invalid.
     const path = pathOf(target).replace(/[^!-~\x80-\xff]/g, '_');
     const code = Math.min(Math.floor(status), 999);
     const key = `${code} ${path}`;
@@ -81,17 +82,18 @@ class Stats {
     this.loop = performance.eventLoopUtilization(); // as of the last report sent
     let before = performance.now();
     const timer = setInterval(() => {
-      const now = performance.now();
-      this.sample(now - before - SAMPLE_MILLISECONDS);
-      before = requests.now = now;
-      if (requests.backlog !== null) requests.backlog.sample(now);
+      const isReportDue = ++this.samples % SAMPLES_PER_REPORT === 0;
+      try {
+        const now = performance.now();
+        this.lag = Math.max(this.lag, now - before - SAMPLE_MILLISECONDS);
+        before = requests.now = now;
+        if (isReportDue) this.report();
+        if (requests.backlog !== null) requests.backlog.sample(now);
+      } catch {
+        if (isReportDue) join.sendText('{"ood":"alive"}'); // silence would look like a blocked event loop
+      }
     }, SAMPLE_MILLISECONDS);
     timer.unref();
-  }
-
-  sample(lag) {
-    if (lag > this.lag) this.lag = lag;
-    if (++this.samples % SAMPLES_PER_REPORT === 0) this.report();
   }
 
   report() {

@@ -2,12 +2,12 @@
 /** Traces all requests of a process for some seconds: which of them runs when, and which event woke it. */
 const { AsyncResource } = require('async_hooks');
 const { performance } = require('perf_hooks');
-const { setInterval, clearInterval } = require('timers');
 const { isPromise } = require('util').types;
 const { CallSites } = require('./callsites.cjs');
-const { follow, guarded } = require('./context.cjs');
+const { follow } = require('./context.cjs');
 const { Outgoing } = require('./outgoing.cjs');
 const { Trace } = require('./trace.cjs');
+const { clearInterval, setInterval } = require('./guarded.cjs');
 
 /** Requests and background work that take less aren't reported. */
 const NOTABLE_MILLISECONDS = 100;
@@ -70,8 +70,7 @@ class Tracer {
   }
 
   start() {
-    const turn = guarded(() => this.turn());
-    this.timer = setInterval(turn, TURN_MILLISECONDS).unref();
+    this.timer = setInterval(() => this.turn(), TURN_MILLISECONDS).unref();
     this.unfollow = follow(this);
     this.outgoing.start();
   }

@@ -6,6 +6,7 @@
  * ood's proxy (`ood/proxy/core/minrate.py`), the guard enforces a minimum rate instead.
  */
 const { httpSockets, parsersOf } = require('./internals.cjs');
+const { setInterval } = require('./guarded.cjs');
 
 /** Node's default `requestTimeout`. Any other value is the app's choice, and is left alone. */
 const DEFAULT_TIMEOUT_MILLISECONDS = 300000;
@@ -16,7 +17,7 @@ const TEXT = 'The upload stopped or was too slow. Please try again.\n';
 const TOO_SLOW = 'HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Type: text/plain\r\n'
   + `Content-Length: ${TEXT.length}\r\n\r\n${TEXT}`;
 
-const { performance, setInterval } = globalThis;
+const { performance } = globalThis;
 
 class Uploads {
   constructor(requests) {

@@ -132,7 +132,6 @@ class Worker:
                 record.ipc,
                 message=self._ipc_message,
                 lost=self.endpoints.channel_lost,
-                misbehaved=self.misbehaved,
             )
         context.resources.roots.add(self.pid)
         self._consumer = MemoryConsumer(app.name, self.tree, self.settings.memory_limit)

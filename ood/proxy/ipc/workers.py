@@ -20,7 +20,7 @@ from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp
 from ood.net.connect import connect_local, is_listening
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import BLOCKED, REST_SECONDS, TRIES_MAX, HandoffChannel, PendingHandoff
-from ood.net.handoffmessages import KINDS, Backlog, decode
+from ood.net.handoffmessages import KINDS, Backlog, InvalidMessageError, decode
 from ood.net.listen import RawSocket
 from ood.net.returned import is_unread
 from ood.proxy.core.balance import pick_by_hash
@@ -180,7 +180,10 @@ class WorkerBackend(Backend):
     def line_received(self, line: bytes) -> None:
         """Process messages about connections; the service gets the others."""
         assert self.channel is not None
-        message = decode(line, _KINDS)
+        try:
+            message = decode(line, _KINDS)
+        except InvalidMessageError:
+            return
         if isinstance(message, Backlog):
             self.on_backlog(self.app, message.ms / 1000)
         else:

@@ -84,6 +84,7 @@ def huge_memory() -> None:
     everyone = [Joined(), Joined()]
     for joined in everyone:
         joined.say("stats", rss=1.7e308)
+    print("done", flush=True)
     for joined in everyone:
         joined.ended()
 

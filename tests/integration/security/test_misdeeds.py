@@ -78,8 +78,11 @@ class MisdeedTests(SynchronousTestCase):
         wait_until(lambda: len(list(descriptors.iterdir())) <= before, "all are closed")
 
     def huge_numbers(self) -> None:
-        """An impossible memory report is a protocol violation."""
-        self.costs_its_worker("/huge%20memory")
+        """An impossible memory report is ignored."""
+        pid = self.worker()
+        self.visit("rogue", "/huge%20memory")
+        wait_until(lambda: "ignored a report" in self.service.ood("log", "rogue"), "it is logged")
+        self.assertEqual(self.worker(), pid)
 
     def costs_its_worker(self, misdeed: str) -> None:
         """Break the protocol, and assert that the worker is replaced and the log says why."""
