@@ -23,6 +23,7 @@ from ood.problems.sources.interpreter import interpreter_probe
 from ood.problems.sources.machine import CpuProbe, MemoryProbe
 from ood.problems.sources.readiness import ReadinessProbe
 from ood.problems.sources.requester import AppRequester
+from ood.problems.sources.set_aside import set_aside_probe
 from ood.problems.sources.stuck_workers import stuck_worker_troubles
 from ood.procmon.app import NodeApp
 from ood.system import machine
@@ -105,6 +106,7 @@ class MonitoringSubsystem:
             ),
             "redirects": subsystems.network.loops,
             "deployments": subsystems.control.interruptions,
+            "the apps' files": set_aside_probe(clock, home.apps, store, deferToThread),
             "the database servers": servers,
             "the disks": self._disks,
             "the memory": MemoryProbe(

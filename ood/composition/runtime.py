@@ -18,6 +18,7 @@ from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
 from ood.control.deploying.handover import WorkerFileHandover
 from ood.databases.connection_room import connection_shortage
+from ood.databases.core.env_references import database_references
 from ood.databases.service import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
@@ -25,6 +26,7 @@ from ood.detect.analyzer.service import Analyzer
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
+from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.persistent_files.service import AppData, rescue_written_files
@@ -123,6 +125,7 @@ class RuntimeSubsystem:
             inherited_workers=InheritedWorkers(inheritance.workers, inheritance.joining),
             store=fdstore,
             connection_shortage=partial(connection_shortage, self.databases, base.clock),
+            find_storage=self._find_storage,
         )
         self.monitor = ProcessMonitor(context, self.data.settle)
         self.commands = CommandService(
@@ -134,6 +137,10 @@ class RuntimeSubsystem:
         app = self._apps().find(name)
         assert isinstance(app, BaseApp), "it has a program"
         return app
+
+    async def _find_storage(self, name: str, app: App, workers: WorkerFiles) -> Storage:
+        has_server = bool(self._logins(name)) or any(database_references(app.env))
+        return await self.data.storage(name, app, workers, has_server=has_server)
 
     def _logins(self, app: str) -> list[Login]:
         remote = (login for one in self.databases.remote(app) for login in (one.login, one.here))

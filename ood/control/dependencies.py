@@ -68,6 +68,7 @@ class Dependencies:
     :ivar snapshots: takes and restores snapshots.
     :ivar commands: the one-off commands and shells that are running as apps.
     :ivar store_evidence: returns why several workers of an app would lose data.
+    :ivar inspect_storage: brings ``overlap_objection`` up to date with an app's files.
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar audits: scans apps for vulnerable packages.
     :ivar update_status: returns what an app follows, and any newer version.
@@ -109,6 +110,7 @@ class Dependencies:
     commands: IRunningCommands
     run_job: Callable[[str, str], Awaitable[None]]
     store_evidence: Callable[[str], str]
+    inspect_storage: Callable[[str], Awaitable[None]]
     overlap_objection: Callable[[str, App], str]
     audits: IAudits
     update_status: Callable[[str], UpdateStatus | None]

@@ -8,6 +8,7 @@
 ``manifests/RELEASE.programs``  its programs, if it is read-only: :mod:`ood.system.readonly`
 ``beside.json``                 the paths that are persistent because the app wrote to them
 ``pending.json``                the work left after a switch: :class:`PendingSwitch`
+``set-aside.json``              the app's data in ``.set-aside``: :func:`read_set_aside`
 ==============================  ==============================================================
 
 They are read and written with :mod:`json`, because msgspec refuses names that aren't UTF-8.
@@ -30,6 +31,7 @@ from ood.persistent_files.core.file_changes import Files, directories_with_files
 
 T = TypeVar("T")
 
+SET_ASIDE = "set-aside.json"
 INSTALLED = "/"
 """Key in a manifest for the time of the newest installed file: older ones aren't listed."""
 UP = "../"
@@ -145,6 +147,11 @@ def read_pending_switch(home: Path) -> PendingSwitch:
     :param home: the directory ``apps/APP``.
     """
     return read(home / "pending.json", PendingSwitch) or PendingSwitch()
+
+
+def read_set_aside(home: Path) -> dict[str, str]:
+    """Return where data was set aside and where it belongs, as paths in the data directory."""
+    return read(home / SET_ASIDE, dict[str, str]) or {}
 
 
 def persistent_paths_in_release(home: Path, release: str) -> list[str]:

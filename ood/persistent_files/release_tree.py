@@ -13,6 +13,7 @@ from functools import cached_property
 from pathlib import Path
 from time import time_ns
 
+from ood.detect.core.file_roles import may_be_data
 from ood.detect.core.framework_caches import working_directory
 from ood.model.data.persistent_files import ASIDE, CODE, STAGING, FileVersion
 from ood.model.deployment.release import Release
@@ -26,6 +27,8 @@ from ood.persistent_files.core.file_changes import (
     classify_changes,
     deleted_files,
     directories_with_files,
+    is_build_output,
+    is_content,
     is_link,
     is_same_version,
     is_within,
@@ -52,6 +55,8 @@ NAMED_MAX = 8
 """Paths to name in one note; more would bury the rest of the output."""
 COMPARED_BYTES_MAX = 2 << 20
 """Size of a shipped file to compare by content: more than pages, translations and settings have."""
+SET_ASIDE_MAX = 200
+"""Files of set-aside data to remember, the latest ones; monitoring looks each of them up."""
 PASSAGE_MODE = 0o711
 """Mode of the parent directories: the app's user can traverse but not list them."""
 
@@ -109,6 +114,7 @@ class AppFiles:
         self.pending = records.read_pending_switch(home)
         self._stack = stack
         self._noted_paths: dict[str, list[str]] = defaultdict(list)
+        self._data_set_aside: dict[str, str] = {}
 
     @classmethod
     @contextmanager
@@ -130,6 +136,9 @@ class AppFiles:
             finally:
                 if app_files._noted_paths:
                     app_files.save()
+                if app_files._data_set_aside:
+                    known = [*(records.read_set_aside(home) | app_files._data_set_aside).items()]
+                    records.write(home / records.SET_ASIDE, dict(known[-SET_ASIDE_MAX:]))
 
     def save(self) -> None:
         self.pending.notes = self.take_notes()
@@ -200,19 +209,23 @@ class AppFiles:
             return release
         return ReleaseTree(self, release.tree, earlier)
 
-    def set_aside(self, tree: UserTree, path: str, why: str, *, move: bool = False) -> None:
+    def set_aside(
+        self, tree: UserTree, path: str, why: str, *, move: bool = False, key: str = ""
+    ) -> None:
         """Keep a file where no release uses it, and tell the admin.
 
         :param why: describes such files.
         :param move: whether it disappears from ``tree``; a directory has to.
+        :param key: where the app will miss it. If it is data, that becomes a problem.
         """
         place = f"{ASIDE}/{tree.path.name}"
         with suppress(FileNotFoundError):  # the app has deleted it
             to = f"{place}/{path}"
             if move or not self.data.has_same_content(to, tree, path):
-                (self.data.move_from if move else self.data.hard_link)(
-                    tree, path, self.data.unused_path(to)
-                )
+                to = self.data.unused_path(to)
+                (self.data.move_from if move else self.data.hard_link)(tree, path, to)
+            if key and is_content(key) and may_be_data(self.as_linked(key, to)):
+                self._data_set_aside[to] = key
             self.add_note(f"set aside in {self.data.path / place}, {why}", path)
 
 
@@ -296,7 +309,9 @@ class ReleaseTree:
                 continue
             same = self.tree.has_same_content(path, successor.tree, path)
             shipped[path] = self.files[path] if same else (0, 0)  # as if the app had changed it
-            if not same and not belongs_to_release(path, self.files[path]):
+            if not same and not (
+                belongs_to_release(path, self.files[path]) or is_build_output(path)
+            ):
                 self.app_files.add_note(
                     "kept instead of the new release's versions, as they may be data", path
                 )
@@ -347,6 +362,10 @@ class ReleaseTree:
             for path, version in files.items()
             if not path.startswith(staged) and not (MOVING in path and is_link(version))
         }
+
+    def limit_to(self, paths: Iterable[str]) -> None:
+        """Consider only these paths instead of listing all. Call this first, and change nothing."""
+        self._entries = {path: version for path in paths if (version := self.tree.version(path))}
 
     @cached_property
     def links(self) -> dict[str, str]:
@@ -453,7 +472,10 @@ class ReleaseTree:
     def set_aside(self, path: str, why: str) -> None:
         is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))
         if not path.endswith("/") and not is_process_id:
-            self.app_files.set_aside(self.tree, path, why)
+            is_missed = path not in self.changes.planted and not is_within(
+                path, self.changes.rebuilt
+            )
+            self.app_files.set_aside(self.tree, path, why, key=self.key(path) if is_missed else "")
             self.handover.aside[path] = self.files[path]
 
     # -- keys and places

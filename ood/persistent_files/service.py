@@ -31,13 +31,14 @@ from ood.common.userfiles import is_read_only_release
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
-from ood.model.data.persistent_files import WrittenPaths
+from ood.model.data.persistent_files import Storage, WorkerFiles, WrittenPaths
 from ood.model.deployment.release import data_directory
 from ood.model.document import App
 from ood.persistent_files import offloading, parking, records, switch_steps
 from ood.persistent_files.finish_switch import LateWriteCollector
 from ood.persistent_files.handover import written_files
 from ood.persistent_files.release_tree import AppFiles, create_data_directory, directories_in_use
+from ood.persistent_files.storage import find_storage
 from ood.system.accounts import find_account, owner_of
 from ood.system.readonly import (
     can_make_read_only,
@@ -90,6 +91,17 @@ class AppData(Service):
         """Leave a stopped app's files alone, and give its user the home of its new name."""
         await self._collector.pause(old)
         await self._users.change_home(str(self._data(old)), str(self._data(new)))
+
+    async def storage(
+        self, name: str, app: App, workers: WorkerFiles, *, has_server: bool
+    ) -> Storage:
+        """Find out where an app keeps its data; if that fails, go by its workers' reports."""
+        work = partial(find_storage, self._apps / name, app, workers, has_server=has_server)
+        try:
+            found: Storage = await self._do(work)
+        except (ReleaseError, WorkerError):
+            return Storage(file=min(workers.written, default=""))
+        return found
 
     # -- IAppData
 

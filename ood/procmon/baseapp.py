@@ -106,7 +106,10 @@ class BaseApp(ABC):
         )
         self.size = WorkerCount(self._file("resizings"), settings)
         self.data_files = DataFileDetector(
-            self._file("datafiles"), lambda: self._is_undecided(self.settings), self.log
+            self._file("datafiles"),
+            lambda: self._is_undecided(self.settings),
+            self.log,
+            lambda app, workers: context.find_storage(name, app, workers),
         )
         self.tracing: IDelayedCall | None = None
         self.changes = Condition(context.clock)
@@ -181,7 +184,7 @@ class BaseApp(ABC):
 
     def overlap_objection(self, settings: App) -> str:
         """Return why the app's use of files keeps its workers from overlapping, if it does."""
-        return self.data_files.objection() if self._is_undecided(settings) else ""
+        return self.data_files.objection(settings) if self._is_undecided(settings) else ""
 
     def _is_undecided(self, settings: App) -> bool:
         """Whether neither a setting nor a second worker settles whether workers overlap."""

@@ -17,6 +17,7 @@ from ood.detect.analyzer.service import Analyzer
 from ood.detect.facts import Facts
 from ood.events.bus import EventBus
 from ood.interfaces import IProxy
+from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
 from ood.procmon.crashes.stacks import StackInspector
 from ood.procmon.fdstore.store import FdStore
@@ -56,6 +57,7 @@ class MonitorContext:
     :ivar machine: returns the resources for new workers.
     :ivar connection_shortage: returns why an app's databases lack room for twice its connections;
         empty if they have it.
+    :ivar find_storage: finds out where an app with these settings and workers keeps its data.
     :ivar is_stopping: whether apps are being stopped because the service is.
     """
 
@@ -84,6 +86,9 @@ class MonitorContext:
     taken_ports: set[int] = field(default_factory=set)
     machine: Callable[[], FreeResources] = free_resources
     connection_shortage: Callable[[str], Awaitable[str]] = lambda _: succeed("")
+    find_storage: Callable[[str, App, WorkerFiles], Awaitable[Storage]] = lambda *_: succeed(
+        Storage()
+    )
     is_stopping: bool = False
     rng: random.Random = field(default_factory=random.Random)
 

@@ -223,6 +223,11 @@ class ProcessMonitor(Service):
         """Return why several workers of an app would lose data; empty if nothing shows that."""
         return self.apps[name].store_evidence() if name in self.apps else ""
 
+    async def inspect_storage(self, name: str) -> None:
+        """Bring :meth:`overlap_objection` up to date with an app's files."""
+        if (app := self.apps.get(name)) is not None:
+            await app.data_files.inspect(app.settings)
+
     def overlap_objection(self, name: str, settings: App) -> str:
         """Return why an app's use of files keeps its workers from overlapping, if it does."""
         return self.apps[name].overlap_objection(settings) if name in self.apps else ""

@@ -76,6 +76,9 @@ class Watchdog:
 
     def _check_app(self, app: NodeApp, now: float) -> None:
         app.data_files.refresh()
+        if app.data_files.is_inspection_due(app.settings):
+            inspection = app.data_files.inspect(app.settings)
+            self._context.background.run(f"inspecting the files of {app.name}", inspection)
         app.check_data_files()
         for slot in list(app.slots.values()):
             worker = slot.worker

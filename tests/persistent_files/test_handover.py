@@ -27,6 +27,7 @@ from ood.persistent_files.handover.written_files import collect_late_writes
 from ood.persistent_files.rebuilt_release import restore_written_files
 from ood.persistent_files.release_tree import CACHE_SIGNATURE, AppFiles, ensure_manifest
 from ood.persistent_files.service import rescue_written_files
+from ood.persistent_files.set_aside import find_set_aside_data
 from ood.system.accounts import find_account
 from tests.deploy.test_releases import run
 from tests.persistent_files.test_service import AppDataCase
@@ -272,12 +273,34 @@ class WhatIsDataTests(HandoverCase):
 
 
 class CodeWinsTests(HandoverCase):
-    def test_changed_code_and_build_output_are_set_aside(self) -> None:
-        shipped = ("server.js", "pages/about.html", "dist/manifest.json")
+    def test_changed_code_and_prerendered_pages_are_set_aside(self) -> None:
+        shipped = ("server.js", "pages/about.html", "dist/a/index.html", "dist/a/_payload.json")
         put(self.update(*shipped), *shipped, text="edited")
         self.update(*shipped)
         self.assert_has(*shipped, text="version 2")
         self.assert_set_aside(dict.fromkeys(shipped, "edited"))
+        self.assertEqual(self.missed_data(), ["pages/about.html"])
+
+    def missed_data(self) -> list[str]:
+        return [file.name for file in find_set_aside_data(self.apps / "shop", self.app)]
+
+    def test_rewritten_data_file_stays_in_any_directory(self) -> None:
+        data = ("dist/db.json", "build/data/users.csv", ".output/server/a.yml", "out/notes.md")
+        put(self.update("dist/main.js", *data), *data)
+        self.update("dist/main.js", *data)
+        self.assert_has(*data)
+        self.assertIn("the committed dist/db.json isn't in use", self.notes)
+        save(self.current / data[0], "later")
+        self.switch(1)
+        self.assert_has(data[0], text="later")
+        self.assert_set_aside({})
+
+    def test_output_that_the_app_has_built_again_follows_the_build(self) -> None:
+        shipped = ("dist/main.js", "dist/manifest.json")
+        put(self.update(*shipped), *shipped)
+        self.update(*shipped)
+        self.assert_has(*shipped, text="version 2")
+        self.assertEqual(self.missed_data(), [])
 
     def test_packages_are_those_of_the_new_release(self) -> None:
         shipped = ("node_modules/wiki/package.json", "node_modules/wiki/index.js")

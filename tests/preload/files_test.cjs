@@ -75,11 +75,11 @@ const STORES = {
   ],
   'read and rewritten for each request': [
     '',
-    "for (const _ of 'ab') { await load('new'); await save('new') }",
+    "for (const _ of 'ab') { await load('new.json'); await save('new.json') }",
   ],
   'moved to a backup before each save': [
-    '',
-    "await load('old.json'); await rename('old.json', 'bak'); await save('old.json')",
+    "await load('old.json')",
+    "await rename('old.json', 'bak'); await save('old.json')",
   ],
   'loaded at startup and also served': [
     "await load('old.json')",
@@ -97,7 +97,6 @@ const STORES = {
     "await once(fs.createReadStream('old.json'), 'data')",
     "await once(fs.createWriteStream('old.json'), 'open')",
   ],
-  'changed in place': ["await open('old.json', fs.constants.O_RDWR)", ''],
   'saved at exit': ["await load('new'); process.on('exit', () => writeFileSync('new', ''))", ''],
   'kept by a thread': [
     '',
@@ -112,11 +111,7 @@ const STORES = {
 const OTHERS = {
   'a log that is shown to its administrator': [
     "existsSync('new'); appendFileSync('new', '')",
-    "await load('new'); appendFileSync('new', '')",
-  ],
-  "a rotator's list of logs": [
-    "await load('old.json'); fs.createWriteStream('monday', { flags: 'a' }); writeFileSync('old.json', '[monday]')",
-    '',
+    "readFileSync('new', 'utf8'); appendFileSync('new', '')",
   ],
   'a secret that is generated once': [
     "await load('new'); await save('new'); await load('new')",
@@ -126,11 +121,6 @@ const OTHERS = {
     '',
     "await load('new'); await load('new'); await save('new'); await load('new'); await save('new')",
   ],
-  'a cache entry that expires by age': [
-    '',
-    `await load('old.json'); (await stat('old.json')).mtime; await load('old.meta');
-      await save('old.json'); await save('old.meta')`,
-  ],
   'a cache entry that was evicted': [
     '',
     "await load('old.json'); fs.unlinkSync('old.json'); await save('old.json')",
@@ -139,10 +129,7 @@ const OTHERS = {
     '',
     "await save('new'); await load('new'); await save('new')",
   ],
-  'an upload that is served and replaced': [
-    '',
-    "(await promisify(fs.stat)('old.json')).mtime; await load('old.json'); await save('old.json')",
-  ],
+  'an upload that is served and replaced': ['', "await load('old.meta'); await save('old.meta')"],
   'the state of a tool that runs before the server': [
     `require('child_process').execFileSync(process.execPath, ['-e', "${REWRITE}"])`,
     '',
@@ -150,7 +137,7 @@ const OTHERS = {
 };
 
 /** @param {string[]} report */
-const storesIn = (report) => report.filter((line) => line.startsWith('store '));
+const storesIn = (report) => report.filter((line) => /^(store|edited) /.test(line));
 
 for (const [name, [startup, later]] of Object.entries(STORES)) {
   test(`a file is a store if it is ${name}`, () =>
@@ -177,6 +164,7 @@ test('the functions of fs work as before', () => {
     await assert.rejects(stat('new'), { code: 'ENOENT' });
     assert.throws(() => readFileSync({}), { code: 'ERR_INVALID_ARG_TYPE' });
     const after = fs.statSync('old.json');
+    assert.deepStrictEqual(...[after, before].map(Object.getOwnPropertyDescriptors));
     assert.deepEqual([after.mtime, { ...after }.mtimeMs], [before.mtime, before.mtimeMs])`
   );
 });

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from twisted.internet.defer import succeed
+
+from ood.model.data.persistent_files import Storage
 from ood.procmon.app import NodeApp
 from ood.procmon.core.scaling import SAMPLE_SECONDS
 from ood.procmon.rolling.overlap import HOLD_SECONDS
@@ -51,6 +54,39 @@ class DataFileTests(RollTestCase):
         self.converge(overlap=True)
         self.assertEqual((self.overlaps(), self.node_app.store_evidence()), (True, ""))
 
+    def without_database(self, *report: str) -> Node:
+        self.context.find_storage = lambda _name, _app, workers: succeed(
+            Storage(file=min(workers.written, default=""))
+        )
+        return self.running(*report)
+
+    def test_files_without_a_database_stop_the_overlap_but_not_scaling(self) -> None:
+        self.without_database("wrote notes/1")
+        self.successResultOf(self.node_app.data_files.inspect(self.app))
+        self.assertEqual((self.overlaps(), self.node_app.store_evidence()), (False, ""))
+        self.converge(overlap=True)
+        self.assertTrue(self.overlaps())
+        self.converge(overlap=None, instances="1-2")
+        self.assertTrue(self.overlaps())
+
+    def test_first_record_during_the_overlap_discards_the_new_worker(self) -> None:
+        old = self.without_database()
+        self.done = self.node_app.rolling_restart()
+        old.report("wrote notes/1")
+        self.assert_third_worker_follows(old, self.listen())
+
+    def test_requests_wait_for_a_worker_that_may_yet_create_its_data_file(self) -> None:
+        self.without_database("missed db.json")
+        self.candidate()
+        self.assertIsNone(self.serving())
+
+    def test_spare_does_not_take_over_after_a_first_record(self) -> None:
+        self.converge(spare=1)
+        old, spare = self.without_database(), self.listen()
+        old.report("wrote notes/1")
+        self.leave(old)
+        self.assertNotEqual(self.serving(), spare.pid)
+
     def test_worker_that_reports_nothing_is_stopped_first(self) -> None:
         Path(self.running().env["OOD_FILES"]).unlink()
         self.assertEqual((self.overlaps(), self.node_app.store_evidence()), (False, ""))
@@ -71,8 +107,8 @@ class DataFileTests(RollTestCase):
         self.assert_third_worker_follows(old, self.candidate("loaded notes/1"))
 
     def test_log_and_cache_that_both_workers_use_keep_the_overlap(self) -> None:
-        self.running("wrote log", "wrote page")
-        new = self.candidate("missed log", "wrote log", "read page")
+        self.running("wrote log", "edited cache/page", "store logs/.1f-audit.json")
+        new = self.candidate("missed log", "wrote log", "loaded logs/.1f-audit.json")
         self.assertEqual(self.serving(), new.pid)
 
     def test_first_write_at_shutdown_discards_the_new_worker(self) -> None:

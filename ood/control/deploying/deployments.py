@@ -209,6 +209,7 @@ class Deployments:
             plan = await self._releases.with_draft(name, app, order, progress.step, dry_run)
         overlap = app.overlap if "overlap" in values else self._app(name).overlap
         running = msgspec.structs.replace(self._app(name), overlap=overlap)
+        await self._deps.inspect_storage(name)
         plan = with_overlap_entry(plan, self._deps.overlap_objection(name, running))
         return fill_pending_entries(plan, self._releases.plan(name, app))
 

@@ -173,6 +173,7 @@ class ExistingAppTarget:
         async with switcher.handing_over(name, note):
             await switcher.share_changing(name, release.name, note)
             await switcher.share_data(name, release, self.order, note)
+            await self.deps.inspect_storage(name)
             app = self._now()
             if objection := self.deps.overlap_objection(name, app):
                 note(f"{name} runs one worker at a time: {objection}")

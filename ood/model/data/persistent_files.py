@@ -42,3 +42,29 @@ class WrittenPaths:
 
     persistent: tuple[str, ...] = ()
     scattered: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
+
+
+@dataclass(frozen=True)
+class WorkerFiles:
+    """The clues that an app's workers give to where it keeps its data.
+
+    :ivar written: as they have reported them; relative in the release, or in ``cwd`` without one.
+    :ivar held_at_start: the files that they had open for writing before their first visitor.
+    """
+
+    pids: frozenset[int] = frozenset()
+    written: frozenset[str] = frozenset()
+    held_at_start: frozenset[str] = frozenset()
+
+
+@dataclass(frozen=True)
+class Storage:
+    """Where an app keeps its data; at most one field is set.
+
+    :ivar held: a file that a worker keeps open for writing, other than a log or SQLite's.
+    :ivar file: a persistent file, other than a log or cache, of an app without a database.
+    """
+
+    held: str = ""
+    has_database: bool = False
+    file: str = ""

@@ -13,7 +13,14 @@ from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from ood.detect.core.framework_caches import cache_predicate
-from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, FileVersion, WrittenPaths
+from ood.model.data.persistent_files import (
+    CODE,
+    DATABASES,
+    MANIFESTS,
+    UNWATCHED,
+    FileVersion,
+    WrittenPaths,
+)
 
 Files = Mapping[str, FileVersion]
 """Files, links and empty directories by path in the release; directories end with a slash."""
@@ -41,6 +48,11 @@ _PACKAGE_MANIFEST = re.compile(
     r"(?P<package>(?P<owner>(?:[^/]+/)*?)node_modules/(?:\.pnpm/|@[^/]+/)?[^/]+)"
     r"/(?:node_modules/.*/)?package\.json"
 )
+_GENERATED = re.compile(
+    r"(?:^|/)(?:\.(?:next|nuxt|svelte-kit|vite)/|prerendered/|(?:_payload|__data|page-data)\.json$)"
+    r"|\.(?:rsc|wasm|node|tsbuildinfo|(?:html|css|m?js)\.(?:br|gz))$"
+)
+"""Build output that only fits its own build's code, such as the data of a prerendered page."""
 _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 """Control characters, and bytes that aren't UTF-8: the setting ``shared`` can't hold them."""
 
@@ -56,6 +68,7 @@ class FileChanges(WrittenPaths):
     :ivar planted: the files in ``aside`` that a sandboxed app wrote where they could be loaded as
         code.
     :ivar packages: directories of packages that the app has installed; each release does so again.
+    :ivar rebuilt: directories of build output that the app has built itself, as when it starts.
     """
 
     along: tuple[str, ...] = ()
@@ -64,6 +77,7 @@ class FileChanges(WrittenPaths):
     aside: frozenset[str] = frozenset()
     planted: frozenset[str] = frozenset()
     packages: tuple[str, ...] = ()
+    rebuilt: frozenset[str] = frozenset()
 
     @property
     def files(self) -> frozenset[str]:
@@ -104,10 +118,12 @@ def classify_changes(
     left = {*caches, *packages}
     changed = {path for path in changed if not is_cache(path) and not is_below(path, left)}
     built = _built_directories(changed, held)
+    rebuilt = built | _rebuilt_directories(changed, before, now)
     aside = {
         path
         for path in changed
         if (path in before and belongs_to_release(path, now[path]))
+        or (path in before and is_below(path, rebuilt) and is_build_output(path))
         or (built and posixpath.dirname(path) in built and path.endswith(CODE))
         or path.rstrip("/").endswith(LOCKS)
         or _changes_installation(path, held)
@@ -130,6 +146,7 @@ def classify_changes(
         aside=frozenset(aside - inside),
         planted=frozenset(planted - inside),
         packages=tuple(sorted(packages)),
+        rebuilt=frozenset(rebuilt),
     )
 
 
@@ -160,7 +177,11 @@ def deleted_files(before: Files, now: Files) -> set[str]:
     if not gone:
         return gone
     is_cache = cache_predicate(before)
-    return {path for path in gone if not (belongs_to_release(path, before[path]) or is_cache(path))}
+    return {
+        path
+        for path in gone
+        if not (belongs_to_release(path, before[path]) or is_build_output(path) or is_cache(path))
+    }
 
 
 def is_link(version: FileVersion) -> bool:
@@ -178,11 +199,23 @@ def is_same_version(path: str, first: FileVersion | None, second: FileVersion | 
 def belongs_to_release(path: str, version: FileVersion) -> bool:
     """Whether a release's own file at ``path`` takes precedence over one that the app wrote.
 
-    That holds for code, build output, symlinks and package manifests.
+    That holds for code, prerendered pages, symlinks and package manifests.
     """
+    return is_link(version) or _is_code(path)
+
+
+def is_content(path: str) -> bool:
+    """Whether a written file may hold people's work, rather than that of a build or a tool."""
+    if path.endswith((*UNFINISHED, *SQLITE_SIDECARS)) or not UNWATCHED.isdisjoint(path.split("/")):
+        return False
+    return not (is_build_output(path) if path.endswith(".html") else _is_code(path))
+
+
+def _is_code(path: str) -> bool:
     name = posixpath.basename(path)
-    is_code = name.endswith(CODE) and not name.endswith(".md")
-    return is_code or is_build_output(path) or is_link(version) or name in MANIFESTS
+    if name in MANIFESTS or (name.endswith(CODE) and not name.endswith(".md")):
+        return True
+    return is_build_output(path) and bool(_GENERATED.search(path.rpartition("/standalone/")[2]))
 
 
 def is_build_output(path: str) -> bool:
@@ -224,6 +257,18 @@ def _built_directories(changed: Iterable[str], held: Collection[str]) -> set[str
         if path.endswith(SCRIPTS) and posixpath.basename(outermost_new(path, held)) in OUTPUT:
             found.update(above for above in parents(path) if above not in held)
     return found
+
+
+def _rebuilt_directories(changed: Collection[str], before: Files, now: Files) -> set[str]:
+    """Return the directories of build output in which the app has rewritten most of the scripts."""
+    scripts = {path for path in changed if path.endswith(SCRIPTS) and is_build_output(path)}
+    rebuilt = set()
+    for top in {above for path in scripts for above in parents(path)}:
+        if posixpath.basename(top) in OUTPUT:
+            shipped = {p for p in before if p.startswith(f"{top}/") and p.endswith(SCRIPTS)}
+            if 2 * sum(now.get(path) != before[path] for path in shipped) > len(shipped):
+                rebuilt.add(top)
+    return rebuilt
 
 
 def directories_with_files(shipped: Iterable[str]) -> set[str]:

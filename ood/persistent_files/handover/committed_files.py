@@ -9,7 +9,7 @@ from __future__ import annotations
 from shlex import join
 
 from ood.model.data.persistent_files import DATABASES
-from ood.persistent_files.core.file_changes import belongs_to_release, is_link
+from ood.persistent_files.core.file_changes import belongs_to_release, is_build_output, is_link
 from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import (
     COMPARED_BYTES_MAX,
@@ -44,7 +44,8 @@ class CommittedFiles:
         }
         hidden = {path for path in sizes if old is not None and self._is_written(path, old)}
         others = (path for path in sizes if not belongs_to_release(path, new.shipped[path]))
-        for path in {*hidden, *sorted(others, key=sizes.__getitem__)[:DIGESTS_MAX]}:
+        likeliest = sorted(others, key=lambda path: (is_build_output(path), sizes[path]))
+        for path in {*hidden, *likeliest[:DIGESTS_MAX]}:
             key = new.key(path)
             if path != next((place for place in new.places(key) if place in sizes), path):
                 continue  # a copy that the server doesn't use

@@ -93,7 +93,7 @@ def _vacate(app_files: AppFiles, key: str, superseded: FileVersion | None) -> No
         if path == key and superseded is not None and data.version(key) == superseded:
             data.remove(key)
         elif data.is_real(path):
-            app_files.set_aside(data, path, CONFLICT, move=True)
+            app_files.set_aside(data, path, CONFLICT, move=True, key=path)
 
 
 def move_to_data_directory(release: ReleaseTree) -> None:

@@ -12,6 +12,7 @@ from ood.persistent_files.core.file_changes import (
     SQLITE_SIDECARS,
     belongs_to_release,
     database_of_sidecar,
+    is_below,
     is_link,
     is_same_version,
     parents,
@@ -119,7 +120,10 @@ def _make_way(
     if present is None or (started and _is_open_database(tree, inner)):
         return False
     if tree is target.tree and is_same_version(place, target.shipped.get(place), present):
-        if belongs_to_release(place, source.files[path]) and not target.is_declared(place):
+        is_built = is_below(path, source.changes.rebuilt)
+        if (is_built or belongs_to_release(place, source.files[path])) and not target.is_declared(
+            place
+        ):
             return False
         if target.has_handover and target.has_newer(place, source):
             target.app_files.set_aside(tree, inner, OVERWRITTEN)

@@ -21,6 +21,7 @@ from ood.persistent_files.core.file_changes import (
     classify_changes,
     database_of_sidecar,
     directories_with_files,
+    is_build_output,
     is_link,
     outermost_new,
     outermost_paths,
@@ -277,7 +278,8 @@ def _keep_created(new: ReleaseTree, attached: AttachmentRecord, now: Files) -> N
     newest = max((time for time, _ in before.values()), default=0)
     for path in sorted(classify_changes(before, now).data - before.keys()):
         judged = path.removesuffix(".html")  # may be content, unless it is build output
-        if belongs_to_release(judged, now[path]) and now[path][0] >= newest:
+        is_code = is_build_output(path) or belongs_to_release(judged, now[path])
+        if is_code and now[path][0] >= newest:
             built.append(path)
         elif not path.endswith("/") and new.tree.is_real(path):
             others.append(path)

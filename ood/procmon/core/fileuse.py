@@ -1,31 +1,30 @@
 """Parses the preload module's report of a worker's file use: lines with a kind and a path.
 
-The app can write anything there, so paths are only compared and shown, never opened.
+The app can write anything there, so these paths are only ever opened as the app's user.
 """
 
 from __future__ import annotations
 
 import posixpath
 
+from ood.detect.core.file_roles import is_cache, is_list_of_logs, may_be_data
+from ood.model.data.persistent_files import MANIFESTS
+
 LISTENS = "listens"
 """The process that serves requests is being watched."""
 TRAPS = "traps"
 """A process handles a stop signal, so it may save data when it stops."""
 STORE = "store"
-"""A process has loaded the file, and then rewritten it or appended to it."""
+"""A process has wanted the file at startup, and then rewritten it or appended to it."""
+EDITED = "edited"
+"""Likewise for a text file that it first read later, which may be an expired cache entry."""
 LOADED = "loaded"
 """Read during startup."""
 MISSED = "missed"
 """Looked for during startup, but not found."""
-READ = "read"
-"""First read after startup."""
 WROTE = "wrote"
 """Appended to, or written after startup."""
-FILLED = "filled"
-"""Created after a failed read: a cache entry, or a new store that is loaded on demand."""
-REWROTE = "rewrote"
-"""Created after a failed lookup, and written again without being read."""
-KINDS = (LISTENS, TRAPS, STORE, LOADED, MISSED, READ, WROTE, FILLED, REWROTE)
+KINDS = (LISTENS, TRAPS, STORE, EDITED, LOADED, MISSED, WROTE)
 
 PATHS_MAX = 1_000
 """Paths to keep of each kind: twice what one process reports."""
@@ -39,11 +38,13 @@ class FileUse:
     Paths in its release are relative, so that releases can be compared.
 
     :param root: the end of the path of its release, or its directory if it has none.
+    :ivar written: the files that it has written, except for logs and caches.
     """
 
     def __init__(self, root: str) -> None:
         self._root = root.rstrip("/") + "/"
         self._paths: dict[str, set[str]] = {kind: set() for kind in KINDS}
+        self.written: set[str] = set()
 
     def feed(self, data: bytes) -> int:
         """Add the complete lines in ``data``; return their length."""
@@ -52,8 +53,15 @@ class FileUse:
             kind, _, path = line.partition(" ")
             if kind in self._paths and len(self._paths[kind]) < PATHS_MAX:
                 name = path.split(self._root, 1)[-1][-PATH_LENGTH_MAX:]
-                self._paths[kind].add("".join(filter(str.isprintable, name)))
+                self._add(kind, "".join(filter(str.isprintable, name)))
         return length
+
+    def _add(self, kind: str, path: str) -> None:
+        if is_list_of_logs(path) or (kind == EDITED and is_cache(path)):
+            return
+        self._paths[kind].add(path)
+        if kind == WROTE and may_be_data(path):
+            self.written.add(path)
 
     @property
     def is_watched(self) -> bool:
@@ -62,12 +70,12 @@ class FileUse:
     @property
     def store(self) -> str:
         """A file that the worker loads and writes; empty if there is none."""
-        return min(self._paths[STORE], key=lambda path: (len(path), path), default="")
+        stores = self._paths[STORE] or self._paths[EDITED]
+        return min(stores, key=lambda path: (len(path), path), default="")
 
     def store_shared_with(self, older: FileUse) -> str:
         """Return a file that this new worker has loaded and ``older`` writes, if any."""
-        ours, theirs = self._paths, older._paths
-        return min(ours[LOADED] & theirs[WROTE] | ours[READ] & theirs[REWROTE], default="")
+        return min(self._paths[LOADED] & older._paths[WROTE], default="")
 
     def starts_with(self, path: str) -> bool:
         return path in self._paths[LOADED] or path in self._paths[MISSED]
@@ -76,12 +84,19 @@ class FileUse:
         return any(path in paths for paths in self._paths.values())
 
     @property
-    def created_on_demand(self) -> set[str]:
-        return self._paths[FILLED] | self._paths[REWROTE]
+    def lacks_data_file(self) -> bool:
+        """Whether it started without a JSON file of its own, which it may create at any time."""
+        return any(
+            path.endswith(".json")
+            and not path.startswith(("/", "."))
+            and not any(word in path for word in ("config", "node_modules/"))
+            and posixpath.basename(path) not in MANIFESTS
+            and may_be_data(path)
+            for path in self._paths[MISSED]
+        )
 
     def suspects(self) -> set[str]:
-        """Return files that the worker may save on exit, and directories with possible stores."""
+        """Return the files that the worker may save on exit."""
         paths = self._paths
         saved = paths[LOADED] | paths[MISSED] if paths[TRAPS] else set()
-        created = map(posixpath.dirname, self.created_on_demand)
-        return {path for path in (*saved, *created) if "node_modules/" not in path}
+        return {path for path in saved if "node_modules/" not in path}

@@ -2,6 +2,7 @@
 /**
  * Preloaded into every Node process and thread of a worker: watches calls to `fs`, and appends what `fileuse.cjs` makes
  * of them to the file `OOD_FILES`. A write is reported before it happens, so ood knows of every acknowledged one.
+ * Arguments, results and errors pass through untouched.
  *
  * Use only syntax that Node 6 knows.
  */
@@ -27,8 +28,10 @@ const STOP_SIGNAL = /^SIG(TERM|INT|HUP|QUIT|USR2)$/;
 const MODULE = /(\.([cm]?[jt]sx?|map|node)|\/package\.json)$/;
 /** The kernel's files, the one directory among the packages that ood leaves writable and never keeps, and npm's cache. */
 const NEVER_DATA = /^\/(proc|sys|dev(?!\/shm))\/|\/node_modules\/\.cache\/|\/_cacache\//;
+/** Matches a path that `path.resolve`, which is slow, would change. */
+const UNRESOLVED = /^[^/]|\/\.{0,2}(\/|$)/;
 
-const { appendFileSync, existsSync, realpathSync, statSync } = fs;
+const { closeSync, existsSync, fstatSync, openSync, realpathSync, writeSync } = fs;
 const { O_APPEND, O_RDWR, O_TRUNC, O_WRONLY } = fs.constants;
 
 const use = new FileUse(report, existsSync);
@@ -37,8 +40,6 @@ const reported = new Map();
 const ignored = [`${path.dirname(REPORT)}/`];
 /** @type {string[] | null} the lines held back while this process may be a tool */
 let held = [];
-/** Whether a watched call is in progress: the functions of `fs` call each other. */
-let nested = false;
 
 /**
  * Leave out a directory that ood itself makes safe for several processes.
@@ -50,14 +51,11 @@ function ignore(directory) {
 
 /** @param {() => void} action */
 function quietly(action) {
-  const before = nested;
-  nested = true;
   try {
     action();
   } catch (_error) {
     // The app must not notice.
   }
-  nested = before;
 }
 
 /**
@@ -66,7 +64,12 @@ function quietly(action) {
  */
 function send(lines, bytesMax) {
   quietly(() => {
-    if (!existsSync(REPORT) || statSync(REPORT).size < bytesMax) appendFileSync(REPORT, lines);
+    const descriptor = openSync(REPORT, 'a');
+    try {
+      if (fstatSync(descriptor).size < bytesMax) writeSync(descriptor, lines);
+    } finally {
+      closeSync(descriptor);
+    }
   });
 }
 
@@ -98,129 +101,82 @@ function fileOf(name) {
   if (typeof given !== 'string' && !Buffer.isBuffer(given)) return '';
   const text = String(given);
   if (text.includes('/node_modules/') && MODULE.test(text)) return '';
-  const file = path.resolve(text);
+  const file = UNRESOLVED.test(text) ? path.resolve(text) : text;
   return NEVER_DATA.test(file) || ignored.some((directory) => file.startsWith(directory))
     ? ''
     : file;
 }
 
 /**
- * Return the name under which a file was read: `require` resolves links.
+ * Return the name under which a file was loaded: `require` resolves links.
  * @param {string} file
  */
-function asRead(file) {
-  const history = use.find(file);
-  if ((history && (history.wanted || history.written)) || !existsSync(file)) return file;
-  const real = realpathSync(file);
-  return use.find(real) ? real : file;
-}
-
-/**
- * @param {string} file
- * @param {unknown} flags
- * @param {unknown} [content]
- */
-function opened(file, flags, content) {
-  const letters = typeof flags === 'string' ? flags : '';
-  const bits = typeof flags === 'number' ? flags : 0;
-  if (letters.includes('a') || bits & O_APPEND) use.append(asRead(file));
-  else if (letters.includes('w') || bits & (O_TRUNC | O_WRONLY)) use.write(asRead(file), content);
-  else if (letters.includes('+') || bits & O_RDWR) use.update(file);
-  else use.read(file);
+function asLoaded(file) {
+  if (!/\.(json|[cm]?js)$/.test(file) || use.early.has(file) || !existsSync(file)) return file;
+  const real = (realpathSync.native || realpathSync)(file);
+  return use.early.has(real) ? real : file;
 }
 
 /** @param {unknown} name */
-function replaced(name) {
-  const file = fileOf(name);
-  if (file) use.write(asRead(file));
+function probed(name) {
+  const file = use.starting && fileOf(name);
+  if (file && !MODULE.test(file)) use.probe(file);
 }
 
-/** @type {Record<string, (file: string, args: any[]) => void>} Streams and `require` use these functions too. */
+/**
+ * After startup, only text and JSON count as loaded: other files are read to be sent, as uploads are.
+ * @param {unknown} name
+ * @param {unknown} [encoding]
+ */
+function read(name, encoding) {
+  const counts = use.starting || encoding || (typeof name === 'string' && name.endsWith('.json'));
+  const file = counts && fileOf(name);
+  if (file) use.read(/** @type {string} */ (file));
+}
+
+/**
+ * @param {unknown} name
+ * @param {unknown} flags
+ */
+function opened(name, flags) {
+  const letters = typeof flags === 'string' ? flags : '';
+  const bits = typeof flags === 'number' ? flags : 0;
+  const appends = letters.includes('a') || bits & O_APPEND;
+  const replaces = letters.includes('w') || bits & (O_TRUNC | O_WRONLY);
+  const updates = letters.includes('+') || bits & O_RDWR;
+  if (use.starting && !appends && !replaces && !updates) read(name);
+  const file = (appends || replaces || updates) && fileOf(name);
+  if (file && appends) use.append(asLoaded(file));
+  else if (file) use.write(asLoaded(file));
+}
+
+/** @type {Record<string, Call>} Streams and `require` use these functions too. */
 const OBSERVERS = {
-  access: (file) => use.probe(file),
-  exists: (file) => use.probe(file),
-  stat: (file) => use.probe(file),
-  lstat: (file) => use.probe(file),
-  readFile: (file) => use.read(file),
-  open: (file, args) => opened(file, args[1]),
-  writeFile: (file, args) => opened(file, (args[2] && args[2].flag) || 'w', args[1]),
-  appendFile: (file) => opened(file, 'a'),
-  copyFile: (_file, args) => replaced(args[1]),
-  rename(file, args) {
-    use.move(file);
-    replaced(args[1]);
-  },
-  createWriteStream(file, args) {
-    // a rotator lists its new log before the stream opens it
-    if (args[1] && /a/.test(args[1].flags)) opened(file, 'a');
-  },
+  access: probed,
+  exists: probed,
+  stat: probed,
+  lstat: probed,
+  readFile: (name, options) =>
+    read(name, typeof options === 'string' || (options && options.encoding)),
+  open: opened,
+  writeFile: (name, _content, options) => opened(name, (options && options.flag) || 'w'),
+  appendFile: (name) => opened(name, 'a'),
+  copyFile: (_from, to) => opened(to, 'w'),
+  rename: (_from, to) => opened(to, 'w'),
 };
-
-/**
- * Notice when the app reads the modification time in `stats`.
- * @param {string} file
- * @param {any} stats
- */
-function watchAge(file, stats) {
-  if (!stats || !stats.isFile()) return stats;
-  for (const key of ['mtime', 'mtimeMs']) {
-    const own = Object.getOwnPropertyDescriptor(stats, key); // since Node 22, `mtime` is derived on demand
-    if (!own || !own.configurable) continue;
-    let { value } = own;
-    Object.defineProperty(stats, key, {
-      get() {
-        use.ageChecked(file);
-        return value;
-      },
-      set(changed) {
-        value = changed;
-      },
-    });
-  }
-  return stats;
-}
-
-/**
- * Call any form of `stat`, and watch its result.
- * @param {Call} stat
- * @param {string} file
- * @param {any[]} args
- */
-function statWatched(stat, file, args) {
-  const done = args[args.length - 1];
-  if (typeof done === 'function') {
-    /** @type {Call} */
-    const watching = (error, stats) => (error ? done(error) : done(error, watchAge(file, stats)));
-    return stat(...args.slice(0, -1), watching);
-  }
-  const result = stat(...args);
-  return result && result.then ? result.then(watchAge.bind(null, file)) : watchAge(file, result);
-}
 
 /**
  * @param {any} owner
  * @param {string} name
- * @param {string} operation
+ * @param {Call} observe
  */
-function watch(owner, name, operation) {
+function watch(owner, name, observe) {
   const original = owner && owner[name];
   if (typeof original !== 'function') return;
-  const isStat = operation.endsWith('stat');
   /** @type {Call} */
   const watched = function (...args) {
-    if (nested) return original.apply(this, args);
-    let file = '';
-    quietly(() => {
-      file = fileOf(args[0]);
-      if (file) OBSERVERS[operation](file, args);
-    });
-    nested = true;
-    try {
-      const mayExpire = isStat && file && !use.starting && !use.expires(file);
-      return mayExpire ? statWatched(original, file, args) : original.apply(this, args);
-    } finally {
-      nested = false;
-    }
+    quietly(() => observe(args[0], args[1], args[2]));
+    return original.apply(this, args);
   };
   for (const key of ['name', 'length', ...Object.getOwnPropertySymbols(original)]) {
     Object.defineProperty(watched, key, { value: original[key], configurable: true });
@@ -252,9 +208,9 @@ function watchLifecycle() {
 
 if (REPORT) {
   for (const operation of Object.keys(OBSERVERS)) {
-    watch(fs, operation, operation);
-    watch(fs, `${operation}Sync`, operation);
-    watch(fs.promises, operation, operation);
+    watch(fs, operation, OBSERVERS[operation]);
+    watch(fs, `${operation}Sync`, OBSERVERS[operation]);
+    watch(fs.promises, operation, OBSERVERS[operation]);
   }
   quietly(watchLifecycle);
 }

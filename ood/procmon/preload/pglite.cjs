@@ -7,10 +7,10 @@
  */
 var fs = require('fs');
 
-var lstatSync = fs.lstatSync;
+var real = { exists: fs.existsSync, lstat: fs.lstatSync, stat: fs.statSync };
 
-fs.lstatSync = function (name) {
-  var status = lstatSync.apply(this, arguments);
-  var isDatabase = status && status.isSymbolicLink() && typeof name === 'string' && fs.existsSync(name + '/PG_VERSION');
-  return isDatabase ? fs.statSync.apply(this, arguments) : status;
+fs.lstatSync = function lstatSync(name) {
+  var status = real.lstat.apply(this, arguments);
+  var isDatabase = status && status.isSymbolicLink() && typeof name === 'string' && real.exists(name + '/PG_VERSION');
+  return isDatabase ? real.stat.apply(this, arguments) : status;
 };

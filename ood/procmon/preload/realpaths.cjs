@@ -21,11 +21,13 @@ const APP_OF_RELEASE = /^.*?\/apps\/[^/]+(?=\/releases\/)/;
  */
 function inRelease(asked, real) {
   if (typeof asked !== 'string' || typeof real !== 'string' || asked === real) return real;
-  const file = path.resolve(asked);
-  const app = APP_OF_RELEASE.exec(file);
-  const data = app && `${app[0]}/data`;
-  if (!data || !real.startsWith(`${data}/`) || !file.endsWith(real.slice(data.length))) return real;
+  if (!real.includes('/data/')) return real;
   try {
+    const file = path.resolve(asked);
+    const app = APP_OF_RELEASE.exec(file);
+    const data = app && `${app[0]}/data`;
+    if (!data || !real.startsWith(`${data}/`) || !file.endsWith(real.slice(data.length)))
+      return real;
     // An app that replaces a linked file has to find the file itself.
     return lstatSync(file).isSymbolicLink() && !statSync(file).isDirectory() ? real : file;
   } catch (_error) {
@@ -46,7 +48,7 @@ function correct(owner, name) {
     const done = rest[rest.length - 1];
     if (typeof done === 'function') {
       /** @type {Call} */
-      const answer = (error, real) => done(error, inRelease(asked, real));
+      const answer = (error, real) => (error ? done(error) : done(error, inRelease(asked, real)));
       return original(asked, ...rest.slice(0, -1), answer);
     }
     const result = original(asked, ...rest);
@@ -54,6 +56,9 @@ function correct(owner, name) {
       ? result.then(inRelease.bind(null, asked))
       : inRelease(asked, result);
   };
+  for (const key of ['name', 'length']) {
+    Object.defineProperty(corrected, key, { value: original[key] });
+  }
   owner[name] = Object.assign(corrected, original);
   correct(owner[name], 'native');
 }

@@ -22,6 +22,7 @@ from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
+from ood.procmon.datafiles import FileUseReport
 from ood.procmon.rolling import overlap
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.rolling.replacement import ReplacementWorker
@@ -228,6 +229,7 @@ class RollingRestart:
         """
         app = self._app
         await self._until(lambda: self._has_headroom(ONE_MORE))
+        await app.data_files.inspect(target)
         if not self._overlaps(target):
             await self._stop_first(slot, target, probation)
             return
@@ -315,12 +317,19 @@ class RollingRestart:
     ) -> None:
         """Drain the old worker once the new one has stayed up."""
         fresh = await self._start(new, probation, quiet=quiet)
-        old, data_files = slot.worker, self._app.data_files
-        data_files.refresh()
-        if old is not None and not fresh.files.is_outdated and data_files.is_suspect(old.files):
-            await self._watch_exit(slot, old, fresh)
-        elif old is not None and self._lacks_connections:
-            await self._free_connections(slot, old, fresh)
+        data_files = self._app.data_files
+        try:
+            await self._check_data(fresh)
+            self._raise_if_aborted()
+        except BaseException:
+            fresh.stop(drain=False)
+            raise
+        old = slot.worker
+        if old is not None and not fresh.files.is_outdated and fresh.state == "online":
+            if data_files.is_suspect(old.files, new.settings):
+                await self._watch_exit(slot, old, fresh)
+            elif self._lacks_connections:
+                await self._free_connections(slot, old, fresh)
         if fresh.files.is_outdated or fresh.state != "online":
             fresh.stop(drain=False)
             await self._stop_first(slot, new.settings, probation)
@@ -329,6 +338,11 @@ class RollingRestart:
             self._draining[old] = self._clock.seconds() + DRAIN_RESERVE_SECONDS
         if self._put(slot, fresh) and old is not None:
             old.stop(drain=True)
+
+    async def _check_data(self, fresh: Worker, ended: FileUseReport | None = None) -> None:
+        """Mark a new worker as outdated if the old one has begun to keep data meanwhile."""
+        await self._app.data_files.inspect(fresh.settings, ended)
+        fresh.files.is_outdated |= bool(self._app.overlap_objection(fresh.settings))
 
     async def _free_connections(self, slot: Slot, old: Worker, fresh: Worker) -> None:
         """Stop the old worker before requests make the new one fill its connection pool."""
@@ -350,9 +364,7 @@ class RollingRestart:
             slot.vacate()
             old.stop(drain=True)
             await self._until(lambda: old.state == "stopped", overlap.HOLD_SECONDS)
-            app.data_files.refresh()
-            if old.state == "stopped" and old.files.use.created_on_demand:
-                await self._hand_over(old.settings, fresh.settings)
+            await self._check_data(fresh, old.files)
         except BaseException:
             fresh.stop(drain=False)
             slot.fill()

@@ -71,7 +71,8 @@ class SpareWorker(WorkerOwner):
         worker = self.worker
         if worker is None or worker.state != "online":
             return None
-        if not self._app.overlaps(worker.settings):  # the dead worker has written to a store
+        app = self._app  # the dead worker may have written data that the spare lacks
+        if not app.overlaps(worker.settings) or app.data_files.has_new_clues(app.settings):
             self.drop()
             return None
         self.worker = None

@@ -115,7 +115,7 @@ class Worker:
         self.evidence = CrashEvidence(
             clock, context.oom, reports, self._output.tail, context.runtime
         )
-        self.files = FileUseReport(file_report_path(reports, self.token), self.settings)
+        self.files = FileUseReport(file_report_path(reports, self.token), self.settings, self.tree)
         app.data_files.add(self.files)
         self._startup = ReadinessCheck(app, self.settings, self.mode, self.endpoints, self.tree)
         self._record = record
@@ -252,7 +252,8 @@ class Worker:
 
     def _update_accepting(self) -> None:
         serves = self.state == "online" and not self.held
-        self.files.has_served |= serves
+        if serves and not self.files.has_served:
+            self.files.begin_serving({self.pid, *(process.pid for process in self.joined())})
         self.endpoints.accept(serves and not self.evidence.hung)
 
     def serve(self, owner: WorkerOwner, instance: int) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 import tarfile
 from concurrent.futures import ThreadPoolExecutor, wait
 
@@ -11,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests import FOR_REGISTRY
 from tests.support.apps import nodes, require_registry
 from tests.support.http import get
+from tests.support.ood import wait_until
 from tests.support.sharedservice import shared_service
 
 NAME = "notes.example"
@@ -44,6 +46,21 @@ const add = () => notes++, count = () => notes;
 JOURNAL = """import fs from 'fs';
 let notes = fs.existsSync('journal') ? fs.readFileSync('journal').length : 0;
 const add = () => { fs.appendFileSync('journal', 'x'); notes++ }, count = () => notes;
+"""
+RECORDS = """import fs from 'fs';
+fs.mkdirSync('notes', { recursive: true });
+const count = () => fs.readdirSync('notes').length;
+let next = count();
+const add = () => fs.writeFileSync(`notes/${next++}`, '');
+"""
+BUILT = """import fs from 'fs';
+let notes = JSON.parse(fs.readFileSync('dist/db.json'));
+const add = () => fs.writeFileSync('dist/db.json', String(++notes)), count = () => notes;
+"""
+OWN_NAME = """import fs from 'fs';
+const count = () => fs.existsSync('owner') ? fs.readFileSync('owner') : '';
+if (fs.existsSync('NEW')) { if (!fs.existsSync('owner')) fs.writeFileSync('owner', 'new') }
+else process.on('SIGTERM', () => { fs.writeFileSync('owner', 'old'); process.exit() });
 """
 
 
@@ -108,3 +125,31 @@ class FileStoreTests(SynchronousTestCase):
         self.write(JOURNAL)
         self.start()
         self.assert_keeps_writes("deploy", "restart")
+
+    def test_file_per_record_keeps_its_writes_in_the_first_update(self) -> None:
+        self.write(RECORDS)
+        self.start()
+        self.assert_keeps_writes("deploy")
+        self.assertRegex(self.service.ood("plan", NAME, "--current"), r"(?s)overlap.*notes/0")
+
+    def test_data_file_in_build_output_keeps_its_writes(self) -> None:
+        self.write(BUILT, scripts={"build": "mkdir dist && echo 0 >dist/db.json"})
+        self.start()
+        self.assert_keeps_writes("deploy", "rollback")
+
+    def test_data_that_is_set_aside_is_a_problem_whose_command_puts_it_back(self) -> None:
+        def remedy() -> str:
+            problems = json.loads(self.service.run("problems", "--json").stdout)["problems"]
+            return "".join(found["command"] for found in problems if found["kind"] == "set-aside")
+
+        self.write(OWN_NAME)
+        self.start()
+        self.service.ood("config", "-a", NAME, "-s", "overlap", "true")
+        (self.source / "NEW").touch()
+        self.service.ood("deploy", NAME)
+        wait_until(remedy, "it is a problem")
+        self.assertEqual(get(self.service.http_port, NAME).body, b"new")
+        for command in remedy().split(" && "):
+            self.service.ood(*shlex.split(command)[1:])
+        self.assertEqual(get(self.service.http_port, NAME).body, b"old")
+        wait_until(lambda: not remedy(), "it is resolved")

@@ -1,0 +1,49 @@
+"""Asks the kernel which files and connections processes have open. All of this blocks."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable, Collection, Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import TypeVar
+
+from ood.system.processes import acting_as_owner
+
+T = TypeVar("T")
+
+
+def writable_files(pids: Iterable[int]) -> dict[str, int]:
+    """Return the regular files that processes have open for writing, with the flags of ``open``."""
+
+    def describe(link: Path) -> tuple[str, int] | None:
+        path = os.readlink(link)
+        if not (path.startswith("/") and link.lstat().st_mode & stat.S_IWUSR):
+            return None
+        status = link.stat()
+        words = (link.parent.with_name("fdinfo") / link.name).read_bytes().split()
+        flags = int(words[words.index(b"flags:") + 1], 8)
+        return (path, flags) if stat.S_ISREG(status.st_mode) and status.st_nlink else None
+
+    return dict(filter(None, _map_descriptors(pids, describe)))
+
+
+def is_connected_to(pids: Iterable[int], ports: Collection[int]) -> bool:
+    """Whether a process has a TCP connection to one of these ports, on any host."""
+    sockets, suffixes = set[str](), tuple(f":{port:04X}" for port in ports)
+    for table in ("/proc/net/tcp", "/proc/net/tcp6"):
+        with suppress(OSError), open(table, encoding="ascii") as lines:
+            rows = map(str.split, lines)
+            sockets.update(f"socket:[{row[9]}]" for row in rows if row[2].endswith(suffixes))
+    return bool(sockets) and not sockets.isdisjoint(_map_descriptors(pids, os.readlink))
+
+
+def _map_descriptors(pids: Iterable[int], describe: Callable[[Path], T]) -> list[T]:
+    found = []
+    for pid in pids:
+        with suppress(OSError, ValueError), acting_as_owner(pid):  # it may have ended
+            for link in Path(f"/proc/{pid}/fd").iterdir():
+                with suppress(OSError):  # it was closed
+                    found.append(describe(link))
+    return found
