@@ -119,6 +119,7 @@ class RuntimeSubsystem:
             memory=self.memory,
             logins=self.databases.placeholders,
             analyzer=self.analyzer,
+            found_ports=lambda app, ports: controller().workers.record_ports(app, ports),  # noqa: PLW0108 - created later
             found_exclusive=lambda app: controller().workers.mark_single_instance(app),  # noqa: PLW0108 - created later
             has_other_owner=self.data.has_other_owner,
             between_workers=WorkerFileHandover(store, self.data).between_workers,

@@ -223,6 +223,7 @@ def _converge(subsystems: Subsystems, document: Document) -> None:
     )
     subsystems.runtime.effective.forget_old_urls()  # certificates may only just have been read
     effective = subsystems.runtime.effective.of(document)
+    subsystems.runtime.context.listeners.converge(effective)
     subsystems.network.proxies.converge(
         subsystems.public.with_web_interface(effective.only_http_apps())
     )

@@ -16,6 +16,8 @@ OPEN_PORTS = "openPorts"
 """Key of the advice about ports, which is given only once because many are closed on purpose."""
 EXPOSED = "exposed"
 """Advice code for a program that listens on all addresses."""
+SEVERAL_PORTS = "several_ports"
+"""Advice code for an app with several servers that could be meant for visitors."""
 NO_PASSWORD = "no_password"  # noqa: S105
 """Advice code for an administration tool that anybody can use."""
 NOT_READY = "not_ready"

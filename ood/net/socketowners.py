@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from functools import cache
 from struct import Struct
+from typing import NamedTuple
 
 NETLINK_SOCK_DIAG = 4
 SOCK_DIAG_BY_FAMILY = 20
@@ -20,12 +21,18 @@ REQUEST = Struct("=BBBxI")
 PORTS = Struct("!HH")
 ADDRESS_BYTES = 16
 ANY_INTERFACE = bytes(4)
-NUMBER = Struct("=I")
-UID_AT, INODE_AT = 80, 84
-"""Offsets of the socket's UID and inode in a reply, after the headers, addresses and queues."""
+OWNER, OWNER_AT = Struct("=II"), 80
+"""The socket's UID and inode in a reply, after the headers, addresses and queues."""
 
 Address = tuple[str, int]
 """Address and port."""
+
+
+class SocketOwner(NamedTuple):
+    """The user who has created a socket, and its inode, which is 0 once it is closed."""
+
+    uid: int
+    inode: int
 
 
 @cache
@@ -45,7 +52,8 @@ def listening_user(family: socket.AddressFamily, address: str, port: int) -> int
 
     :raises OSError: the query failed.
     """
-    return _of_listener(family, address, port, UID_AT)
+    owner = _of_listener(family, address, port)
+    return None if owner is None else owner.uid
 
 
 def listening_inode(family: socket.AddressFamily, address: str, port: int) -> int | None:
@@ -53,12 +61,13 @@ def listening_inode(family: socket.AddressFamily, address: str, port: int) -> in
 
     :raises OSError: the query failed.
     """
-    return _of_listener(family, address, port, INODE_AT)
+    owner = _of_listener(family, address, port)
+    return None if owner is None else owner.inode
 
 
-def _of_listener(family: socket.AddressFamily, address: str, port: int, at: int) -> int | None:
+def _of_listener(family: socket.AddressFamily, address: str, port: int) -> SocketOwner | None:
     nowhere = socket.inet_ntop(family, bytes(4 if family == socket.AF_INET else ADDRESS_BYTES))
-    return _field(family, (address, port), (nowhere, 0), LISTENING, at)
+    return _owner(family, (address, port), (nowhere, 0), LISTENING)
 
 
 def connected_user(peer: Address, own: Address) -> int | None:
@@ -68,14 +77,24 @@ def connected_user(peer: Address, own: Address) -> int | None:
     :param own: its destination.
     """
     try:
-        return _field(socket.AF_INET, peer, own, ANY_STATE, UID_AT)
+        owner = _owner(socket.AF_INET, peer, own, ANY_STATE)
     except OSError:
         return None
+    return None if owner is None else owner.uid
 
 
-def _field(
-    family: socket.AddressFamily, source: Address, target: Address, states: int, at: int
-) -> int | None:
+def client_of(sock: socket.socket) -> SocketOwner | None:
+    """Return the other end of a connection; None if that is closed, or on another machine."""
+    try:
+        owner = _owner(sock.family, sock.getpeername()[:2], sock.getsockname()[:2], ANY_STATE)
+    except OSError:
+        return None
+    return owner if owner is not None and owner.inode else None
+
+
+def _owner(
+    family: socket.AddressFamily, source: Address, target: Address, states: int
+) -> SocketOwner | None:
     body = REQUEST.pack(family, socket.IPPROTO_TCP, 0, states) + PORTS.pack(source[1], target[1])
     for address, _ in (source, target):
         body += socket.inet_pton(family, address).ljust(ADDRESS_BYTES, b"\0")
@@ -87,4 +106,4 @@ def _field(
         answer = kernel.recv(ANSWER_BYTES)
     if HEADER.unpack_from(answer)[1] != SOCK_DIAG_BY_FAMILY:
         return None
-    return int(NUMBER.unpack_from(answer, at)[0])
+    return SocketOwner(*OWNER.unpack_from(answer, OWNER_AT))

@@ -24,7 +24,7 @@ from ood.model.status import AppStatus
 from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import RoutingConfig
-from ood.procmon.endpoints.extra_ports import ExtraPorts
+from ood.procmon.extra_ports import ExtraPorts
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.jobs.tasks import AppTasks, Task
 from ood.procmon.leftovers import OLD_PROCESSES
@@ -81,7 +81,7 @@ class NodeApp(BaseApp):
     :param parent: for a background worker, the launcher of its app.
     :ivar slots: the wanted workers by number.
     :ivar spare: the standby worker, which takes over when another one dies.
-    :ivar extra_ports: additional ports that the workers listen on.
+    :ivar extra_ports: the hard-coded ports that the workers listen on.
     :ivar work: background work that keeps the app awake.
     :ivar restarting: whether workers are being replaced.
     :ivar rolling: the current or most recent restart.
@@ -104,7 +104,9 @@ class NodeApp(BaseApp):
         self.tasks = AppTasks(self, self._create_task)
         self.slots: dict[int, Slot] = {}
         self.spare = SpareWorker(self.launcher)
-        self.extra_ports = ExtraPorts(context.reactor, context.clock, self.pool.on_port, self.log)
+        self.extra_ports = ExtraPorts(
+            self.launcher, self.spare, lambda: self.all_workers, self.wake
+        )
         self.work: tuple[str, ...] = ()
         self.restarting = False
         self.rolling: RollingRestart | None = None
@@ -432,10 +434,9 @@ class NodeApp(BaseApp):
     def changed(self) -> None:
         for slot in list(self.slots.values()):
             slot.fill_if_unblocked()
+        self.extra_ports.update()
         if not self.slots and not self.workers:
             self._close()
-        else:
-            self._update_extra_ports()
         if self._is_settled:
             self.failure = None
             if self.errored and self.settings.running:
@@ -460,17 +461,6 @@ class NodeApp(BaseApp):
                 self.replace(slot.worker, why)
         self._keep_spare()
 
-    def _update_extra_ports(self) -> None:
-        """Listen on the workers' additional ports, and on those that must be open."""
-        opened, ports = set(self.settings.open_ports), set[int]()
-        for endpoint in self.pool.reachable():
-            servers = endpoint.servers
-            ports |= {server.port for server in servers.additional()} | (servers.ports() & opened)
-        if ports:  # on a neighbour's port, root's listener would get that app's visitors
-            ports -= self.context.sandboxer.ports.of_other_workers(self.name)
-        self.extra_ports.update(sorted(ports), privileged=self.privileged(), public=opened)
-        self.context.sandboxer.ports.set_additional(self.key, self.extra_ports.ports - opened)
-
     def _keep_spare(self) -> None:
         if self._keeping_spare:
             return  # starting or stopping a spare calls this again
@@ -488,8 +478,6 @@ class NodeApp(BaseApp):
         """Release all resources, because no worker is left."""
         self._stop_tracing()
         self.servers.close()
-        self.extra_ports.close()
-        self.context.sandboxer.ports.set_additional(self.key, frozenset())
         if self.gone:
             self.launcher.close()
             self._when_gone()

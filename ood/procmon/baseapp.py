@@ -22,7 +22,7 @@ from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
-from ood.procmon.core.advice import AS_WORKER, MORE_TIME
+from ood.procmon.core.advice import AS_WORKER, MORE_TIME, advise_on_site
 from ood.procmon.core.causes import NO_PORT
 from ood.procmon.core.ending import Ending
 from ood.procmon.crashes.history import CrashHistory, explain_death
@@ -34,6 +34,7 @@ from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.script_ports import ScriptPorts
+from ood.procmon.site_port import PortHistory
 from ood.procmon.upgrade import program_key
 from ood.procmon.worker_count import WorkerCount
 
@@ -122,6 +123,9 @@ class BaseApp(ABC):
         self._when_gone = when_gone
         self._unsupported: App | None = None
         self.script_ports = ScriptPorts(needs_new_workers)
+        self.port_history = PortHistory(
+            settings.observed_ports, lambda ports: context.found_ports(name, ports)
+        )
         self._converged = False
 
     def _file(self, directory: str) -> Path:
@@ -164,6 +168,7 @@ class BaseApp(ABC):
         if settings != self.settings:
             self.failure = None
         self.settings = settings
+        self.port_history.follow(settings.observed_ports)
         self.size.update_range(settings)
         if hosts != self.hosts:
             self.hosts = hosts
@@ -301,6 +306,9 @@ class BaseApp(ABC):
                 message += f": {detail}"
         # Only its own log lines: those of other workers or earlier releases would mislead.
         remedies = [Remedy("see", f"ood why {quote(self.name)}")]
+        if death.ending is Ending.SITE_NOT_LISTENING:
+            remedy = advise_on_site(death.other_ports)
+            remedies.append(Remedy(remedy.text, remedy.command.format(app=self.name)))
         if death.code is None and death.signal is None and death.ending is Ending.NOT_LISTENING:
             cause = explain_death(self.name, death)
             if cause.kind != NO_PORT:

@@ -17,9 +17,11 @@ from ood.detect.analyzer.service import Analyzer
 from ood.detect.facts import Facts
 from ood.events.bus import EventBus
 from ood.interfaces import IProxy
+from ood.model.apps.site_port import ObservedPorts
 from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
 from ood.procmon.crashes.stacks import StackInspector
+from ood.procmon.endpoints.port_listeners import PortListeners
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
@@ -44,6 +46,7 @@ class MonitorContext:
     :ivar logins: returns the values for placeholders of an app's databases.
     :ivar analyzer: has the facts about apps' source code.
     :ivar found_exclusive: called with an app whose workers can't run side by side.
+    :ivar found_ports: called with an app and the changed record of its ports.
     :ivar has_other_owner: whether an app's files have yet to go to the user in these settings.
     :ivar between_workers: called with an app, the settings of a worker that has ended and of the
         one that is about to take its place, and whether the app has no others.
@@ -75,6 +78,7 @@ class MonitorContext:
     logins: Callable[[str], Mapping[str, str]]
     analyzer: Analyzer
     found_exclusive: Callable[[str], None]
+    found_ports: Callable[[str, ObservedPorts], None]
     has_other_owner: Callable[[str, App], bool]
     between_workers: Callable[[str, App, App, bool], Awaitable[None]]
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
@@ -97,6 +101,7 @@ class MonitorContext:
         self.resources = ResourceSampler(self.clock)
         self.versions = AppVersionCache()
         self.stacks = StackInspector(self.reactor, self.clock)
+        self.listeners = PortListeners(self.reactor, self.clock)
         self.oom = KernelOomCounter()
 
     def facts(self, name: str, app: App) -> Facts:

@@ -6,8 +6,9 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
+from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.apps.types import NODE
-from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS
+from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS, SEVERAL_PORTS
 from ood.model.status import Advice, AppStatus, WorkerStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import HandoffEndpoint
@@ -52,6 +53,11 @@ def worker_status(
         reason = "has no file descriptors left, and gets no connections"
     elif worker.state == "online" and worker.mode != "none" and not worker.endpoints.listening:
         reason = "no longer listens"
+    elif (
+        worker.state == "launching" and worker.endpoints.ports() and not worker.endpoints.listening
+    ):
+        ports = ", ".join(map(str, sorted(worker.endpoints.ports())))
+        reason = f"listens on {ports}, but may still open another port for visitors"
     elif worker.state == "launching" and before:
         reason = f"the previous worker {before}"
     elif worker.state != "launching" and stale:
@@ -171,6 +177,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         advice=(
             *_store_advice(app),
             *_exposure_advice(launcher),
+            *_site_advice(slots),
             *_port_advice(app),
             *_session_advice(app),
             *_sleep_advice(app, work),
@@ -200,11 +207,20 @@ def _exposure_advice(launcher: Launcher) -> Iterator[Advice]:
         yield Advice(text=f"{risk}; make the program listen on 127.0.0.1", code=EXPOSED)
 
 
+def _site_advice(slots: Sequence[Slot]) -> Iterator[Advice]:
+    """Yield the other ports if ood had no good reason to prefer the one that gets the visitors."""
+    for endpoints in [slot.worker.endpoints for slot in slots if slot.worker is not None][:1]:
+        if rivals := endpoints.site.rivals(endpoints.servers()):
+            text = (
+                f"visitors get the app's port {endpoints.site.port}, but it also listens on "
+                f"{', '.join(map(str, rivals))}; to choose, set PORT to one of them and restart it"
+            )
+            yield Advice(text=text, key=CHOOSING_KEY, value=str(rivals[0]), code=SEVERAL_PORTS)
+
+
 def _port_advice(app: BaseApp) -> Iterator[Advice]:
     """Yield advice about ports that the app opens for other machines, which can't reach them."""
-    additional = (
-        server for endpoint in app.pool.reachable() for server in endpoint.servers.additional()
-    )
+    additional = (server for endpoint in app.joined() for server in endpoint.servers.additional())
     hidden = {server.port for server in additional if server.public} - {*app.settings.open_ports}
     if hidden:
         ports = ", ".join(map(str, sorted(hidden)))

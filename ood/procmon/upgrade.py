@@ -76,6 +76,7 @@ class SavedWorker(msgspec.Struct, frozen=True):
     :ivar unread: files with its output while no ood was running, by stream.
     :ivar omitted: number of lines missing in each file.
     :ivar task: the cron job or background worker that it runs, if any.
+    :ivar site_port: the port of its server for visitors; 0 if that isn't known.
     """
 
     name: str
@@ -97,6 +98,7 @@ class SavedWorker(msgspec.Struct, frozen=True):
     unread: dict[int, int] = {}
     omitted: dict[int, int] = {}
     task: str = ""
+    site_port: int = 0
 
     @property
     def key(self) -> str:

@@ -38,6 +38,7 @@ def default_variables(
         "LOGNAME": user,
         "NODE_ENV": "production",
         "npm_config_update_notifier": "false",  # it would send a request at each start
+        "pnpm_config_verify_deps_before_run": "false",  # or "pnpm run" would reinstall
         "NODE_APP_INSTANCE": str(instance),
         **({"PORT": str(port)} if port else {}),
     }

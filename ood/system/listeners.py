@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import socket
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -41,10 +41,16 @@ def find_listener(port: int, programs: Container[str]) -> ListeningProcess | Non
 
 def listens_on(pid: int, port: int) -> bool:
     """Whether a process has the socket that gets the loopback connections to ``port``."""
-    sockets = set()
+    inodes = set()
     for family, address in ((socket.AF_INET, LOOPBACK), (socket.AF_INET6, LOOPBACK_6)):
         with suppress(OSError):
-            sockets.add(f"socket:[{listening_inode(family, address, port)}]")
+            inodes.add(listening_inode(family, address, port))
+    return has_socket(pid, filter(None, inodes))
+
+
+def has_socket(pid: int, inodes: Iterable[int]) -> bool:
+    """Whether a process has a descriptor for one of these sockets."""
+    sockets = {f"socket:[{inode}]" for inode in inodes}
     with suppress(OSError, ValueError), processes.acting_as_owner(pid):
         return any(_target(pid, name) in sockets for name in os.listdir(f"/proc/{pid}/fd"))
     return False

@@ -170,10 +170,12 @@ class FakeOod extends events.EventEmitter {
 
   joined(socket) {
     const member = new Member(socket);
-    this.members.push(member);
-    member.on('change', () => this.emit('change'));
-    if (this.hosts !== null) member.tell({ ood: 'hosts', ...this.hosts });
-    this.emit('change');
+    member.once('message', (hello) => {
+      if (hello.reserve || hello.probe) return member.close();
+      this.members.push(member);
+      if (this.hosts !== null) member.tell({ ood: 'hosts', ...this.hosts });
+      return member.on('change', () => this.emit('change'));
+    });
   }
 
   async stop() {

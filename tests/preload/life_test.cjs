@@ -32,6 +32,24 @@ test('saying ready does not keep a process alive', async (t) => {
   await (await ood.member()).message('ready');
 });
 
+for (const [start, before] of [['node app.js', 'function'], ['node wrapper.js', 'undefined']]) {
+  test(`under "${start}" in npm, the app has process.send and its children have none`, async (t) => {
+    const ood = await FakeOod.start(t);
+    ood.file(JSON.stringify({ scripts: { start, tool: 'node -p "typeof process.send"' } }), 'package.json');
+    ood.file(`require('child_process').spawn(process.execPath, ['app.js'], { stdio: 'inherit' });`, 'wrapper.js');
+    ood.file(`
+      const run = (command) => String(require('child_process').execSync(command)).trim();
+      const seen = [typeof process.send, run('npm run -s tool')];
+      require('net').createServer().listen(3000, () => {
+        process.send('ready');
+        console.log('seen', ...seen, run('node -p "typeof process.send"'));
+      });`, 'app.js');
+    const app = ood.run('', { command: ['npm', 'start'] });
+    assert.strictEqual((await app.says(/seen (.*)\n/))[1], `${before} undefined undefined`);
+    await (await ood.member()).message('ready');
+  });
+}
+
 test('with an IPC channel process.send stays what it is', async (t) => {
   const ood = await FakeOod.start(t);
   const app = ood.run(`process.send('ready'); ${HELLO}`, { ipc: true });

@@ -168,37 +168,47 @@ test('a server that closes at once, probing for a free port, does not join', asy
   assert.strictEqual(ood.members.length, 0);
 });
 
-for (const [said, takes] of [['', true], ['GET / HTTP/1.0\\r\\n\\r\\n', false]]) {
-  const how = takes ? 'found its port taken by connecting there gets it' : 'asked the site itself gets the port it wants';
-  test(`a server whose process ${how}`, async (t) => {
-    const ood = await FakeOod.start(t);
-    const other = net.createServer((socket) => socket.resume()).listen(0, '127.0.0.1');
-    t.after(() => other.close());
-    await events.once(other, 'listening');
-    const { port } = other.address();
-    const app = ood.run(`
-      const net = require('net');
-      const listen = (then) => net.createServer().listen(0, function () { then(this.address().port === ${port}); });
-      const probe = new net.Socket().connect(${port}, '127.0.0.1', () => {
-        if ('${said}') probe.write('${said}');
-        probe.destroy();
-        listen((first) => listen((second) => console.log('own port', first, second)));
-      });`, { env: { PORT: String(port) } });
-    await app.says(new RegExp(`own port ${takes} false`));
-    app.child.kill('SIGKILL');
-  });
-}
+const SELF = `
+const net = require('net');
+const show = (socket) => [socket.localAddress.replace('::ffff:', ''), socket.localPort === PORT, socket.remotePort === PORT].join();
+const server = net.createServer((socket) => socket.end(show(socket))).listen(PORT, async () => {
+  for (const host of ['127.0.0.1', '0.0.0.0', '::1', 'localhost']) {
+    const client = net.connect(PORT, host);
+    await new Promise((done) => client.on('data', (said) => done(console.log(show(client), String(said)))).on('error', done));
+  }
+  server.close(() => net.connect(PORT, '127.0.0.1').on('error', (error) => console.log(error.code)));
+});`;
+
+test('a process connects to its own server as in plain Node', async (t) => {
+  const ood = await FakeOod.start(t);
+  const { guarded, plain } = await both(ood, SELF.replace(/PORT/g, somePort()));
+  assert.strictEqual(guarded, plain);
+  assert.match(plain, /false,true .*true,false\n[^]*ECONNREFUSED/);
+});
+
+test("the socket behind a process's own connections admits nobody else", async (t) => {
+  const ood = await FakeOod.start(t);
+  const app = ood.run(`
+    const net = require('net');
+    net.createServer((socket) => {
+      const real = {};
+      Object.getPrototypeOf(socket._handle).getsockname.call(socket._handle, real);
+      socket.end('secret', () => console.log('real', real.port));
+    }).listen(3000, () => net.connect(3000, '127.0.0.1'));`);
+  const [, port] = await app.says(/real (\d+)/);
+  assert.deepStrictEqual(await net.connect(port, '127.0.0.1').toArray(), []);
+});
 
 test('a socket that tries again and again collects no listeners', async (t) => {
   const ood = await FakeOod.start(t);
   const app = ood.run(`
     let left = 20;
     const socket = new (require('net').Socket)();
-    const again = () => (left-- > 0 ? socket.connect(1, '127.0.0.1') : console.log('listeners', socket.listenerCount('connect')));
+    const again = () => (left-- > 0 ? socket.connect(1, '127.0.0.1') : console.log('listeners', socket.listenerCount(require('events').errorMonitor)));
     socket.on('error', () => {}).on('close', again);
     again();`);
   await app.exit();
-  assert.match(app.out, /listeners 1/);
+  assert.match(app.out, /listeners 0/);
   assert.doesNotMatch(app.err, /MaxListeners/);
 });
 

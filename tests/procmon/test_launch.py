@@ -12,21 +12,19 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import structs
-from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.cgroups import WorkerCgroup
 from ood.errors import WorkerError
 from ood.model.document import App
 from ood.net.connect import is_listening
-from ood.procmon.endpoints.extra_ports import ExtraPorts
 from ood.procmon.endpoints.port import free_port
 from ood.procmon.workers import launcher
 from ood.procmon.workers.launcher import connection_mode
 from ood.system import accounts, command, processes
 from ood.system.command import NodeRuntime
 from ood.system.environment import QUIET_INSPECTOR
-from tests.procmon.machine import ContainerTestCase, Machine
+from tests.procmon.machine import ContainerTestCase
 from tests.procmon.test_endpoints import TemporaryTestCase
 
 
@@ -239,23 +237,6 @@ class PortTests(SynchronousTestCase):
             sock.bind(("127.0.0.1", port))
             sock.listen()
             self.assertTrue(is_listening(port))
-
-    def test_occupied_extra_port_is_reported_once_and_others_are_served(self) -> None:
-        """An extra port that is in use is reported once, and the other ports are still served."""
-        machine: Any = Machine()
-        remarks: list[str] = []
-        extras = ExtraPorts(machine, Clock(), lambda _port, _sock: False, remarks.append)
-        self.addCleanup(extras.close)
-        port = free_port(frozenset(), random.Random(2))
-        with socket.socket() as sock:
-            sock.bind(("127.0.0.1", 0))
-            sock.listen()
-            taken = sock.getsockname()[1]
-            for _ in range(3):
-                extras.update([taken, port, 22], privileged=False)
-        self.assertEqual(extras.ports, {port})
-        self.assertEqual(len(remarks), 2)
-        self.assertIn(f"port {taken} is not available", remarks[0])
 
 
 class ProcessTests(SynchronousTestCase):

@@ -53,6 +53,7 @@ def make_context(
         "logins": lambda _: {},
         "analyzer": NoAnalysis(),
         "found_exclusive": lambda _: None,
+        "found_ports": lambda _name, _ports: None,
         "has_other_owner": lambda *_: False,
         "between_workers": lambda *_: succeed(None),
     }

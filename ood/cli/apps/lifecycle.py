@@ -25,7 +25,7 @@ from ood.cli.status.describe import (
 )
 from ood.errors import NotFoundError, OodError
 from ood.model.apps.types import HTTP_TYPES
-from ood.model.remarks import EXPOSED, OPEN_PORTS, advice_code
+from ood.model.remarks import EXPOSED, OPEN_PORTS, SEVERAL_PORTS, advice_code
 
 ALL = "all"
 """Means every app, unless one has this name."""
@@ -143,7 +143,11 @@ def _show(session: CommandContext, status: responses.AppStatus) -> None:
         session.output.sentence(one_line_status(status))
         show_app_trouble(session, status)
         advice = status.get("advice", ())
-        exposed = (entry["text"] for entry in advice if advice_code(entry) == EXPOSED)
+        exposed = (
+            advice_line(status["name"], entry)
+            for entry in advice
+            if advice_code(entry) in (EXPOSED, SEVERAL_PORTS)
+        )
         if status["running"] and status["pendingRestart"]:
             session.output.sentence(f"{status['name']}: {restart_advice(status['name'])}")
         for text in (*exposed, *closed_port_advice(status)):
@@ -187,7 +191,7 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
     _show(session, status)
     if not session.output.json:
         for advice in status.get("advice", ()):
-            if advice["key"] != OPEN_PORTS:
+            if advice["key"] != OPEN_PORTS and advice_code(advice) != SEVERAL_PORTS:
                 await offer_setting(session, app, advice)
 
 

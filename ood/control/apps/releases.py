@@ -25,6 +25,7 @@ from ood.control.outcome import SwitchMode
 from ood.control.pushes import webhook_config
 from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.events.progress import reporting_tasks
+from ood.model.apps.site_port import with_port_entry
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import DeployOrder, OnStep, Release
@@ -91,6 +92,7 @@ class ReleaseCommands:
     def plan(self, name: str) -> Plan:
         releases = self._deployments.listed(name)
         plan = next((recorded_plan(release) for release in releases if release.current), Plan())
+        plan = with_port_entry(plan, self._store.document.app(name).observed_ports)
         objection = self._deps.overlap_objection(name, self._store.document.app(name))
         return with_overlap_entry(plan, objection)
 

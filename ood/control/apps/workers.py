@@ -20,6 +20,7 @@ from ood.control.settings.checks import (
     scaling_advice,
 )
 from ood.errors import ConflictError
+from ood.model.apps.site_port import ObservedPorts
 from ood.model.document import Document
 from ood.model.schema import scaled_instances
 from ood.model.status import Advice, AppStatus
@@ -114,5 +115,16 @@ class WorkerCommands:
         _ = self._store.update(change).addErrback(
             lambda failure: self.log.failure(
                 "can't save that {name} is a single-instance app", failure, name=name
+            )
+        )
+
+    def record_ports(self, name: str, ports: ObservedPorts) -> None:
+        def change(document: Document) -> Document:
+            exists = name in document.apps
+            return with_app_values(document, name, observed_ports=ports) if exists else document
+
+        _ = self._store.update(change).addErrback(
+            lambda failure: self.log.warn(
+                "can't save the ports of {name}: {error}", name=name, error=failure.value
             )
         )

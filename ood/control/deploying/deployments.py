@@ -46,6 +46,7 @@ from ood.errors import (
     OodError,
 )
 from ood.model.access.changes import opened_access_warnings
+from ood.model.apps.site_port import with_port_entry
 from ood.model.conflicts import former_name_fault
 from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.deployment.release import (
@@ -210,6 +211,7 @@ class Deployments:
         overlap = app.overlap if "overlap" in values else self._app(name).overlap
         running = msgspec.structs.replace(self._app(name), overlap=overlap)
         await self._deps.inspect_storage(name)
+        plan = with_port_entry(plan, running.observed_ports)
         plan = with_overlap_entry(plan, self._deps.overlap_objection(name, running))
         return fill_pending_entries(plan, self._releases.plan(name, app))
 

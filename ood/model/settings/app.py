@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Annotated
 
 from ood.model.apps import program
+from ood.model.apps.site_port import OBSERVED_PORTS, ObservedPorts
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
 from ood.model.settings.key import Group, Key, Needs
@@ -120,6 +121,15 @@ class AppSettings(ReleaseWatchSettings, frozen=True, kw_only=True):
             group=Group.ADDRESSES,
         ),
     ] = ()
+    observed_ports: Annotated[
+        ObservedPorts | None,
+        Key(
+            OBSERVED_PORTS,
+            "The ports that the app listens on besides PORT, and which of them gets the visitors.",
+            set_by="ood start",
+            needs=Needs.NOTHING,
+        ),
+    ] = None
     origins: Annotated[
         Mapping[str, str],
         Key(

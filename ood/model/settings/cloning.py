@@ -16,7 +16,7 @@ COPIED = frozenset(
         *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
         *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency"),
-        *("updateCheck", "deployPaths"),
+        *("updateCheck", "deployPaths", "observedPorts"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )

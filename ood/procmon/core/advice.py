@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import PurePath
 
 from ood.errors import Remedy
 from ood.model.apps.program import PACKAGE_NAME
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY, Requirement
+from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.data.engines import TITLES
 
 
@@ -108,6 +109,8 @@ REPEAT = "; then repeat the deployment"
 CD_TO_APP = "cd {cwd} && "
 AS_WORKER = f"ood config -a {{app}} -s type worker{RESTART}"
 """Converts a server to a worker, which doesn't listen."""
+_IF_SLOW = "if it is just slow to start, give it more time"
+SLOW_START = f"the app's last log lines may show what it is waiting for; {_IF_SLOW}"
 MORE_TIME = f"ood config -a {{app}} -s listenTimeout 2m{RESTART}"
 REBUILD = " && ood deploy {app}"
 """Replaces ``RESTART`` for another Node, because native modules have to be reinstalled."""
@@ -151,18 +154,25 @@ def advise_on_wrong_port(facts: AppFacts, port: str) -> str | Remedy:
     )
 
 
+def advise_on_site(new_ports: Sequence[int]) -> Remedy:
+    """Advise on a worker that has servers, but none on the port that had the visitors."""
+    if not new_ports:
+        return Remedy(SLOW_START, MORE_TIME)
+    return Remedy(
+        f"if the server on port {new_ports[0]} is meant to be public, choose it and try again",
+        f"ood config -a {{app}} -s {CHOOSING_KEY} {new_ports[0]}",
+    )
+
+
 def advise_on_no_port(facts: AppFacts) -> str | Remedy:
     """Suggest a longer timeout or the worker type for an app that hasn't opened a port."""
     if facts.silent:
         return Remedy("the app's code opens no port, so run it as a background worker", AS_WORKER)
-    slow = "if it is just slow to start, give it more time"
     if facts.serves:
-        return Remedy(
-            f"the app's last log lines may show what it is waiting for; {slow}", MORE_TIME
-        )
+        return Remedy(SLOW_START, MORE_TIME)
     return Remedy(
         f"if the app doesn't need a port, run it as a background worker ({AS_WORKER}); otherwise "
-        f"it must listen on process.env.PORT; {slow}",
+        f"it must listen on process.env.PORT; {_IF_SLOW}",
         MORE_TIME,
     )
 

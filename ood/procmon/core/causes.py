@@ -19,6 +19,7 @@ from ood.procmon.core.advice import (
     advise_larger_heap,
     advise_on_line_endings,
     advise_on_no_port,
+    advise_on_site,
     advise_on_unset_variables,
     advise_on_wrong_port,
     advise_other_node,
@@ -262,7 +263,7 @@ def _by_ood(facts: ExitFacts) -> CrashCause | None:
         )
     if facts.code is not None or facts.signal or facts.ending is Ending.EXITED:
         return None
-    if facts.ending is Ending.NOT_LISTENING:
+    if facts.ending in (Ending.NOT_LISTENING, Ending.SITE_NOT_LISTENING):
         return _silent(facts)
     if facts.ending is Ending.NOT_READY:
         return CrashCause(
@@ -281,6 +282,10 @@ _WATCHER = re.compile(r"[Ww]aiting for (?:file )?changes")
 
 
 def _silent(facts: ExitFacts) -> CrashCause:
+    if facts.ending is Ending.SITE_NOT_LISTENING:
+        return _of_database((*facts.err, *facts.log), facts.app_facts) or CrashCause(
+            NO_PORT, "its server for visitors did not start", advise_on_site(facts.other_ports)
+        )
     if ports := [str(port) for port in facts.other_ports]:
         text = f"it listens on {', '.join(ports)}, not on the port in PORT"
         return CrashCause(NO_PORT, text, advise_on_wrong_port(facts.app_facts, ports[0]))

@@ -15,6 +15,8 @@ class Ending(Enum):
     """No process could be created."""
     NOT_LISTENING = auto()
     """It didn't open its port within ``listenTimeout``."""
+    SITE_NOT_LISTENING = auto()
+    """It opened other ports within that time, but not the one for visitors."""
     NOT_READY = auto()
     """It didn't send the message that ``waitReady`` waits for."""
     KILL_TIMEOUT = auto()

@@ -47,6 +47,8 @@ class Hello(msgspec.Struct, frozen=True):
     """The first message of a worker's process, which identifies it to ood.
 
     :ivar way: number of an additional channel, if the process has already joined.
+    :ivar reserve: instead of joining, it asks ood to listen on this port.
+    :ivar probe: instead of joining, it asks whether this port should look closed.
     """
 
     v: Count
@@ -54,6 +56,8 @@ class Hello(msgspec.Struct, frozen=True):
     pid: Annotated[int, Meta(ge=1)]
     node: Annotated[str, Meta(max_length=64)] = ""
     way: Count | None = None
+    reserve: Port | None = None
+    probe: Port | None = None
 
 
 class ServerListening(msgspec.Struct, frozen=True):
@@ -286,6 +290,11 @@ class RoutingConfig(msgspec.Struct, frozen=True, omit_defaults=True):
     health: str = ""
     diagnostics: bool = False
     unlimited: bool = False
+
+
+def encode_dismissal(server: int) -> bytes:
+    """Encode the request to close the connections of a server that is no longer the site."""
+    return msgspec.json.encode({"ood": "dismiss", "id": server}) + b"\n"
 
 
 def encode_work(database_ports: Sequence[int]) -> bytes:

@@ -64,12 +64,7 @@ class Endpoint(ABC):
     @property
     @abstractmethod
     def listening(self) -> bool:
-        """Whether a server is listening behind this endpoint."""
-
-    @property
-    def serves(self) -> bool:
-        """Whether that server is meant for visitors, as far as is known."""
-        return self.listening
+        """Whether the server for visitors is listening behind this endpoint."""
 
     @abstractmethod
     def connect(self) -> BackendConnection | None: ...
@@ -120,11 +115,11 @@ class HandoffEndpoint(Endpoint):
 
     @property
     def listening(self) -> bool:
-        return bool(self.servers)
+        return self.servers.main is not None
 
-    @property
-    def serves(self) -> bool:
-        return self.servers.serves
+    def select_site(self, port: int) -> None:
+        """Give the visitors to the server on ``port``."""
+        self.servers.site_port = port
 
     @abstractmethod
     def give(self, sock: socket.socket, tries: int = 0) -> bool:

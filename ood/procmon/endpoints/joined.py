@@ -333,11 +333,17 @@ class JoinedEndpoint(HandoffEndpoint):
         self._servers_changed()
 
     def _servers_changed(self) -> None:
+        self.select_site(self.servers.site_port)
+        self.owner.endpoint_changed()
+
+    def select_site(self, port: int) -> None:
+        if (former := self.servers.main) is not None and former.port != port:
+            self._send(join.encode_dismissal(int(former.name)))
+        super().select_site(port)
         main = self.servers.main
         if main is not None:
             self.backend.http2, self.backend.head_bytes = main.http2, main.head_bytes
         self.handoffs.select_server(None if main is None else int(main.name))
-        self.owner.endpoint_changed()
 
     def _stats_received(self, stats: join.ProcessStats) -> None:
         now = self._clock.seconds()

@@ -1,4 +1,4 @@
-"""The servers of one process, and the selection of its main one."""
+"""The servers of one process."""
 
 from __future__ import annotations
 
@@ -18,16 +18,13 @@ def is_loopback_host(host: str | None) -> bool:
 class ListeningServers:
     """The listening servers of one process.
 
-    :ivar main: the server that gets the app's connections.
-    :ivar secondary: whether another process of the worker has the app's port, so that all these
-        servers are on additional ports.
+    :param port: the worker's ``PORT``.
+    :ivar site_port: the port whose server gets the worker's visitors.
     """
 
     def __init__(self, port: int) -> None:
-        self._port = port
+        self._port = self.site_port = port
         self._servers: dict[int | str, ListeningServer] = {}
-        self.main: ListeningServer | None = None
-        self.secondary = False
 
     def __len__(self) -> int:
         return len(self._servers)
@@ -41,36 +38,26 @@ class ListeningServers:
         if len(self._servers) >= SERVERS_MAX and server.name not in self._servers:
             return False
         self._servers[server.name] = server
-        self._choose()
         return True
 
     def remove(self, name: int | str) -> None:
         self._servers.pop(name, None)
-        self._choose()
 
     def clear(self) -> None:
         self._servers.clear()
-        self.main = None
 
-    def _choose(self) -> None:
-        """Choose the server on the app's port, else the first with plain HTTP, else the first."""
-        every = list(self._servers.values())
-        on_port = (server for server in every if server.port == self._port)
-        plain = (server for server in every if server.plain)
-        self.main = next(on_port, None) or next(plain, None) or next(iter(every), None)
+    @property
+    def main(self) -> ListeningServer | None:
+        """The server that gets the visitors, if this process has it."""
+        return self.on(self.site_port)
 
     def on(self, port: int) -> ListeningServer | None:
         return next((server for server in self._servers.values() if server.port == port), None)
 
-    @property
-    def serves(self) -> bool:
-        """Whether the main server can answer visitors; other servers usually start before it."""
-        return self.main is not None and (self.main.http or self.main.port == self._port)
-
     def additional(self) -> Iterator[ListeningServer]:
         """Yield the servers on additional ports, which visitors can't reach otherwise."""
         for server in self._servers.values():
-            unused = self.secondary or server is not self.main or not server.http
+            unused = server.port != self.site_port or not server.http
             if server.port != self._port and unused:
                 yield server
 

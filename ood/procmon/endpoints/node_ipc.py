@@ -21,6 +21,7 @@ from ood.net.listen import FIRST_UNPRIVILEGED_PORT
 from ood.net.messagecost import MessageCost, with_cost_limit
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
+from ood.procmon.endpoints.listening_servers import is_loopback_host
 from ood.procmon.upgrade import ListeningServer
 
 KEYS_MAX = 64
@@ -260,7 +261,8 @@ class ClusterEndpoint(HandoffEndpoint):
 
     def _listening(self, message: node_ipc.ListenQuery) -> None:
         key = self._queried.get((message.address, message.address_type, message.index))
-        if key is not None and self.servers.add(ListeningServer(key, message.port)):
+        public = not is_loopback_host(message.address)
+        if key is not None and self.servers.add(ListeningServer(key, message.port, public=public)):
             self.owner.endpoint_changed()
 
     def lost(self) -> None:

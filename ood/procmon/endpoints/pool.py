@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from operator import attrgetter
@@ -78,28 +77,12 @@ class EndpointPool:
             self.wait_seconds = before
             self.changed()
 
-    # -- connections that the service opens itself, or accepts on additional ports
+    # -- connections that the service opens itself
 
     def connect(self) -> BackendConnection | None:
         """Open a connection to a process; None if there is none."""
         opened = (endpoint.connect() for endpoint in self.accepting)
         return next((connection for connection in opened if connection is not None), None)
-
-    def reachable(self) -> list[HandoffEndpoint]:
-        """Return endpoints that take connections, even if only on additional ports."""
-        processes = (endpoint for endpoint in self.all if isinstance(endpoint, HandoffEndpoint))
-        return [
-            endpoint
-            for endpoint in processes
-            if endpoint.backend.accepting or endpoint.servers.secondary
-        ]
-
-    def on_port(self, port: int, sock: socket.socket) -> bool:
-        """Hand ``sock`` to a server on an additional port."""
-        having = [
-            endpoint for endpoint in self.reachable() if endpoint.servers.on(port) is not None
-        ]
-        return any(endpoint.give_to(port, sock) for endpoint in sorted(having, key=_load))
 
     def refused(self, endpoint: HandoffEndpoint, entry: PendingHandoff) -> None:
         """Hand a connection that ``endpoint`` refused to another process."""

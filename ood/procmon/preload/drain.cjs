@@ -8,6 +8,7 @@
 const { afterTurn, isQuiet } = require('./handback.cjs');
 const { httpSockets, isHttp2, parsersOf } = require('./internals.cjs');
 const { clearInterval, setInterval } = require('./guarded.cjs');
+const { isOwn } = require('./ownports.cjs');
 
 /** Sweeps catch connections that arrived late, or became idle without a response. */
 const SWEEP_MILLISECONDS = 20;
@@ -79,6 +80,8 @@ class Drain {
     if (!isQuiet(socket)) return;
     if (this.handBack.movable(socket)) {
       this.handBack.send(socket, () => this.sweepSoon());
+    } else if (isOwn(socket)) {
+      if (this.requests.inFlight === 0) socket.destroy(); // until then, a handler may be writing to it
     } else if (this.requests.trusts(socket) || this.idleTooLong(socket)) {
       socket.destroy();
     }

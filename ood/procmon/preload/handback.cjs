@@ -2,6 +2,7 @@
 /** Hands an idle client connection back to ood. The client notices nothing; the app sees 'close'. */
 const { isKernelTls } = require('./ktls.cjs');
 const { setImmediate } = require('./guarded.cjs');
+const { isOwn } = require('./ownports.cjs');
 
 /** Descriptors in transit count against the user's limit on open files. */
 const MAX_IN_TRANSIT = 64;
@@ -17,7 +18,7 @@ class HandBack {
 
   /** Whether another process could take over the connection: it must have no TLS state in this one. */
   movable(socket) {
-    return socket._handle instanceof this.node.TCP && (!socket.encrypted || isKernelTls(socket));
+    return socket._handle instanceof this.node.TCP && (!socket.encrypted || isKernelTls(socket)) && !isOwn(socket);
   }
 
   /** Hand back a movable, quiet socket, and call `done` once it is sent. Return false if too many are in transit. */

@@ -1,6 +1,7 @@
 'use strict';
 /** Decides which requests belong to this app: those for which ood would have handed it the connection. */
 const net = require('net');
+const { isOwn } = require('./ownports.cjs');
 
 /** Results are cached by Host value, with limits, because clients can make up names. */
 const CACHE_ENTRIES = 1000;
@@ -97,8 +98,9 @@ class Hosts {
     return result;
   }
 
-  /** Whether the connection came to one of the app's extra ports, where hosts don't matter. */
+  /** Whether the connection came to one of the app's extra ports or from the process itself, where hosts don't matter. */
   isExtraPort(socket) {
+    if (isOwn(socket)) return true;
     const port = socket.localPort;
     if (port === this.port || this.public.has(port) || !socket.server) return false;
     const address = socket.server.address();

@@ -90,6 +90,9 @@ class Member {
       case 'drain':
         this.drain.start();
         break;
+      case 'dismiss':
+        this.servers.dismiss(message.id);
+        break;
       case 'count':
         this.join.send({ ood: 'taken', n: this.join.taken });
         break;

@@ -7,6 +7,7 @@ const http = require('http');
 const { ANYONE, PROXY, ownerOf, isLocal, hasProxyHeaders, setPeer, proxyHeadersFor } = require('./forwarded.cjs');
 const { correctRedirects } = require('./redirects.cjs');
 const { Failures, Meter } = require('./stats.cjs');
+const { isOwn } = require('./ownports.cjs');
 const { Sessions } = require('./sessions.cjs');
 const { httpSockets, isHttp2 } = require('./internals.cjs');
 const { guarded } = require('./guarded.cjs');
@@ -103,7 +104,7 @@ class Requests {
 
   /** Whether ood handed this socket over; false for pipes, and for servers that bind a port themselves. */
   fromClient(socket) {
-    return this.servers.open.has(socket.server) && !this.trusts(socket);
+    return this.servers.open.has(socket.server) && !this.trusts(socket) && !isOwn(socket);
   }
 
   /** Whether proxy headers on this socket come from a client rather than from a proxy. */

@@ -9,15 +9,19 @@ const EMFILE = -24;
 const BACKLOG = 511;
 /** Results of `listen(0)` to remember; an app uses a free port right after finding it. */
 const MAX_FREE_PORTS = 64;
+/** Time for the proxy processes to learn of a change. */
+const DISMISS_MILLISECONDS = 1000;
 
 const WILDCARDS = new Set(['::', '0.0.0.0']);
 
 class Servers {
   /**
    * `join()` returns this process's `Member`, joining on the first call. `isForked` says whether another Node process of
-   * the app has started this one with an IPC channel.
+   * the app has started this one with an IPC channel. `onListen()` is called for each server that ood may connect to.
    */
-  constructor(node, join, isForked) {
+  constructor(node, ports, join, isForked, onListen) {
+    this.ports = ports;
+    this.onListen = onListen;
     this.node = node;
     this.isForked = isForked;
     this.freePorts = [];
@@ -25,7 +29,6 @@ class Servers {
     this.byId = new Array(MAX_SERVERS).fill(null);
     this.nextId = 0;
     this.open = new Set(); // servers that listen or still have connections
-    this.probedPort = () => 0; // returns the app's port if a probe made it look taken
   }
 
   install() {
@@ -34,7 +37,7 @@ class Servers {
     net.Server.prototype.listen = function listenOnOod(...args) {
       const [options, callback] = net._normalizeArgs(args);
       const noPort = args.length === 0 || typeof args[0] === 'function';
-      const port = noPort ? 0 : portOf(options) || servers.fallbackPort(options);
+      const port = noPort ? 0 : portOf(options);
       if (port === 0 && !this._handle && !options.path) this.prependOnceListener('listening', rememberPort);
       if (port === 0 || this._handle) return Reflect.apply(listen, this, args);
       if (callback !== null) this.once('listening', callback);
@@ -58,18 +61,12 @@ class Servers {
     return this.byId.some(Boolean) || (this.isForked && !require('cluster').isWorker);
   }
 
-  /** Turn the first `listen(0)` after a probe into the app's port: the app is avoiding a port that is its own. */
-  fallbackPort({ port }) {
-    if (port !== 0) return 0;
-    const { probedPort } = this;
-    this.probedPort = () => 0;
-    return probedPort();
-  }
-
   listen(server, options, port) {
     const host = options.host ? String(options.host) : null;
     const listener = new Listener(this, server, host, port);
     const error = this.claim(listener);
+    if (error === 0) this.ports.open(listener);
+    this.onListen();
     server._handle = listener.handle(error);
     if (typeof server._listeningId === 'number') server._listeningId++; // cancels the DNS lookup of an earlier listen()
     server._listen2(listener.address, port, listener.family === 'IPv6' ? 6 : 4, options.backlog || BACKLOG);
@@ -100,6 +97,13 @@ class Servers {
     if (limit !== undefined && limit !== null && server._connections >= limit) return false;
     server._handle.onconnection(0, handle);
     return true;
+  }
+
+  /** Close a server's connections, and again once the proxy processes have stopped sending it visitors. */
+  dismiss(id) {
+    const close = () => this.byId[id]?.server.closeAllConnections?.();
+    close();
+    setTimeout(close, DISMISS_MILLISECONDS).unref();
   }
 
   closeAll() {
@@ -156,6 +160,11 @@ class Listener {
     else this.member.join.unref();
   }
 
+  /** Take a connection from this process. */
+  accept(handle) {
+    this.server._handle.onconnection(0, handle);
+  }
+
   /** Tell ood about the server, unless it has closed already, as probes for a free port do. */
   announce() {
     if (this.closed) return;
@@ -171,9 +180,11 @@ class Listener {
     if (this.closed) return;
     this.closed = true;
     if (this.id >= 0) this.servers.byId[this.id] = null;
-    if (!this.announced) return;
-    if (this.referenced) this.member.join.unref();
-    this.member.closed(this);
+    if (this.announced) {
+      if (this.referenced) this.member.join.unref();
+      this.member.closed(this);
+    }
+    this.servers.ports.close(this);
   }
 
   forget() {

@@ -3,11 +3,12 @@
 const { errorMonitor } = require('events');
 const net = require('net');
 const internals = require('./internals.cjs');
+const { OwnPorts } = require('./ownports.cjs');
+const { provideSend } = require('./send.cjs');
 const { Servers } = require('./servers.cjs');
 
 /** An app that gives up sooner reports the error itself, or works without the service. */
 const REFUSALS = 3;
-const LOOPBACK = /^(::ffff:)?127\.|^::1$/;
 
 let threads = 0;
 
@@ -22,33 +23,29 @@ function start(env) {
   });
   const node = internals.load();
   let member = null;
-  const port = Number(env.PORT);
-  const stopWatching = watchConnections(port, (socket) => {
-    // ood accepts connections on that port, so it looks taken. A probe sends nothing; a client of the site does.
-    servers.probedPort = () => (socket.bytesWritten === 0 ? port : 0);
-  });
+  const ports = new OwnPorts(node, env);
+  const stopWatching = watchConnections();
   const join = () => {
     if (member === null) {
       stopWatching();
       member = new (require('./member.cjs').Member)(node, servers, env);
+      ports.hosts = member.hosts;
     }
     return member;
   };
-  const servers = new Servers(node, join, env.OOD_GUARDED === '1' && process.connected === true);
-  env.OOD_GUARDED = '1';
+  const isForked = Boolean(env.OOD_GUARDED) && process.connected === true;
+  const servers = new Servers(node, ports, join, isForked, provideSend(env, () => join().ready()));
+  ports.install();
   servers.install();
-  if (typeof process.send !== 'function' && require('worker_threads').isMainThread) {
-    defineSend(() => join().ready());
-  }
 }
 
 /**
  * Watch the app's outgoing connections; return a function that stops watching.
  *
  * Names a service that keeps refusing them, because many apps retry in silence for longer than ood waits for them to
- * listen. Calls `onOwnPort(socket)` if the app connects to its own `port`, usually to see whether it is free.
+ * listen.
  */
-function watchConnections(port, onOwnPort) {
+function watchConnections() {
   const { prototype } = net.Socket;
   const { connect } = prototype;
   const counts = new Map();
@@ -61,14 +58,11 @@ function watchConnections(port, onOwnPort) {
       if (count === REFUSALS) process.stderr.write(`ood: it waits for a service: connect ECONNREFUSED ${peer}\n`);
     }
   };
-  function connected() {
-    if (this.remotePort === port && LOOPBACK.test(this.remoteAddress)) onOwnPort(this);
-  }
   let watching = true;
   function connectWatched(...args) {
     if (watching) {
-      this.off(errorMonitor, refused).off('connect', connected); // left from an earlier attempt
-      this.once(errorMonitor, refused).prependOnceListener('connect', connected);
+      this.off(errorMonitor, refused); // left from an earlier attempt
+      this.once(errorMonitor, refused);
     }
     return Reflect.apply(connect, this, args);
   }
@@ -76,19 +70,6 @@ function watchConnections(port, onOwnPort) {
   return () => {
     watching = false; // in case another module has wrapped it since
     if (prototype.connect === connectWatched) prototype.connect = connect;
-  };
-}
-
-/**
- * Define `process.send` in a process without an IPC channel, such as one started by `npm start`. Apps written for other
- * process managers call `process.send('ready')` without checking that it exists.
- */
-function defineSend(onReady) {
-  process.send = function send(message, ...rest) {
-    if (message === 'ready') onReady();
-    const done = rest.find((argument) => typeof argument === 'function');
-    if (done) process.nextTick(done, null);
-    return true;
   };
 }
 

@@ -3,18 +3,27 @@
 from __future__ import annotations
 
 import socket
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from ood.interfaces import Backend, BackendConnection
+from ood.net.closing import close_in_background
 from ood.net.fdchannel import FdChannel
 from ood.net.messagecost import MessageCost
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core import node_ipc
-from ood.procmon.endpoints.base import Endpoint, EndpointOwner
+from ood.procmon.endpoints.base import Endpoint, EndpointOwner, HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import ClusterEndpoint, Send
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.upgrade import SavedEndpoint
+from ood.procmon.site_port import SiteChoice
+from ood.procmon.upgrade import ListeningServer, SavedEndpoint
+
+YES = b"\n"
+"""The reply to a process's question about a port; closing the channel means no."""
+RESERVATIONS_MAX = 256
+"""Reservations in a worker's life, because each takes a descriptor and may rewrite the firewall.
+After that, a port opens a few milliseconds after its server.
+"""
 
 
 class WorkerEndpoints:
@@ -23,14 +32,15 @@ class WorkerEndpoints:
     They are also in the app's pool.
 
     :param owner: receives their events.
-    :param port: port of the server for visitors in processes that joined.
     :ivar all: all endpoints, oldest first; always the same list.
     """
 
-    def __init__(self, app: BaseApp, owner: EndpointOwner, port: int) -> None:
+    def __init__(self, app: BaseApp, owner: EndpointOwner, site: SiteChoice) -> None:
         self._app = app
         self._owner = owner
-        self._port = port
+        self.site = site
+        self._reserved: dict[FdChannel, int] = {}
+        self._reservations = 0
         self.all: list[Endpoint] = []
         self._cost = MessageCost()
 
@@ -43,13 +53,46 @@ class WorkerEndpoints:
 
     @property
     def listening(self) -> bool:
-        """Whether any endpoint has a listening server."""
+        """Whether the server for visitors listens."""
         return any(endpoint.listening for endpoint in self.all)
 
-    @property
-    def serving(self) -> bool:
-        """Whether one of those servers is meant for visitors, as far as is known."""
-        return any(endpoint.serves for endpoint in self.all)
+    def processes(self) -> list[HandoffEndpoint]:
+        """Return the processes that take sockets."""
+        return [endpoint for endpoint in self.all if isinstance(endpoint, HandoffEndpoint)]
+
+    # -- servers and ports
+
+    def servers(self) -> list[ListeningServer]:
+        bound = (one for one in self.all if isinstance(one, PortEndpoint) and one.listening)
+        handed = (server for process in self.processes() for server in process.servers)
+        return [*(ListeningServer("", endpoint.port) for endpoint in bound), *handed]
+
+    def ports(self) -> set[int]:
+        """Return the ports of the servers, including those that are about to be announced."""
+        return {*self._reserved.values(), *(server.port for server in self.servers())}
+
+    def choose_site(self) -> None:
+        self.site.choose(self.servers())
+        for process in self.processes():
+            process.select_site(self.site.port)
+
+    def reserve(self, port: int, channel: FdChannel) -> None:
+        """Open a port until the process sends anything more on ``channel``, or exits."""
+
+        def release(_data: bytes = b"", descriptors: Sequence[int] = ()) -> None:
+            close_in_background(descriptors)
+            if self._reserved.pop(channel, None) is not None:
+                self._app.changed()
+            channel.close()
+
+        self._reservations += 1
+        if self._reservations > RESERVATIONS_MAX:
+            channel.close()
+            return
+        self._reserved[channel] = port
+        channel.received = channel.lost = release
+        self._app.changed()
+        channel.send(YES)
 
     # -- each kind
 
@@ -80,7 +123,7 @@ class WorkerEndpoints:
         endpoint = JoinedEndpoint(
             self._backend(),
             self._owner,
-            self._port,
+            self.site.declared[0],
             channel=channel,
             pid=pid,
             clock=context.clock,
@@ -126,16 +169,10 @@ class WorkerEndpoints:
 
     def accept(self, enabled: bool) -> None:
         """Start or stop sending new connections to the endpoints that can take them."""
-        joined = self.joined()
-        has_app_port = any(endpoint.servers.on(self._port) for endpoint in joined)
-        for process in joined:  # a start script may run a second server, which has its own port
-            servers = process.servers
-            servers.secondary = enabled and has_app_port and servers.on(self._port) is None
+        if enabled:
+            self.site.remember(self.servers())
         for endpoint in self.all:
-            secondary = isinstance(endpoint, JoinedEndpoint) and endpoint.servers.secondary
-            accepting = (
-                enabled and endpoint.listening and not endpoint.out_of_descriptors and not secondary
-            )
+            accepting = enabled and endpoint.listening and not endpoint.out_of_descriptors
             if endpoint.backend.accepting != accepting:
                 self._app.pool.accept(endpoint, accepting)
 
@@ -159,6 +196,8 @@ class WorkerEndpoints:
             self._app.pool.remove(endpoint)
 
     def close(self) -> None:
+        while self._reserved:
+            self._reserved.popitem()[0].close()
         for endpoint in list(self.all):
             endpoint.close()
             self._app.pool.remove(endpoint)

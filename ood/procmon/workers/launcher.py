@@ -521,6 +521,12 @@ class Launcher:
                     return f"it isn't a process of worker {worker.instance}"
                 if hello.way is not None:
                     return worker.endpoints.channel_opened(hello.way, channel)
+                if hello.reserve is not None:
+                    worker.endpoints.reserve(hello.reserve, channel)
+                    return ""
+                if hello.probe is not None:
+                    worker.answer_probe(hello.probe, channel)
+                    return ""
                 refusal = worker.admit(channel, pid)
                 if not refusal and self.app.tracing is not None:
                     worker.joined()[-1].trace_requests(on=True)

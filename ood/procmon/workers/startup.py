@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from ood.common.clock import Condition
+from ood.common.speed import scaled_wait_seconds
 from ood.model.document import App
 from ood.net.connect import is_listening
 from ood.net.health_probes import HEALTHY, ask_status, describe_status, without_query
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.ending import Ending, WorkerFailure
+from ood.procmon.endpoints.calls import NoReplyError
 from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.workers.endpoints import WorkerEndpoints
 from ood.system.listeners import listens_on
@@ -23,12 +26,18 @@ PORT_POLL_SECONDS = 0.05
 """Interval between checks whether a port accepts connections; each takes microseconds."""
 BIND_POLL_SECONDS = 1.0
 """Interval between checks whether an npm script has bound PORT; each reads the process table."""
-MAIN_SERVER_SECONDS = 5.0
-"""Time allowed for the visitors' server to open after other servers, such as one for mail."""
+PUBLIC_SERVER_SECONDS = 30.0
+"""Longest wait for PORT once there is a server on all addresses, whatever listenTimeout is."""
+FINISHED_POLL_SECONDS = 0.25
+"""Interval between questions whether a process has finished starting; also the time to answer."""
 MIN_UPTIME_SECONDS_MAX = 10.0
 """Maximum time until a worker that doesn't listen counts as online, whatever minUptime is."""
 HEALTH_RETRY_SECONDS = 0.25
 """Interval between health checks of a worker that isn't healthy yet."""
+
+
+class HasFinished(msgspec.Struct, tag="startup.hasFinished"):
+    """Asks a process whether nothing but its servers keeps it alive."""
 
 
 class ReadinessCheck:
@@ -83,6 +92,7 @@ class ReadinessCheck:
             def check() -> bool:
                 if port is not None and not port.listening:
                     port.listening = is_listening(port.port, port.owner)
+                    endpoints.choose_site()
                 return condition()
 
             return await self._changes.until(check, deadline, PORT_POLL_SECONDS if port else None)
@@ -93,11 +103,14 @@ class ReadinessCheck:
         deadline = clock.seconds() + settings.listen_timeout / 1000
         if self._mode == "guard" and await self._binds_port(deadline):
             return self._timeout_failure()
-        if await until(is_up, deadline) and not settings.wait_ready:
-            # A server for visitors may still open; the app may also have none.
+        await until(lambda: self._listens or bool(endpoints.servers()), deadline)
+        began = clock.seconds()
+        while not self._listens and clock.seconds() < deadline:
             await until(
-                lambda: endpoints.serving, min(clock.seconds() + MAIN_SERVER_SECONDS, deadline)
+                lambda: self._listens, min(clock.seconds() + FINISHED_POLL_SECONDS, deadline)
             )
+            await self._consider_other_ports(clock.seconds() - began, deadline - began)
+        endpoints.site.had_time = True
         if not await until(is_up, deadline):
             await deferLater(clock, 0)  # even with no wait, don't fire before the launch returns
             return self._timeout_failure()
@@ -105,12 +118,36 @@ class ReadinessCheck:
             return None
         return await self._check_health(settings.health_path, settings.health_timeout / 1000)
 
+    async def _consider_other_ports(self, waited: float, seconds_max: float) -> None:
+        """Let a server on another port have the visitors, if the app has had time to start."""
+        site = self._endpoints.site
+        if any(server.public and server.http for server in self._endpoints.servers()):
+            seconds_max = min(seconds_max, scaled_wait_seconds(PUBLIC_SERVER_SECONDS))
+        if not self._listens and not site.has_finished:
+            site.has_finished = await self._has_finished()
+        site.had_time = site.has_finished or waited >= seconds_max
+        self._endpoints.choose_site()
+
+    async def _has_finished(self) -> bool:
+        """Whether the worker has said that it is ready, or has nothing left to wait for."""
+        if self._settings.wait_ready:
+            return self._ready
+        joined = self._endpoints.joined()
+        try:
+            for process in joined:
+                reply = await process.calls.call(HasFinished(), FINISHED_POLL_SECONDS, len("false"))
+                if reply != b"true":
+                    return False
+        except NoReplyError:
+            return False
+        return bool(joined) and not self._tree.others({process.pid for process in joined})
+
     async def _binds_port(self, deadline: float) -> bool:
         """Whether an npm script's program binds the port that all workers have in PORT."""
         settings, clock = self._settings, self._clock
         while self._app.script_ports.may_bind(settings) and clock.seconds() < deadline:
             next_check = min(clock.seconds() + BIND_POLL_SECONDS, deadline)
-            if await self._changes.until(lambda: self._listens, next_check):
+            if await self._changes.until(lambda: bool(self._endpoints.servers()), next_check):
                 break
             if any(listens_on(process.pid, settings.env_port) for process in self._tree.alive()):
                 return True
@@ -125,6 +162,12 @@ class ReadinessCheck:
         within = f"within {self._settings.listen_timeout / 1000:g} s"
         if self._listens:
             return WorkerFailure(Ending.NOT_READY, f"did not report that it is ready {within}")
+        if ports := tuple(dict.fromkeys(server.port for server in self._endpoints.servers())):
+            expected = self._app.port_history.known.hard_coded
+            reason = f"did not listen on {f'port {expected}' if expected else 'PORT'} {within}"
+            listed = ", ".join(map(str, ports))
+            new = tuple(port for port in ports if port not in self._app.port_history.known.others)
+            return WorkerFailure(Ending.SITE_NOT_LISTENING, f"{reason}, only on {listed}", new)
         ports = tuple(listening_ports(self._tree.alive()))
         reason = f"did not listen on a port {within}"
         if ports:

@@ -34,8 +34,9 @@ from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import IpcChannel
 from ood.procmon.endpoints.port import PortEndpoint
+from ood.procmon.site_port import SiteChoice
 from ood.procmon.upgrade import SavedEndpoint, SavedWorker
-from ood.procmon.workers.endpoints import WorkerEndpoints
+from ood.procmon.workers.endpoints import YES, WorkerEndpoints
 from ood.procmon.workers.output import WorkerOutput
 from ood.procmon.workers.shutdown import OUTPUT_FLUSH_SECONDS, drain_worker, terminate_worker
 from ood.procmon.workers.startup import ReadinessCheck
@@ -108,7 +109,9 @@ class Worker:
         self.state = "launching"
         self.was_online = False
         self.tree = ProcessTree(clock, self.pid, record.began, token=self.token, group=group)
-        self.endpoints = WorkerEndpoints(app, self, record.own_port or record.app.env_port)
+        declared = (record.own_port or record.app.env_port, record.app.env_port, record.app.port)
+        site = SiteChoice(app.port_history, declared, is_first=not record.number)
+        self.endpoints = WorkerEndpoints(app, self, site)
         self._output = WorkerOutput(
             clock, context.logs, app.name, self.instance, self._watch_output, prefix=app.log_prefix
         )
@@ -188,6 +191,8 @@ class Worker:
         for endpoint in saved.endpoints:
             self.tree.track(endpoint.pid)
             self.endpoints.resume(endpoint)
+        self.endpoints.site.resume(saved.site_port, self.endpoints.servers())
+        self.endpoints.choose_site()
         if saved.state == "stopping":
             self.tree.mark_signalled()
         elif self.owner is not None:
@@ -221,6 +226,7 @@ class Worker:
             began=self.tree.began,
             state="stopping" if self.root.exited else self.state,
             held=self.held,
+            site_port=self.endpoints.site.port,
             unread={},
             omitted={},
         )
@@ -237,13 +243,32 @@ class Worker:
         self.endpoints.add_joined(channel, pid)
         return ""
 
+    def answer_probe(self, port: int, channel: FdChannel) -> None:
+        """Tell a process whether a port would be closed if its worker were alone on the machine.
+
+        Many apps connect to their port before they listen, and avoid it if that succeeds.
+        """
+        if self.state == "launching" and port not in self.endpoints.ports():
+            claimants = self.app.context.listeners.claimants(port)
+            is_own = port == self.settings.port or any(
+                one.name == self.app.name for one in claimants
+            )
+            if is_own or (claimants and not any(one.offers(port) for one in claimants)):
+                channel.send(YES)
+        channel.close()
+
     def joined(self) -> list[JoinedEndpoint]:
         return self.endpoints.joined()
 
     # -- the endpoints' events
 
     def endpoint_changed(self) -> None:
-        if self.state == "launching" and any(process.serves for process in self.joined()):
+        self.endpoints.choose_site()
+        if self.state == "launching" and any(
+            process.listening or server.http
+            for process in self.joined()
+            for server in process.servers
+        ):
             self.app.script_ports.node_listens(self.settings)
         self._startup.recheck()
         self._update_accepting()

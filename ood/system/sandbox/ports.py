@@ -168,10 +168,10 @@ class AppFirewall:
                 del self._additional[app]
             self._apply()
 
-    def of_other_workers(self, app: str) -> set[int]:
-        """Return the ports that ood has assigned to the workers of all apps but ``app``."""
-        others = (subject for subject in self._subjects.values() if subject.app != app)
-        return {subject.port for subject in others if subject.port is not None}
+    def may_connect(self, user: int | None, port: int) -> bool:
+        """Whether the rules let a user connect to a port that belongs to an app."""
+        rules = self._table.applied
+        return rules is None or user not in rules.users or (user, port) in rules.allowed
 
     def repair(self) -> None:
         """Restore the rules if another program has changed them, or they couldn't be written."""
@@ -181,8 +181,7 @@ class AppFirewall:
         """Return the app that has ``port``, if that port is closed to ``app``."""
         running = (subject.user for subject in self._subjects.values() if subject.app == app)
         user = next(running, self._known_user(self._document.apps.get(app)))
-        rules = self._table.applied
-        if rules is None or user not in rules.users or (user, port) in rules.allowed:
+        if self.may_connect(user, port):
             return None
         return next((name for name, ports in self._ports().items() if port in ports), None)
 

@@ -131,9 +131,10 @@ class HandOffTests(WorkersTestCase):
             " http.get({ host: '127.0.0.1', port }, (answer) => answer.once('data', (page) =>"
             " pick((own) => http.createServer((q, r) => r.end(page)).listen(own)))));",
         )
-        await self.run_app(script="front.js")
+        await self.run_app(script="front.js", listen_timeout=5000)
         self.assertEqual(await in_thread(get, self.edge.port), "127.0.0.1")
-        self.assertEqual(self.node_app.extra_ports.ports, frozenset())
+        site = self.node_app.port_history.known.hard_coded
+        self.assertEqual(self.node_app.extra_ports.ports, {site})
 
     @run
     async def test_http_clients_wait_for_the_http_server_among_others(self) -> None:
