@@ -360,6 +360,7 @@ if TYPE_CHECKING:
         clonedSecrets: NotRequired[bool]
         clonedSource: NotRequired[str]
         formerNames: NotRequired[list[str]]
+        observedPorts: NotRequired[dict[str, object] | None]
         origins: NotRequired[dict[str, str]]
         changed: NotRequired[bool]
         warnings: NotRequired[list[str]]

@@ -75,7 +75,10 @@ class PortClaimant(Protocol):
 
 @dataclass
 class _Port:
-    """:ivar was_shared: whether the firewall has ever opened the port for a second claimant."""
+    """An open port.
+
+    :ivar was_shared: whether the firewall has ever opened it for a second claimant.
+    """
 
     acceptors: list[Acceptor]
     public: bool

@@ -1,6 +1,7 @@
 'use strict';
 /** Replaces `listen()`: a server gets a handle that binds nothing, and receives connections that ood has accepted. */
 const net = require('net');
+const { setTimeout } = require('./guarded.cjs');
 
 /** A server's id must fit into the second byte of a connection message. */
 const MAX_SERVERS = 64;
