@@ -242,7 +242,7 @@ class AppData(Service):
         """
         kept = (self._data(name), *(self._apps / name / "releases").glob("*/"))
         for directory in kept[1:]:
-            owner = owner_of(directory.stat())
+            owner = owner_of(self._status_with_owner(name, directory))
             if has_read_only_files(directory.stat()) and (
                 owner.uid != uid or gid not in {None, owner.gid}
             ):
@@ -250,6 +250,16 @@ class AppData(Service):
                     make_writable(release, public=False)
         before = [change_owner(directory, uid, gid) for directory in kept if directory.is_dir()]
         return next((owner for owner in before if owner != uid), None)
+
+    def _status_with_owner(self, name: str, release: Path) -> os.stat_result:
+        """Return the status of a release, or of the data directory if only that names its user.
+
+        A read-only release has just the user's group, which is unknown on another server.
+        """
+        status, data = release.stat(), self._data(name)
+        if is_read_only_release(status) and data.is_dir() and data.lstat().st_gid == status.st_gid:
+            return data.lstat()
+        return status
 
     def _make_read_only(self, name: str, app: App) -> bool:
         try:
