@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 from zope.interface.interface import InterfaceClass, Method
 
@@ -28,9 +29,13 @@ def released_words(name: str) -> dict[str, set[str]]:
 
 def samples(metrics: str) -> set[str]:
     """Return the sample names in a ``/metrics`` page, each with its label names."""
+    return samples_of(text_string_to_metric_families(metrics))
+
+
+def samples_of(families: Iterable[Metric]) -> set[str]:
     return {
         " ".join([sample.name, *sorted(sample.labels)])
-        for family in text_string_to_metric_families(metrics)
+        for family in families
         for sample in family.samples
     }
 

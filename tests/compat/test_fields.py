@@ -15,6 +15,8 @@ class FieldTests(SynchronousTestCase):
             name, *fields = line.split()
             now = resolve(name).__struct_encode_fields__
             self.assertEqual(set(fields) - set(now), set(), name)
+            if resolve(name).__struct_config__.array_like:
+                self.assertEqual(list(now[: len(fields)]), fields, f"{name} is stored by position")
 
     def test_operations_keep_their_ids(self) -> None:
         """Generated clients name their methods after them."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.task import Clock
 
+from ood.api.metrics import metric_families
 from ood.control.metrics import traffic_metrics
 from ood.diagnostics.floods import FloodMonitor
 from ood.problems.sources.core.failures import ResponseCounts
@@ -12,6 +13,7 @@ from ood.traffic.queues import QueueCounts
 from ood.traffic.routes.statistics import RouteStatistics
 from ood.traffic.tracker import RequestTracker
 from ood.traffic.traffic import Traffic
+from tests.compat.surface import released, samples_of
 from tests.control.test_controller import ControllerCase
 from tests.proxy.rules.test_app_rules import request
 
@@ -72,3 +74,8 @@ class FloodTests(ControllerCase):
         values = {(metric.name, metric.labels.get("result")): metric.value for metric in metrics}
         self.assertEqual(values["ood_queue_length", None], 80)
         self.assertEqual(values["ood_queue_requests", "refused"], 60)
+
+    def test_released_metrics_keep_their_names_and_labels(self):
+        self.overload(refused=1)
+        families = metric_families(traffic_metrics(self.traffic))
+        self.assertLessEqual(set(released("metrics-6.txt")), samples_of(families))

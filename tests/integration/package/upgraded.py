@@ -27,8 +27,8 @@ APPS = {
 }
 """One app of each type; ``site`` gets port 3001."""
 KEEP_ALIVE, SHORT = 0, 4
-PACKAGED = ("34c36461", "fe049873", "595ee532")
-"""Releases that were Debian packages: the first and the latest two."""
+PACKAGED = ("34c36461", "fe049873", "595ee532", "c100ead8")
+"""Releases that were Debian packages: the first and the latest three."""
 
 
 def write_sites() -> None:
