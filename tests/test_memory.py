@@ -89,6 +89,10 @@ class ImportTests(SynchronousTestCase):
         self.assertEqual(among(modules, SERVICE_ONLY), sorted(SERVICE_ONLY))
         self.assertEqual(among(modules, ON_DEMAND), [])
 
+    def test_programs_that_unpack_archives_start_without_twisted(self) -> None:
+        programs = "ood.deploy.archives.program, ood.deploy.nodes.remote"
+        self.assertNotIn("twisted", self.modules_of(f"import sys, {programs}; print(*sys.modules)"))
+
     def test_helper_and_edges(self) -> None:
         modules = self.modules_of(HELPER)
         self.assertIn("ood.proxy.forwarding.exchange", modules)

@@ -22,11 +22,6 @@ from ood.errors import OodError
 
 T = TypeVar("T")
 
-REAL_TIMES_BEGIN = 946_684_800
-"""The year 2000. Reproducible builds, such as ``npm pack`` or Nix, give files older timestamps,
-which browsers couldn't use to tell two releases apart.
-"""
-
 
 @implementer(IReactorTime)
 class MonotonicClock:

@@ -12,7 +12,7 @@ import shutil
 import unicodedata
 from typing import IO
 
-from ood.common.clock import REAL_TIMES_BEGIN
+from ood.common.file_times import REAL_TIMES_BEGIN
 from ood.deploy.archives.entry import ArchiveEntry, ArchiveError
 
 ENTRIES_MAX = 1_000_000

@@ -17,7 +17,7 @@ import re
 import stat
 from collections.abc import Callable, Sequence
 
-from ood.common.clock import REAL_TIMES_BEGIN
+from ood.common.file_times import REAL_TIMES_BEGIN
 from ood.proxy.core.static.paths import SETTINGS
 
 ABSENT = frozenset((errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG))
