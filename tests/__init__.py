@@ -10,6 +10,7 @@ import time
 
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
+from twisted.trial import _synctest
 
 # No deadlines, because a busy machine is slow. Examples are the same in every run, so that a
 # failure points to a code change.
@@ -24,6 +25,9 @@ settings.load_profile("ood")
 # Hypothesis mixes in constants of the modules imported so far, which depend on the tests that
 # a process has happened to get. It has no setting for this.
 providers.is_local_module_file = lambda _: False
+# Before each test, trial resets the warning registries of thousands of modules. Python does that
+# by itself when trial then changes the filters.
+_synctest._setWarningRegistryToNone = lambda _: None
 
 # Raise the open file limit as the service does: some tests need more than the usual 1024.
 _, _most = resource.getrlimit(resource.RLIMIT_NOFILE)
