@@ -295,6 +295,17 @@ class CodeWinsTests(HandoverCase):
         self.assert_has(data[0], text="later")
         self.assert_set_aside({})
 
+    def test_file_that_is_parked_between_two_workers_is_no_conflict(self) -> None:
+        def stop_first(old: Path, new: Path) -> None:
+            put(old, "db.json", text="last")
+            following = replace(self.app, release=new.name, env={"HOME": str(self.data)})
+            self.successResultOf(self.keeper.share_again("shop", following, self.app))
+
+        put(self.update(), "db.json")
+        self.update(workers=stop_first)
+        self.assert_has("db.json", text="last")
+        self.assert_set_aside({})
+
     def test_output_that_the_app_has_built_again_follows_the_build(self) -> None:
         shipped = ("dist/main.js", "dist/manifest.json")
         put(self.update(*shipped), *shipped)

@@ -438,7 +438,8 @@ class FileHandover:
             is_hidden = path in links or is_below(path, links)
             is_written = new.tree.version(path) not in {None, new.shipped.get(path)}
             if is_hidden and is_written and not new.is_settled(path):
-                new.set_aside(path, CONFLICT)
+                if not self._data.is_same_file(new.key(path), new.tree, path):
+                    new.set_aside(path, CONFLICT)
             elif path in new.changes.planted and path not in new.shipped:
                 self._app_files.set_aside(new.tree, path.rstrip("/"), PLANTED, move=True)
         for place, key in new.links.items():

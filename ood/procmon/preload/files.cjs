@@ -129,7 +129,7 @@ function probed(name) {
  * @param {unknown} [encoding]
  */
 function read(name, encoding) {
-  const counts = use.starting || encoding || (typeof name === 'string' && name.endsWith('.json'));
+  const counts = use.starting || encoding || String(name).endsWith('.json');
   const file = counts && fileOf(name);
   if (file) use.read(/** @type {string} */ (file));
 }

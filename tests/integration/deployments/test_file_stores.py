@@ -93,6 +93,7 @@ class FileStoreTests(SynchronousTestCase):
                     self.assertEqual(get(port, NAME, "/add").status, 200)
                     self.acknowledged += 1
             self.assertEqual(int(get(port, NAME).body), self.acknowledged, running.result())
+            self.assertNotIn("set aside", running.result())
 
     def test_nedb_inside_a_packaged_app_is_in_the_plan_and_keeps_its_writes(self) -> None:
         self.write(NEDB, bin="server.mjs", dependencies={"@seald-io/nedb": "4.1.2"})

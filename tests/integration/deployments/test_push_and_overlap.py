@@ -153,6 +153,14 @@ class LastSaveTests(RepositoryCase):
 
 
 class OverlapTests(RepositoryCase):
+    def init(self, ref: str = "main") -> None:
+        super().init(ref)
+        self.name_database(NAME)
+
+    def name_database(self, app: str) -> None:
+        """Without a database, an app's files alone would make it stop first."""
+        self.service.ood("config", "-a", app, "-s", "env.DB_HOST", "127.0.0.1")
+
     def overlap(self) -> object:
         return self.service.json("config", "-a", NAME, "-g", "overlap")
 
@@ -274,6 +282,7 @@ class OverlapTests(RepositoryCase):
             (self.source / "main.mjs").write_text(start + takes + serve)
             self.addCleanup(self.service.run, "delete", name, "--purge")
             self.service.ood("init", name, str(self.source), "--script", "start")
+            self.name_database(name)
             self.service.ood("start", name)
             self.service.ood("restart", name)
             self.assertIn(

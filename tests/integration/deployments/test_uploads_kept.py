@@ -70,6 +70,7 @@ class UploadTests(SynchronousTestCase):
         self.write_version(1)
         self.service.ood("init", HOST, str(self.site))
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
+        self.service.ood("config", "-a", HOST, "-s", "overlap", "true")
         self.service.ood("start", HOST)
 
     def write_version(self, number: int) -> None:
