@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterator, Sequence
+from time import thread_time
 
 from ood.interfaces import Backend, BackendConnection
 from ood.net.closing import close_in_background
@@ -21,8 +22,8 @@ from ood.procmon.upgrade import ListeningServer, SavedEndpoint
 YES = b"\n"
 """The reply to a process's question about a port; closing the channel means no."""
 RESERVATIONS_MAX = 256
-"""Reservations in a worker's life, because each takes a descriptor and may rewrite the firewall.
-After that, a port opens a few milliseconds after its server.
+"""Open reservations of a worker, each of which takes a descriptor. Without one, a port opens a few
+milliseconds after its server.
 """
 
 
@@ -40,7 +41,6 @@ class WorkerEndpoints:
         self._owner = owner
         self.site = site
         self._reserved: dict[FdChannel, int] = {}
-        self._reservations = 0
         self.all: list[Endpoint] = []
         self._cost = MessageCost()
 
@@ -82,17 +82,26 @@ class WorkerEndpoints:
         def release(_data: bytes = b"", descriptors: Sequence[int] = ()) -> None:
             close_in_background(descriptors)
             if self._reserved.pop(channel, None) is not None:
-                self._app.changed()
+                self._ports_changed()
             channel.close()
 
-        self._reservations += 1
-        if self._reservations > RESERVATIONS_MAX:
+        if len(self._reserved) >= RESERVATIONS_MAX or self._spend(0):
             channel.close()
             return
         self._reserved[channel] = port
         channel.received = channel.lost = release
-        self._app.changed()
+        self._ports_changed()
         channel.send(YES)
+
+    def _ports_changed(self) -> None:
+        began = thread_time()
+        self._app.changed()  # which may rewrite the firewall
+        self._spend(thread_time() - began)
+
+    def _spend(self, seconds: float) -> bool:
+        """Count CPU time against the worker's limit; return whether that is exceeded."""
+        now = self._app.context.clock.seconds()
+        return self._cost.add(now, seconds=seconds, size=0, descriptors=0) > 0
 
     # -- each kind
 
