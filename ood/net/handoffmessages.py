@@ -31,9 +31,14 @@ class Nack(msgspec.Struct, frozen=True):
 
 
 class Backlog(msgspec.Struct, frozen=True):
-    """A worker's warning that handed-off requests pile up, and now take ``ms``."""
+    """A worker's warning that handed-off requests pile up, and now take ``ms``.
+
+    :ivar path: of one such request; workers of earlier releases don't send it.
+    """
 
     ms: Count
+    method: str = ""
+    path: str = ""
 
 
 KINDS: Mapping[str, type[msgspec.Struct]] = {"ack": Ack, "nack": Nack}

@@ -180,6 +180,7 @@ class _ForkLoop:
         self._control = control
         control.setblocking(False)
         self._opener = OpenerServer()
+        self._limits = os.memfd_create("limits")
         self._oom_score = OOM_SCORE.read_text("utf-8")
         with suppress(OSError):  # only root may, and not everywhere
             OOM_SCORE.write_text(OOM_SCORE_ADJUSTMENT, "utf-8")
@@ -233,12 +234,13 @@ class _ForkLoop:
     ) -> None:
         status = 1
         try:
-            close_other_descriptors(*(one.fileno() for one in (sock, opener) if one is not None))
+            sockets = (one.fileno() for one in (sock, opener) if one is not None)
+            close_other_descriptors(self._limits, *sockets)
             signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             with suppress(OSError):  # some containers can't write there
                 OOM_SCORE.write_text(self._oom_score, "utf-8")
             setproctitle(f"ood edge {begin.number}")
-            run_proxy_process(sock, begin, opener)
+            run_proxy_process(sock, begin, opener, self._limits)
             status = 0
         except Exception:
             traceback.print_exc()  # the service only sees that the proxy process ends

@@ -316,6 +316,7 @@ if TYPE_CHECKING:
         requestId: bool
         concurrency: NotRequired[int | str]
         blockCrawlers: NotRequired[list[str]]
+        concurrencyExempt: NotRequired[list[str]]
         cronJobs: NotRequired[dict[str, AppCronJob]]
         backgroundWorkers: NotRequired[dict[str, str]]
         runTasks: NotRequired[bool]

@@ -15,7 +15,7 @@ COPIED = frozenset(
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),
         *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
-        *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency"),
+        *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency", "concurrencyExempt"),
         *("updateCheck", "deployPaths", "observedPorts"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }

@@ -662,3 +662,15 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             group=Group.ACCESS,
         ),
     ] = ()
+    concurrency_exempt: Annotated[
+        tuple[str, ...],
+        Key(
+            rule_parsers.PATHS,
+            "Path prefixes whose requests neither wait nor count towards concurrency, such as "
+            "those of long polls.",
+            types=(NODE, PROXY),
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            group=Group.REQUESTS,
+        ),
+    ] = ()

@@ -27,15 +27,19 @@ const REQUEST_MILLISECONDS_MIN = 1;
 const RETURN_MILLISECONDS = 1000;
 /** Shortest interval between two reports, or scans of all connections. */
 const CHECK_MILLISECONDS = 50;
+/** A longer path says no more about its route. */
+const PATH_LENGTH_MAX = 1000;
 const LOCAL_CLIENT = /^(?:(?:::ffff:)?127\.0\.0\.1|::1)$/;
 
 const { performance } = globalThis;
 
 /**
  * @typedef {import('net').Socket} Socket
+ * @typedef {import('http').ServerResponse} Response
  * @typedef {{
  *   inFlight: number, counts: { requests: number }, servers: { open: Set<{ _connections: number }> },
- *   hosts: { isExtraPort(socket: Socket): boolean }, began(socket: Socket): number | undefined
+ *   hosts: { isExtraPort(socket: Socket): boolean }, began(socket: Socket): number | undefined,
+ *   target(response: Response): string
  * }} Requests
  * @typedef {{ movable(socket: Socket): boolean, send(socket: Socket, done: () => void): boolean }} HandBack
  */
@@ -88,7 +92,7 @@ class Backlog {
   }
 
   /**
-   * @param {import('http').ServerResponse} response
+   * @param {Response} response
    * @param {Socket} socket
    * @param {number} began
    * @param {number} now
@@ -105,8 +109,8 @@ class Backlog {
     if (arrived * REQUEST_MILLISECONDS_MIN > Math.max(elapsed, OVERDUE_MILLISECONDS)) return;
     const client = response.req?.headers?.['x-forwarded-for'];
     if (typeof client !== 'string' || LOCAL_CLIENT.test(client)) return; // these never wait
-    if (elapsed >= OVERDUE_MILLISECONDS && this.isBlocked(now)) this.report(now, elapsed, socket);
-    else if (isCrowded && this.isGrowing(began, now)) this.report(now, this.latestMs, socket);
+    if (elapsed >= OVERDUE_MILLISECONDS && this.isBlocked(now)) this.report(now, elapsed, socket, response);
+    else if (isCrowded && this.isGrowing(began, now)) this.report(now, this.latestMs, socket, response);
   }
 
   /**
@@ -169,9 +173,12 @@ class Backlog {
    * @param {number} now
    * @param {number} ms how long requests take
    * @param {Socket} current Node hasn't finished with its response
+   * @param {Response} response it has waited in the backlog, so ood limits its route
    */
-  report(now, ms, current) {
-    for (const proxy of this.proxies) proxy.send({ ood: 'backlog', ms: Math.round(ms) });
+  report(now, ms, current, response) {
+    const path = this.requests.target(response).split('?')[0].slice(0, PATH_LENGTH_MAX);
+    const message = { ood: 'backlog', ms: Math.round(ms), method: response.req.method, path };
+    for (const proxy of this.proxies) proxy.send(message);
     this.returnUntil = now + RETURN_MILLISECONDS;
     this.sweep(current); // before this turn of the event loop reads their next requests
     this.sweepSoon();

@@ -22,6 +22,7 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, apply_changes
 from ood.proxy.core.rules.preflight import has_preflight_filter
 from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.forwarding.abandoned import AbandonedRequest
 from ood.proxy.forwarding.queued import QueuedRequest
 from ood.proxy.forwarding.relay import RequestRelay, ResponseRelay
 from ood.proxy.forwarding.tunnel import open_tunnel
@@ -307,9 +308,14 @@ class Exchange(Handler):
         self._fail(page)
 
     def client_failed(self) -> None:
-        if self._turn is not None:
-            self._turn.abandon()
-            self._turn = None
+        turn, upstream, self._turn = self._turn, self._upstream, None
+        if turn is not None:
+            is_sent = self._sent and (self._request_relay is None or self._request_relay.done)
+            if turn.is_fixed and is_sent and upstream is not None:
+                seconds, self._upstream = self._routed.response_seconds, None
+                upstream.user = AbandonedRequest(self._context.clock, upstream, turn, seconds)
+            else:
+                turn.abandon()
         self._drop_upstream()
         self._end()
 

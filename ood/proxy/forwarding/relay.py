@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 
 from ood.net.stream import WRITE_HIGH_BYTES
@@ -18,7 +19,11 @@ from ood.proxy.core.routed import BodyFilter, RoutedRequest, apply_filters, repl
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.queueing.app_queue import Turn
 from ood.proxy.upstream.connection import UpstreamConnection
-from ood.traffic.tracker import EVENT_STREAM
+
+_STREAM = re.compile(
+    rb"(?im)^content-type:[ \t]*(?:text/event-stream|multipart/x-mixed-replace|application/grpc)"
+)
+"""Responses that stay open by design, and so count towards no concurrency limit."""
 
 
 class RequestRelay:
@@ -114,7 +119,7 @@ class ResponseRelay(Handler):
         """Take the exchange's place; :meth:`pass_on` follows."""
         self._downstream.handler = self
         self._upstream.user = self
-        if self._turn is not None and EVENT_STREAM.search(self._response.fields):
+        if self._turn is not None and _STREAM.search(self._response.fields):
             self._release_turn()
         if not self._body.done and (self._sending is None or self._sending.done):
             self._downstream.watch()  # else the client is being read
@@ -138,7 +143,9 @@ class ResponseRelay(Handler):
         downstream.touch(limits.BODY_IDLE_SECONDS if full else NEVER)
         if full:
             self._upstream.pause_reading()
-            self._end_turn()
+            # Without a length, the app may still be producing the body.
+            if self._turn is not None and (self._response.length >= 0 or not self._turn.is_fixed):
+                self._end_turn()
 
     def pass_on(self, payload: bytes, rest: bytes, head: Response | None = None) -> None:
         """Send a part of the body.

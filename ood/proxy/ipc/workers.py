@@ -33,8 +33,8 @@ SETTLE_SECONDS_MAX = 2.0
 """Time for workers to accept connections from a proxy process that exits; they need 5 ms."""
 SETTLE_PAUSE_SECONDS = 0.01
 
-OnBacklog = Callable[[str, float], None]
-"""Takes an app whose worker has a backlog, and its response time in seconds."""
+OnBacklog = Callable[[str, Backlog], None]
+"""Takes an app, and the report of one of its workers."""
 Send = Callable[[m.FromProxy], None]
 _KINDS: dict[str, type[msgspec.Struct]] = {**KINDS, "backlog": Backlog}
 _load = attrgetter("channel.load")
@@ -63,7 +63,7 @@ class WorkerBackend(Backend):
         self._drained = False
         self._used = 0, 0, self.visited, 0
         self.channel: HandoffChannel | None = None
-        self.on_backlog: OnBacklog = lambda _app, _seconds: None
+        self.on_backlog: OnBacklog = lambda _app, _backlog: None
 
     @property
     def awaits_channel(self) -> bool:
@@ -185,7 +185,7 @@ class WorkerBackend(Backend):
         except InvalidMessageError:
             return
         if isinstance(message, Backlog):
-            self.on_backlog(self.app, message.ms / 1000)
+            self.on_backlog(self.app, message)
         else:
             self.channel.take(message)
 
@@ -383,7 +383,7 @@ class WorkerPools:
         self._others = others
         self._apps: dict[str, WorkerPool] = {}
         self._workers: dict[int, WorkerBackend] = {}
-        self.on_backlog: OnBacklog = lambda _app, _seconds: None
+        self.on_backlog: OnBacklog = lambda _app, _backlog: None
 
     def backends(self, name: str) -> IBackends:
         """Return the workers or servers of an app; none if there is no such app."""

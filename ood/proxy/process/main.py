@@ -17,17 +17,19 @@ from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.process.privileges import drop_privileges, proxy_user
 from ood.proxy.process.runtime import ProxyRuntime
+from ood.proxy.queueing.shared_limit import LimitTable
 from ood.traffic.routes.clients import open_crawler_list
 
 
 def run_proxy_process(
-    sock: socket.socket, begin: m.Begin, opener_sock: socket.socket | None
+    sock: socket.socket, begin: m.Begin, opener_sock: socket.socket | None, limits: int
 ) -> None:
     """Run a proxy process until the service stops it, or exits.
 
     :param sock: connects to the service.
     :param opener_sock: connects to the opener of files and sockets; None if the proxy process has
         the service's permissions.
+    :param limits: the descriptor of the table of fixed concurrency limits.
     """
     open_crawler_list()
     drop_privileges(proxy_user())
@@ -36,7 +38,9 @@ def run_proxy_process(
     installReactor(reactor)  # type: ignore[no-untyped-call]
     clock = MonotonicClock(reactor)
     opener = None if opener_sock is None else OpenerClient(clock, opener_sock)
-    runtime = ProxyRuntime(reactor, clock, sock, begin, reactor.stop, opener=opener)
+    runtime = ProxyRuntime(
+        reactor, clock, sock, begin, reactor.stop, opener=opener, limits=LimitTable(limits)
+    )
 
     @provider(ILogObserver)
     def observe(event: LogEvent) -> None:

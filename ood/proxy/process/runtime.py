@@ -25,6 +25,7 @@ from ood.proxy.ipc.opener import OpenerClient
 from ood.proxy.ipc.state import MACHINES, ProxyState, Update
 from ood.proxy.ipc.workers import WorkerPools
 from ood.proxy.pushes import PushForwarder
+from ood.proxy.queueing.shared_limit import LimitTable
 from ood.proxy.reverseproxy import ReverseProxy
 
 
@@ -50,6 +51,7 @@ class ProxyRuntime:
         ended: Callable[[], None],
         *,
         opener: OpenerClient | None = None,
+        limits: LimitTable,
     ) -> None:
         self._ended = ended
         self._background = Background()
@@ -81,6 +83,7 @@ class ProxyRuntime:
         self._context.loops.report = lambda app, proxy: send(m.RedirectLoop(app, proxy))
         self._workers.on_backlog = self._context.gates.backlog_reported
         self._context.gates.on_backlog = lambda *found: send(m.BacklogFound(*found))
+        self._context.gates.table = limits
         self._context.pushes = self._pushes
         self._caches = CacheReplicator(reactor, clock, begin.number, self._context.cache)
         self._cache_uses: dict[str, m.CacheUse] = {}

@@ -11,18 +11,18 @@ from ood.proxy.core.admission.policy import Admission
 from ood.proxy.core.admission.tickets import Ticket
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.queueing.clients import address_of, crawler_of
+from ood.proxy.queueing.routes import route_of
+from ood.proxy.queueing.shared_limit import SharedLimit
 from ood.traffic.histogram import BOUNDS_MS
 from ood.traffic.queues import AFFECTED_SECONDS, NAMES_MAX, QueueCounts
 from ood.traffic.routes.grouping import RouteTree
-from ood.traffic.routes.samples import TEXT_LENGTH_MAX
-from ood.traffic.routes.segments import segments_of
 
 TICK_SECONDS = 0.1
 """Resolution of the policy's timeouts."""
+POLL_SECONDS = 0.01
+"""Interval at which waiting requests look for a place that another proxy process has freed."""
 READ_AHEAD_BYTES = 65_536
 """About as much of a waiting request's body is read."""
-
-_METHODS = frozenset((b"GET", b"HEAD", b"POST", b"PUT", b"PATCH", b"DELETE", b"OPTIONS"))
 
 
 class Turn:
@@ -40,6 +40,10 @@ class Turn:
         self.is_waiting = False
         self.decided: Callable[[bool], None] | None = None
 
+    @property
+    def is_fixed(self) -> bool:
+        return self._queue.policy.fixed > 0
+
     def answered(self) -> None:
         """Record that the app has sent its whole response."""
         self._queue.policy.answered(self.ticket, self._queue.clock.seconds())
@@ -56,6 +60,8 @@ class Turn:
         self._queue.counts.abandoned += self.is_waiting
         self._queue.stop_waiting(self)
         self._queue.policy.abandon(self.ticket, self._queue.clock.seconds())
+        if self.is_fixed:
+            self._queue.advance_soon()
 
 
 class AppQueue:
@@ -63,12 +69,14 @@ class AppQueue:
 
     :param changed: called when a limit may have begun or ended.
     :ivar counts: since the last report.
+    :ivar shared: a fixed limit that the other proxy processes use too.
     """
 
     def __init__(self, clock: IReactorTime, policy: Admission, changed: Callable[[], None]) -> None:
         self.clock = clock
         self.policy = policy
         self.counts = QueueCounts()
+        self.shared: SharedLimit | None = None
         self._changed = changed
         self._routes = RouteTree()
         self._waiting: dict[Ticket, Turn] = {}
@@ -82,24 +90,30 @@ class AppQueue:
         is_upload = not 0 <= request.length <= READ_AHEAD_BYTES
         if is_upload and not policy.fixed:
             return None
-        path = request.target.partition(b"?")[0][:TEXT_LENGTH_MAX].decode("latin-1")
-        method = request.method.decode("ascii") if request.method in _METHODS else "OTHER"
-        route = self._routes.public(self._routes.learn(method, segments_of(path)))
+        method, target = request.method.decode("latin-1"), request.target.decode("latin-1")
+        key, route = route_of(self._routes, method, target)
         crawler = crawler_of(request)
         client = crawler or address_of(request, routed.peer)
         size = request.end + (READ_AHEAD_BYTES if is_upload else request.length)
-        ticket = Ticket(policy.route(route), client, bool(crawler), size, self.clock.seconds())
+        ticket = Ticket(policy.route(key), client, bool(crawler), size, self.clock.seconds())
         turn = Turn(self, ticket)
         if not policy.arrive(ticket):
             turn.is_waiting = True
             self._waiting[ticket] = turn
             # Most of a flood just joins the line, which the next response or tick advances.
-            if self._timer is None or not ticket.route.places or policy.queue.excess():
+            has_room = not policy.fixed and policy.may_go(ticket, ticket.since)
+            if self._timer is None or has_room or policy.queue.excess():
                 self.advance_soon()
         if self._timer is not None:
             _count(self.counts.crawlers if crawler else self.counts.addresses, client)
-            _count(self.counts.routes, route)
+            _count(self.counts.routes, self._routes.public(route))
         return turn
+
+    def backlog_reported(self, seconds: float, method: str, target: str) -> None:
+        """Limit the route of a request that has waited in a worker's backlog."""
+        key, _ = route_of(self._routes, method, target)
+        self.policy.backlog_found(self.clock.seconds(), seconds, key)
+        self.advance_soon()
 
     def stop_waiting(self, turn: Turn) -> None:
         if turn.is_waiting:
@@ -110,11 +124,13 @@ class AppQueue:
 
     def advance_soon(self) -> None:
         """Let requests go after the current event, which may be in the middle of a connection."""
+        self._publish()
         if self._waiting and self._soon is None:
             self._soon = self.clock.callLater(0, self._advance)
         is_active = self._waiting or (self.policy.limit and not self.policy.fixed)
         if is_active and self._timer is None and not self._is_closed:
-            self._timer = self.clock.callLater(TICK_SECONDS, self._tick)
+            seconds = TICK_SECONDS if self.shared is None else POLL_SECONDS
+            self._timer = self.clock.callLater(seconds, self._tick)
             self._changed()
 
     def take_counts(self) -> QueueCounts:
@@ -122,11 +138,14 @@ class AppQueue:
         if not self._is_closed:
             counts.limit, counts.queued = self.policy.limit, len(self._waiting)
             counts.overloaded = self.policy.is_overloaded
+            if self.shared is not None:
+                counts.limit = self.shared.reported
         return counts
 
     def close(self) -> None:
         """Send all waiting requests to the app."""
         self._is_closed = True
+        self.unshare()
         for call in (self._soon, self._timer):
             if call is not None and call.active():
                 call.cancel()
@@ -135,8 +154,19 @@ class AppQueue:
                 self.policy.admit(ticket, self.clock.seconds())
                 self._decide(ticket, is_sent=True)
 
+    def unshare(self) -> None:
+        if self.shared is not None:
+            self.shared.close()
+            self.shared = None
+
+    def _publish(self) -> None:
+        if self.shared is not None:
+            self.shared.update(self.policy.places_taken, is_waiting=bool(self._waiting))
+
     def _tick(self) -> None:
         self._timer = None
+        if self.shared is not None:
+            self.shared.reclaim()
         self.policy.tick(self.clock.seconds())
         self._changed()
         self.advance_soon()
@@ -145,6 +175,7 @@ class AppQueue:
         self._soon = None
         while decision := self.policy.advance(self.clock.seconds()):
             self._decide(decision[0], is_sent=decision[1])
+        self._publish()
 
     def _decide(self, ticket: Ticket, *, is_sent: bool) -> None:
         turn = self._waiting[ticket]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ood.model.http.urlpath import is_below, read_target
 from ood.net.health_probes import is_monitoring_request
 from ood.proxy.core.assets.names import ASSET_TARGET
 from ood.proxy.core.forward import Peer
@@ -33,17 +34,29 @@ def address_of(request: Request, peer: Peer) -> str:
     return client_name(peer.address)
 
 
+def is_named(request: Request, prefixes: tuple[bytes, ...]) -> bool:
+    """Whether a request's path is one of ``prefixes``, or below one."""
+    try:
+        path = read_target(request.target).exact
+    except ValueError:
+        return False
+    return any(is_below(path, prefix) for prefix in prefixes)
+
+
 def is_exempt(request: Request, address: str, *, is_fixed: bool) -> bool:
     """Whether a request neither waits nor counts.
 
-    A local one may come from the app itself, which would then wait for its own queue.
+    A local one may come from the app itself, which would then wait for its own queue. A fixed
+    limit exempts only ood's own checks.
     """
+    is_local = address in _LOCALHOST
+    if is_local and user_agent(request.fields) == "ood":
+        return True
+    if is_fixed:
+        return False
     if request.upgrade or request.grpc:
         return True
-    if address in _LOCALHOST and (
-        user_agent(request.fields) == "ood"
-        or not (is_fixed or is_forwarded(request.fields) or crawler_of(request))
-    ):
+    if is_local and not (is_forwarded(request.fields) or crawler_of(request)):
         return True
     path = request.target.partition(b"?")[0]
     return request.method in _READS and (

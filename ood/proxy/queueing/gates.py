@@ -7,13 +7,15 @@ from typing import Final
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.model.document import Document
+from ood.model.document import App, Document
+from ood.net.handoffmessages import Backlog
 from ood.proxy.connections import ConnectionRegistry
 from ood.proxy.core.admission.policy import Admission
 from ood.proxy.core.heads import Request
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.queueing.app_queue import AppQueue, Turn
-from ood.proxy.queueing.clients import crawler_of, is_exempt
+from ood.proxy.queueing.clients import crawler_of, is_exempt, is_named
+from ood.proxy.queueing.shared_limit import LimitTable, SharedLimit
 from ood.traffic.queues import QueueCounts
 
 OBSERVED_PER_SECOND: Final = 150.0
@@ -36,6 +38,7 @@ class Gate:
         self._spent_until = 0.0
         self._recalled_until = 0.0
         self.is_limited = False
+        self.exempt_paths: tuple[bytes, ...] = ()
         self.queue = AppQueue(clock, Admission(self._announce), self.refresh)
 
     def _announce(self, route: str, seconds: float) -> None:
@@ -51,7 +54,10 @@ class Gate:
         """Whether a request has to :meth:`enter`."""
         if not self._is_observing():
             return False
-        if is_exempt(request, address, is_fixed=self.queue.policy.fixed > 0):
+        is_fixed = self.queue.policy.fixed > 0
+        if is_exempt(request, address, is_fixed=is_fixed) or (
+            self.exempt_paths and is_named(request, self.exempt_paths)
+        ):
             self._spend()
             return False
         return True
@@ -73,11 +79,10 @@ class Gate:
         self._spend()
         return True
 
-    def backlog_reported(self, seconds: float) -> None:
-        now = self.queue.clock.seconds()
-        self._recalled_until = now + RECALL_SECONDS
-        self.queue.policy.backlog_reported(now, seconds)
-        self.queue.advance_soon()
+    def backlog_reported(self, backlog: Backlog) -> None:
+        self._recalled_until = self.queue.clock.seconds() + RECALL_SECONDS
+        if backlog.path:
+            self.queue.backlog_reported(backlog.ms / 1000, backlog.method, backlog.path)
 
     def _is_observing(self) -> bool:
         return self.is_limited or self._spent_until < self._live.now + BURST_SECONDS
@@ -93,52 +98,63 @@ class Gates:
 
     :ivar due: those with something to report.
     :ivar on_backlog: has :meth:`backlog_found` called in the other proxy processes.
+    :ivar table: where all proxy processes count their places in fixed limits.
     """
 
     def __init__(self, clock: IReactorTime, live: ConnectionRegistry) -> None:
         self._clock = clock
         self._live = live
-        self._settings: dict[str, int | str] = {}
+        self._apps: dict[str, App] = {}
         self.due: dict[str, Gate] = {}
         self.on_backlog: Callable[[str, str, float], None] | None = None
+        self.table: LimitTable | None = None
         self._rank = 0
         self._processes = 1
         self.by_app: dict[str, Gate] = {}
 
     def converge(self, document: Document) -> None:
-        self._settings = {name: app.concurrency for name, app in document.apps.items()}
+        self._apps = dict(document.apps)
         self._apply()
 
     def share(self, rank: int, processes: int) -> None:
-        """Set this proxy process's position among those that divide fixed limits."""
+        """Set this proxy process's position among those that share fixed limits."""
         self._rank, self._processes = rank, processes
         self._apply()
 
     def stop(self) -> None:
-        self._settings = {}
+        self._apps = {}
         self._apply()
 
     def _apply(self) -> None:
         before, self.by_app = self.by_app, {}
-        for name, setting in self._settings.items():
-            if setting == "off":
+        for name, app in self._apps.items():
+            if app.concurrency == "off":
                 continue
             gate = before.pop(name, None) or Gate(name, self._clock, self._live, self)
             self.by_app[name] = gate
-            fixed = 0
-            if isinstance(setting, int):
-                fixed = max(1, (setting + self._rank) // self._processes)
-            gate.queue.policy.configure(fixed, self._processes)
+            gate.exempt_paths = tuple(path.rstrip("/").encode() for path in app.concurrency_exempt)
+            self._set_limit(name, gate.queue, app.concurrency)
             gate.refresh()
             gate.queue.advance_soon()
         for gate in before.values():
             gate.refresh()
             gate.queue.close()
 
-    def backlog_reported(self, app: str, seconds: float) -> None:
+    def _set_limit(self, app: str, queue: AppQueue, setting: int | str) -> None:
+        if not isinstance(setting, int):
+            queue.unshare()
+            queue.policy.configure(0, self._processes)
+            return
+        part = (setting + self._rank) // self._processes
+        if self.table is not None:
+            queue.shared = queue.shared or SharedLimit(self.table, app)
+            queue.shared.configure(setting, self._processes, part)
+        queue.policy.configure(max(1, part), self._processes, queue.shared)
+
+    def backlog_reported(self, app: str, backlog: Backlog) -> None:
         gate = self.by_app.get(app)
         if gate is not None:
-            gate.backlog_reported(seconds)
+            gate.backlog_reported(backlog)
 
     def backlog_found(self, app: str, route: str, seconds: float) -> None:
         gate = self.by_app.get(app)

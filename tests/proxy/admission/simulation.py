@@ -42,9 +42,10 @@ def p95(visits: list[Visit]) -> float:
 
 
 class Simulation:
-    """A run that its seed determines."""
+    """A run that its seed determines. With ``is_off``, every request is sent at once."""
 
-    def __init__(self, seed: int, processes: int = 1) -> None:
+    def __init__(self, seed: int, processes: int = 1, *, is_off: bool = False) -> None:
+        self._is_off = is_off
         self.random = Random(seed)
         self.now = self.start = self.random.uniform(0, 1000)
         self.proxies = [Admission(self._announce) for _ in range(processes)]
@@ -74,7 +75,12 @@ class Simulation:
 
     def pool(self, size: int, seconds: float, spread: float = 0.05) -> Page:
         """Return a page that needs one of ``size`` connections; an event loop is a pool of 1."""
-        waiting: deque[Done] = deque()
+        use = self.bottleneck(size)
+        return lambda done: use(self.vary(seconds, spread), done)
+
+    def bottleneck(self, size: int) -> Callable[[float, Done], None]:
+        """Return a function that occupies one of ``size`` connections for the given seconds."""
+        waiting: deque[tuple[float, Done]] = deque()
         busy = 0
 
         def finish(done: Done) -> None:
@@ -82,17 +88,17 @@ class Simulation:
             busy -= 1
             self.after(0.001, done)
             if waiting:
-                page(waiting.popleft())
+                use(*waiting.popleft())
 
-        def page(done: Done) -> None:
+        def use(seconds: float, done: Done) -> None:
             nonlocal busy
             if busy == size:
-                waiting.append(done)
+                waiting.append((seconds, done))
             else:
                 busy += 1
-                self.after(self.vary(seconds, spread), lambda: finish(done))
+                self.after(seconds, lambda: finish(done))
 
-        return page
+        return use
 
     def ask(
         self,
@@ -114,6 +120,9 @@ class Simulation:
 
         self.after(patience, leave)
         if proxy.arrive(ticket):
+            self._send(proxy, ticket)
+        elif self._is_off:
+            proxy.admit(ticket, self.now)
             self._send(proxy, ticket)
         self._advance(proxy)
         return visit

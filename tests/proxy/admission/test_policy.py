@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.core.admission.policy import FIXED_LEASE_SECONDS
 from tests.proxy.admission.simulation import Done, Page, Simulation, Visit, p95
 
 CAPACITY = 50
@@ -66,6 +65,16 @@ class FloodTests(SynchronousTestCase):
             run.run(SECONDS + 5)
             self.assertLess(max(visit.seconds for visit in people), 5)
             self.assertLess(p95(people[len(people) // 2 :]), 0.5)
+
+    def test_people_pass_such_a_crawler_on_routes_that_share_a_bottleneck(self) -> None:
+        run = Simulation(0, 2)
+        page = run.pool(*LOOP)
+        people = run.stream(8, SECONDS, lambda n: run.ask(page, f"visitor {n}", f"/{n % 8}"))
+        run.stream(
+            3 * CAPACITY, SECONDS, lambda n: run.ask(page, f"address {n % 100}", f"/{n % 8}", 5)
+        )
+        run.run(SECONDS + 5)
+        self.assertLess(p95(people), 5)
 
     def test_cheap_route_does_not_wait_behind_an_expensive_one(self) -> None:
         run = Simulation(1)
@@ -132,7 +141,7 @@ class NoHarmTests(SynchronousTestCase):
 
     def test_limit_that_does_not_shorten_responses_goes(self) -> None:
         run = Simulation(1)
-        run.proxies[0].backlog_reported(run.now, 1)
+        run.proxies[0].backlog_found(run.now, 1, "/")
         people = browse(run, run.delay(1), rate=50)
         run.run(SECONDS)
         self.assertLess(longest_wait(people), 3.5)
@@ -183,10 +192,3 @@ class NoHarmTests(SynchronousTestCase):
         run.run(SECONDS + 1)
         self.assertEqual(longest_wait(people), 0)
         self.assertFalse(any(visit.refused for visit in crawler))
-
-    def test_long_polls_outlast_a_fixed_limit(self) -> None:
-        run = Simulation(1)
-        run.proxies[0].configure(5, 1)
-        polls = browse(run, run.delay(60), "/poll", rate=20)
-        run.run(SECONDS + 2)
-        self.assertLess(longest_wait(polls), FIXED_LEASE_SECONDS + 1)

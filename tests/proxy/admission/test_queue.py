@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from ood.model.document import App, Document
+from ood.net.handoffmessages import Backlog
 from ood.proxy.core.admission import fairqueue, policy
 from ood.traffic.queues import QueueCounts
 from tests.proxy.h2client import Http2TestCase
@@ -12,6 +13,7 @@ from tests.proxy.support import Wire
 
 OK = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
 CRAWLER = "User-Agent: GPTBot/1.2\r\n"
+UPGRADE = "Connection: Upgrade\r\nUpgrade: websocket\r\n"
 
 
 class QueueTests(Http2TestCase):
@@ -92,14 +94,62 @@ class QueueTests(Http2TestCase):
             ({"GPTBot": 1}, {"2001:db8::/64": 1}, {"GET /item/:id": 2}),
         )
 
-    async def test_assets_robots_websockets_and_own_checks_never_wait(self) -> None:
-        await self.occupy()
+    async def test_assets_robots_and_websockets_pass_an_automatic_limit(self) -> None:
+        for _ in range(policy.CRAWLER_RATE + 2):
+            await self.send("GET /page", CRAWLER)
+        await self.send("GET /spare", CRAWLER)
+        before = self.forwarded()
         await self.send("GET /robots.txt", CRAWLER)
-        await self.send("GET /logo.png?v=1")
-        await self.send("GET /ws", "Connection: Upgrade\r\nUpgrade: websocket\r\n")
+        await self.send("GET /logo.png?v=1", CRAWLER)
+        await self.send("GET /ws", CRAWLER + UPGRADE)
+        await self.send("GET /page?as=.png", CRAWLER)
+        self.assertEqual(self.forwarded(), [*before, b"/robots.txt", b"/logo.png?v=1", b"/ws"])
+
+    async def test_workers_backlog_holds_only_the_route_that_it_names(self) -> None:
+        self.proxy.context.gates.backlog_reported("site", Backlog(900, "GET", "/shop/9"))
+        for path in ("/shop/1", "/shop/2", "/shop/3", *["/shop/cart"] * 3):
+            await self.send(f"GET {path}", "X-Forwarded-For: 192.0.2.1\r\n")
+        self.assertEqual(self.forwarded(), [b"/shop/1", b"/shop/2", *[b"/shop/cart"] * 3])
+
+    async def test_only_named_paths_and_own_checks_pass_a_fixed_limit(self) -> None:
+        await self.occupy(concurrency_exempt=("/poll",))
+        for path in ("/chart.png", "/poll?a", "/poll/7", "/polls", "/poll/../pdf"):
+            await self.send(f"GET {path}")
+        await self.send("GET /pdf", UPGRADE)
         await self.send("GET /health", "User-Agent: ood\r\n")
-        await self.send("GET /page?as=.png")
-        self.assertEqual(self.forwarded(), [b"/robots.txt", b"/logo.png?v=1", b"/ws", b"/health"])
+        self.assertEqual(self.forwarded(), [b"/poll?a", b"/poll/7", b"/health"])
+
+    async def test_fixed_limit_holds_however_long_requests_take(self) -> None:
+        upstream = await self.occupy()
+        for _ in range(2):
+            await self.send("GET /page")
+            self.advance(12)
+            await self.flow()
+            self.assertEqual(self.forwarded(), [])
+            await self.finish(upstream)
+            upstream = await self.backend.next()
+
+    async def test_fixed_limit_counts_a_request_whose_client_has_left(self) -> None:
+        self.configure(concurrency=1)
+        client = await self.send("GET /pdf")
+        for leave in (Wire.close, Wire.abort):
+            upstream = await self.backend.next()
+            leave(client)
+            client = await self.send("GET /pdf")
+            for _ in range(4):
+                self.advance(3)
+                await self.flow()
+            self.assertEqual(self.forwarded(), [])
+            await self.finish(upstream)
+            self.assertEqual(self.forwarded(), [b"/pdf"])
+
+    async def test_websocket_frees_its_place_once_it_is_accepted(self) -> None:
+        self.configure(concurrency=1)
+        await self.send("GET /ws", UPGRADE)
+        await self.send("GET /next")
+        accepted = f"HTTP/1.1 101 Switching Protocols\r\n{UPGRADE}\r\n"
+        await self.finish(await self.backend.next(), accepted.encode())
+        self.assertEqual(self.forwarded(), [b"/next"])
 
     async def test_streamed_page_keeps_its_place_but_an_event_stream_does_not(self) -> None:
         head = b"HTTP/1.1 200 OK\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n"

@@ -30,17 +30,23 @@ class BacklogDetector:
 
     :ivar usual_seconds: the response time without a backlog.
     :ivar samples: the number of responses behind that value, up to :data:`MEMORY`.
+    :ivar was_in_line: whether the latest response came in order, and was late because of load.
     """
 
     def __init__(self) -> None:
-        self._open: OrderedDict[object, int] = OrderedDict()
+        self._open: OrderedDict[object, tuple[int, float]] = OrderedDict()  # position, sent
+        self._answered_up_to = 0.0
         self._usual_open = 0.0
         self._evidence = 0
         self.usual_seconds = 0.0
         self.samples = 0
+        self.was_in_line = False
 
-    def add(self, request: object) -> None:
-        self._open[request] = len(self._open) + 1
+    def __contains__(self, request: object) -> bool:
+        return request in self._open
+
+    def add(self, request: object, now: float) -> None:
+        self._open[request] = len(self._open) + 1, now
 
     def discard(self, request: object) -> None:
         self._open.pop(request, None)
@@ -54,20 +60,29 @@ class BacklogDetector:
         return (
             is_oldest
             and self.is_late(seconds)
-            and self._load_explains(self._open[request], seconds)
+            and self._load_explains(self._open[request][0], seconds)
         )
+
+    def is_stuck(self, now: float) -> bool:
+        """Whether twice the usual requests are open, and the oldest is late but not overtaken."""
+        if len(self._open) < max(EVIDENCE, 2 * self._usual_open):
+            return False
+        _, sent = next(iter(self._open.values()))
+        return sent >= self._answered_up_to and self.is_late(now - sent)
 
     def answered(self, request: object, seconds: float) -> bool:
         """Record a response; return whether there is a backlog."""
-        crowd = len(self._open)
+        crowd, self.was_in_line = len(self._open), False
         front = islice(self._open, min(int(crowd * FRONT_SHARE) + 1, FRONT_MAX))
         in_order = crowd > EVIDENCE and request in front
-        position = self._open.pop(request, 0)
+        position, sent = self._open.pop(request, (0, 0.0))
+        self._answered_up_to = max(self._answered_up_to, sent)
         if not position or (crowd >= CROWD and seconds < FAST_SECONDS and self.samples):
             return False
         is_late = self.is_late(seconds)
         if in_order and is_late and self._load_explains(position, seconds):
             self._evidence += 1
+            self.was_in_line = True
             return self._evidence >= EVIDENCE and crowd >= CROWD
         self._evidence = 0
         is_rising = in_order and seconds > 1.1 * self.usual_seconds > 0

@@ -41,7 +41,6 @@ class FairQueue:
         self._halve_at = 0.0
         self._bytes = 0
         self._turn = 1
-        self._newest_first_until = 0.0
 
     def __len__(self) -> int:
         return len(self._lane_of)
@@ -57,6 +56,7 @@ class FairQueue:
             self._counts = {key: count // 2 for key, count in self._counts.items() if count > 1}
         for key in (ticket.client, ticket.route):
             self._counts[key] = self._counts.get(key, 0) + 1
+        ticket.demand = self._counts[ticket.client]
 
     def _lane_for(self, ticket: Ticket) -> _Lane:
         demand = 1 << self._counts.get(ticket.client, 1).bit_length()
@@ -93,10 +93,6 @@ class FairQueue:
         """Return the oldest request of each priority."""
         return [next(iter(tickets)) for tickets in self._lanes.values()]
 
-    def record_loss(self, now: float) -> None:
-        """Record that a request has taken too long for its client."""
-        self._newest_first_until = now + NEWEST_FIRST_SECONDS
-
     def choose(self, now: float, may_go: Callable[[Ticket], bool]) -> Ticket | None:
         """Give the next turn to a request whose route and kind of client ``may_go``."""
         while heads := [*filter(may_go, self.heads())]:
@@ -106,7 +102,7 @@ class FairQueue:
                 ticket = min(heads, key=lambda head: self._rank(self._lane_of[head]))
             newest = next(reversed(self._lanes[self._lane_of[ticket]]))
             is_contested = newest.client != ticket.client  # a lone batch keeps its order
-            if now < self._newest_first_until:
+            if now < ticket.route.lost_at + NEWEST_FIRST_SECONDS:
                 ticket = newest
             if not (is_contested and self._demote(ticket)):
                 self._turn += 1

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass, field
 
-from ood.proxy.core.admission.backlog import FAST_SECONDS, MEMORY, BacklogDetector
-
-LINGERING_RATIO = 4
-"""A route's requests stay open by design if fewer than this many end for each that doesn't."""
+from ood.proxy.core.admission.backlog import MEMORY, BacklogDetector
 
 
 @dataclass(eq=False, slots=True)
@@ -15,12 +13,11 @@ class Route:
     """The observed behaviour of one route.
 
     :ivar tickets: its requests that are open or waiting.
-    :ivar places: those that count towards the limit.
+    :ivar places: those that count towards a limit.
     :ivar seconds: its recent response time; 0 if unknown.
-    :ivar backlogged: whether its own requests have piled up during this overload.
-    :ivar unaffected: whether it is known to respond as fast as usual.
-    :ivar timely: requests that were answered while they had a place.
-    :ivar overdue: requests that lost their place because they stayed open.
+    :ivar was_in_line: whether its latest response seems to have waited with those of the whole app.
+    :ivar retry_at: when it may have a limit again, after one that didn't help.
+    :ivar lost_at: the last time that a request took too long for its client.
     """
 
     name: str
@@ -28,20 +25,13 @@ class Route:
     tickets: int = 0
     places: int = 0
     seconds: float = 0.0
-    backlogged: bool = False
-    unaffected: bool = False
-    timely: int = 0
-    overdue: int = 0
+    was_in_line: bool = False
+    retry_at: float = -math.inf
+    lost_at: float = -math.inf
 
-    @property
-    def lingers(self) -> bool:
-        return self.overdue * LINGERING_RATIO > self.timely
-
-    @property
-    def is_congested(self) -> bool:
-        """Whether its requests may be part of an overload."""
-        is_fast = 0 < self.seconds < FAST_SECONDS
-        return self.backlogged or not (self.unaffected or self.lingers or is_fast)
+    def shares_backlog(self, now: float) -> bool:
+        """Whether its requests are part of a backlog that the app has as a whole."""
+        return self.was_in_line and self.detector.is_stuck(now)
 
     def record(self, seconds: float) -> None:
         self.seconds += (seconds - self.seconds) / (MEMORY if self.seconds else 1)
@@ -54,6 +44,7 @@ class Ticket:
     :ivar client: an address, or a crawler's name.
     :ivar size: bytes that it occupies while it waits.
     :ivar since: when it arrived; once it is sent, when that was.
+    :ivar demand: its client's recent requests when it arrived.
     :ivar concurrency: places in use once it was sent; 0 if its response says nothing of the limit.
     :ivar is_probe: whether its response measures the baseline.
     """
@@ -63,5 +54,6 @@ class Ticket:
     is_crawler: bool
     size: int
     since: float
+    demand: int = 0
     concurrency: int = 0
     is_probe: bool = False
