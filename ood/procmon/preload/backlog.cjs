@@ -3,6 +3,7 @@
  * Notices that requests on handed-off connections pile up, which ood can't see. It then tells the proxy processes, and
  * hands connections back between their requests, so that the next ones wait in ood's queue.
  */
+const { pathOf } = require('./flight.cjs');
 const { afterTurn, isQuiet } = require('./handback.cjs');
 const { httpSockets } = require('./internals.cjs');
 
@@ -27,8 +28,6 @@ const REQUEST_MILLISECONDS_MIN = 1;
 const RETURN_MILLISECONDS = 1000;
 /** Shortest interval between two reports, or scans of all connections. */
 const CHECK_MILLISECONDS = 50;
-/** A longer path says no more about its route. */
-const PATH_LENGTH_MAX = 1000;
 const LOCAL_CLIENT = /^(?:(?:::ffff:)?127\.0\.0\.1|::1)$/;
 
 const { performance } = globalThis;
@@ -176,7 +175,7 @@ class Backlog {
    * @param {Response} response it has waited in the backlog, so ood limits its route
    */
   report(now, ms, current, response) {
-    const path = this.requests.target(response).split('?')[0].slice(0, PATH_LENGTH_MAX);
+    const path = pathOf(this.requests.target(response));
     const message = { ood: 'backlog', ms: Math.round(ms), method: response.req.method, path };
     for (const proxy of this.proxies) proxy.send(message);
     this.returnUntil = now + RETURN_MILLISECONDS;

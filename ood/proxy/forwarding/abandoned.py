@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from twisted.internet.interfaces import IReactorTime
-
 from ood.proxy.queueing.app_queue import Turn
 from ood.proxy.upstream.connection import UpstreamConnection
 
@@ -18,11 +16,11 @@ class AbandonedRequest:
     """
 
     def __init__(
-        self, clock: IReactorTime, upstream: UpstreamConnection, turn: Turn, seconds: float
+        self, now: float, upstream: UpstreamConnection, turn: Turn, seconds: float
     ) -> None:
         self._upstream = upstream
         self._turn = turn
-        self._timeout = clock.callLater(min(seconds, WAIT_SECONDS_MAX), self._end)
+        upstream.deadline = now + min(seconds, WAIT_SECONDS_MAX)
 
     def upstream_connected(self) -> None:
         """Never called: the request has been sent."""
@@ -40,7 +38,5 @@ class AbandonedRequest:
         self._end()
 
     def _end(self) -> None:
-        if self._timeout.active():
-            self._timeout.cancel()
         self._upstream.drop()
         self._turn.abandon()

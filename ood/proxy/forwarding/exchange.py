@@ -313,7 +313,7 @@ class Exchange(Handler):
             is_sent = self._sent and (self._request_relay is None or self._request_relay.done)
             if turn.is_fixed and is_sent and upstream is not None:
                 seconds, self._upstream = self._routed.response_seconds, None
-                upstream.user = AbandonedRequest(self._context.clock, upstream, turn, seconds)
+                upstream.user = AbandonedRequest(self._context.live.now, upstream, turn, seconds)
             else:
                 turn.abandon()
         self._drop_upstream()

@@ -29,8 +29,8 @@ class FixedLimitTests(SynchronousTestCase):
     def test_proxy_processes_share_the_places_and_lose_none_in_a_crash(self) -> None:
         service = RunningOod()
         self.addCleanup(service.close)
-        service.ood("config", "-s", "edges", str(EDGES))
         service.start()
+        service.ood("config", "-s", "edges", str(EDGES))
         service.add_script("site", SERVER, "--instances", "1")
         settings = "-s concurrency 2 -s concurrencyExempt /count,/reset"
         service.ood("config", "-a", "site", *settings.split())

@@ -7,6 +7,7 @@ from typing import Any
 from ood.model.document import App, Document
 from ood.net.handoffmessages import Backlog
 from ood.proxy.core.admission import fairqueue, policy
+from ood.proxy.forwarding.abandoned import WAIT_SECONDS_MAX
 from ood.traffic.queues import QueueCounts
 from tests.proxy.h2client import Http2TestCase
 from tests.proxy.support import Wire
@@ -142,6 +143,16 @@ class QueueTests(Http2TestCase):
             self.assertEqual(self.forwarded(), [])
             await self.finish(upstream)
             self.assertEqual(self.forwarded(), [b"/pdf"])
+
+    async def test_place_of_an_abandoned_request_returns_if_the_app_never_answers(self) -> None:
+        self.configure(concurrency=1)
+        client = await self.send("GET /never")
+        self.advance(3)
+        client.abort()
+        await self.send("GET /next")
+        self.advance(WAIT_SECONDS_MAX + 3)
+        await self.flow()
+        self.assertEqual(self.forwarded(), [b"/never", b"/next"])
 
     async def test_websocket_frees_its_place_once_it_is_accepted(self) -> None:
         self.configure(concurrency=1)
