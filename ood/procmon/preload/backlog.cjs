@@ -108,8 +108,10 @@ class Backlog {
     if (arrived * REQUEST_MILLISECONDS_MIN > Math.max(elapsed, OVERDUE_MILLISECONDS)) return;
     const client = response.req?.headers?.['x-forwarded-for'];
     if (typeof client !== 'string' || LOCAL_CLIENT.test(client)) return; // these never wait
-    if (elapsed >= OVERDUE_MILLISECONDS && this.isBlocked(now)) this.report(now, elapsed, socket, response);
-    else if (isCrowded && this.isGrowing(began, now)) this.report(now, this.latestMs, socket, response);
+    if (elapsed >= OVERDUE_MILLISECONDS && this.isBlocked(now))
+      this.report(now, elapsed, socket, response);
+    else if (isCrowded && this.isGrowing(began, now))
+      this.report(now, this.latestMs, socket, response);
   }
 
   /**
