@@ -154,6 +154,17 @@ test('on a further port of the app hosts do not matter, on a public one they do'
   assert.strictEqual((await client.reader.answer()).body, 'back');
 });
 
+test('connections on a further port are still served after their server has closed', async (t) => {
+  const ood = await FakeOod.start(t, { ...OURS, port: 1 });
+  const { member } = await ood.serve(`const server = require('http').createServer((q, r) => {
+    server.close();
+    r.end('mine');
+  }).listen(${ood.front.address().port});`);
+  const { socket, reader } = await ood.visit(member);
+  socket.write(get('/', 'localhost').repeat(2));
+  assert.deepStrictEqual([(await reader.answer()).body, (await reader.answer()).body], ['mine', 'mine']);
+});
+
 test('ten thousand made-up hosts leave no trace', async (t) => {
   const ood = await FakeOod.start(t, { ...OURS, default: true });
   const { member } = await ood.serve(HELLO);
@@ -241,6 +252,18 @@ test("what a web server in front tells at the app's own port stays", async (t) =
   client.socket.write(get('/', 'a.test:8080'));
   const { raw: own } = JSON.parse((await client.reader.answer()).body);
   assert.deepStrictEqual(own, ['Host', 'a.test:8080', ...toldBy('127.0.0.1', 'http', 'a.test:8080', 8080)]);
+});
+
+test("a local proxy's headers stay on a hard-coded port, unless that is a public one", async (t) => {
+  const ood = await FakeOod.start(t);
+  const { port } = ood.front.address();
+  const { member } = await ood.serve(`require('http').createServer((q, r) => r.end(q.headers['x-real-ip'])).listen(${port});`);
+  for (const [ports, seen] of [[[], '192.0.2.9'], [[port], '127.0.0.1']]) {
+    member.tell({ ood: 'hosts', ...OURS, port: 1, public: ports });
+    const client = await ood.visit(member);
+    client.socket.write(get('/', 'a.test', 'X-Real-IP: 192.0.2.9\r\n'));
+    assert.strictEqual((await client.reader.answer()).body, seen);
+  }
 });
 
 test('no host can make up who asks', async (t) => {

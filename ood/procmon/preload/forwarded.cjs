@@ -4,6 +4,7 @@
  *
  * Their values depend only on the client and the host, so they are built once and cached on the socket.
  */
+const { isLoopback } = require('./hosts.cjs');
 
 /** On a socket: the `ProxyHeaders` of its last request. */
 const kProxyHeaders = Symbol('ood.proxyHeaders');
@@ -124,13 +125,14 @@ function setPeer(socket, value) {
 }
 
 /**
- * Whether the connection came to the app's own port. Only this machine can reach it, so proxy headers there come from a
- * web server in front and are kept.
+ * Whether the connection came from this machine to one of the app's own ports. Proxy headers there come from a web
+ * server in front, or from the app's own proxy, and are kept.
  */
 function isLocal(socket, hosts) {
   if (socket[kLocal] === undefined) {
     const { port } = hosts;
-    socket[kLocal] = port > 0 && socket.localPort === port && !hosts.public.has(port);
+    socket[kLocal] = (port > 0 && socket.localPort === port && !hosts.public.has(port))
+      || (isLoopback(socket) && hosts.isExtraPort(socket));
   }
   return socket[kLocal];
 }

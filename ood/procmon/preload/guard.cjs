@@ -12,7 +12,7 @@ const REPORT_MILLISECONDS = 2000;
 /** Tell ood that the guard can't work here; ood then restarts the worker with Node's cluster protocol. */
 function reportUnfit(error, env) {
   const why = String((error && error.message) || error).slice(0, 500);
-  if (typeof process.send === 'function' && process.connected) {
+  if (typeof process.send === 'function' && !process.send.disabled && process.connected) {
     process.send({ cmd: 'NODE_OOD', ood: 'unfit', why }, undefined, {}, () => {});
     return;
   }

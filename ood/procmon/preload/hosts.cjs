@@ -17,6 +17,7 @@ class Hosts {
     this.all = true; // until the first `hosts` message
     this.every = false; // ood must see every request
     this.public = new Set();
+    this.serverPorts = new WeakMap(); // a closed server has no address, but may still have connections
     this.cache = new Map();
     this.last = null; // the last Host value that matched, which is usually the next one too
     this.proxies = null;
@@ -77,7 +78,7 @@ class Hosts {
       this.namedLocal = LOCAL_NAME.test(host);
     }
     if (!this.namedLocal) return false;
-    if (socket[kStranger] === undefined) socket[kStranger] = !LOOPBACK.test(socket.remoteAddress);
+    if (socket[kStranger] === undefined) socket[kStranger] = !isLoopback(socket);
     return socket[kStranger];
   }
 
@@ -103,8 +104,8 @@ class Hosts {
     if (isOwn(socket)) return true;
     const port = socket.localPort;
     if (port === this.port || this.public.has(port) || !socket.server) return false;
-    const address = socket.server.address();
-    return address !== null && address.port === port;
+    const accepter = (socket._parent || socket)._server; // it may have passed the socket on to another server
+    return port !== undefined && (this.serverPorts.get(accepter) || this.serverPorts.get(socket.server)) === port;
   }
 
   /** Match as ood's router does: an exact name wins, then the longest wildcard. */
@@ -119,6 +120,10 @@ class Hosts {
     }
     return this.byDefault;
   }
+}
+
+function isLoopback(socket) {
+  return LOOPBACK.test(socket.remoteAddress);
 }
 
 function lowerCaseSet(names) {
@@ -144,4 +149,4 @@ function blockListOf(networks) {
   return list;
 }
 
-module.exports = { Hosts };
+module.exports = { Hosts, isLoopback };

@@ -1,6 +1,7 @@
 'use strict';
 /** A process that has joined its app: creates the guard's parts, and dispatches messages from ood. */
 const path = require('path');
+const { isMainThread } = require('worker_threads');
 const { Join } = require('./join.cjs');
 const { Hosts } = require('./hosts.cjs');
 const { Requests } = require('./requests.cjs');
@@ -44,7 +45,7 @@ class Member {
     this.access = null;
     this.samples = null;
     // In an app that uses Node's cluster module itself, do for the primary what Node's own `listen` would.
-    this.isClusterWorker = process.connected === true && require('cluster').isWorker;
+    this.isClusterWorker = isMainThread && process.connected === true && require('cluster').isWorker;
     if (this.isClusterWorker) process.once('disconnect', () => servers.closeAll());
   }
 
@@ -73,7 +74,7 @@ class Member {
 
   message(message) {
     if (message.ood !== 'shutdown') guarded(() => this.dispatch(message))();
-    else if (!process.connected) process.emit('message', 'shutdown');
+    else if (!isMainThread || !process.connected) process.emit('message', 'shutdown');
   }
 
   dispatch(message) {
@@ -154,6 +155,7 @@ class Member {
 
   listening(listener) {
     const { id, port, host, server } = listener;
+    this.hosts.serverPorts.set(server, port);
     this.requests.watch(server);
     this.drain.watch(server);
     this.uploads.watch(server);

@@ -78,7 +78,7 @@ class PrivateListener {
    * @param {string} address
    */
   constructor(node, listener, address) {
-    /** @type {Set<number>} the source ports of connections that are on their way */
+    /** @type {Set<string>} the sources of connections that are on their way */
     this.expected = new Set();
     this.handle = new node.TCP(node.TCP_SERVER);
     this.handle.onconnection = (/** @type {number} */ error, /** @type {Handle} */ client) => {
@@ -86,7 +86,7 @@ class PrivateListener {
       const peer = nameOf(client, 'getpeername');
       // A connection that was reset has no peer, and they arrive in order.
       if (peer.port === 0) this.expected.delete([...this.expected][0]);
-      if (peer.address !== address || !this.expected.delete(peer.port)) {
+      if (!this.expected.delete(`${peer.address} ${peer.port}`)) {
         client.close();
         return;
       }
@@ -136,7 +136,8 @@ class OwnPorts {
         const target = ports.privateListener(listener, loopback);
         const error = target.error || connect.call(this, request, loopback, target.port);
         if (error) return error;
-        target.expected.add(nameOf(this, 'getsockname').port);
+        const source = nameOf(this, 'getsockname');
+        target.expected.add(`${source.address} ${source.port}`);
         showPort(this, 'getpeername', port);
         return 0;
       };

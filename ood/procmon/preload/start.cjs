@@ -2,6 +2,7 @@
 /** Setup before the app runs. Many processes never listen, so the rest is loaded when the process joins. */
 const { errorMonitor } = require('events');
 const net = require('net');
+const { guarded } = require('./guarded.cjs');
 const internals = require('./internals.cjs');
 const { OwnPorts } = require('./ownports.cjs');
 const { provideSend } = require('./send.cjs');
@@ -33,7 +34,7 @@ function start(env) {
     }
     return member;
   };
-  const isForked = Boolean(env.OOD_GUARDED) && process.connected === true;
+  const isForked = Boolean(env.OOD_GUARDED) && require('worker_threads').isMainThread && process.connected === true;
   const servers = new Servers(node, ports, join, isForked, provideSend(env, () => join().ready()));
   ports.install();
   servers.install();
@@ -49,7 +50,7 @@ function watchConnections() {
   const { prototype } = net.Socket;
   const { connect } = prototype;
   const counts = new Map();
-  const refused = (error) => {
+  const refused = guarded((error) => {
     for (const { code, address, port: remotePort } of error.errors || [error]) {
       if (code !== 'ECONNREFUSED' || !remotePort) continue;
       const peer = `${address}:${remotePort}`;
@@ -57,7 +58,7 @@ function watchConnections() {
       counts.set(peer, count);
       if (count === REFUSALS) process.stderr.write(`ood: it waits for a service: connect ECONNREFUSED ${peer}\n`);
     }
-  };
+  });
   let watching = true;
   function connectWatched(...args) {
     if (watching) {
