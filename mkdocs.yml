@@ -106,6 +106,7 @@ nav:
       - internals/architecture.md
       - internals/dependencies.md
       - internals/join-protocol.md
+      - internals/node-patches.md
       - internals/web-sessions.md
       - internals/security-tests.md
       - internals/raft.md

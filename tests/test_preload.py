@@ -75,6 +75,9 @@ class PreloadTests(TestCase):
     def test_observers_cannot_hurt_the_app(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("observers"))
 
+    def test_manual_lists_every_patch_of_node(self) -> Deferred[None]:
+        return Deferred.fromCoroutine(self._passes("patches"))
+
     def test_in_flight_requests_can_be_read_after_a_death(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("flight"))
 

@@ -32,7 +32,7 @@ GROUPS = {
     "conformance": Group(
         """raft.oracle.test_oracle.OracleTests raft.test_spec.SpecificationTests certs.test_txacme
         cluster.test_etcd.NewerVersionTests proxy.attacks.test_llhttp *.test_promtool*
-        integration.proxy.test_varnishtest"""
+        integration.proxy.test_varnishtest integration.suites"""
     ),
     "debian": Group(
         "integration.package.test_debian integration.package.test_getting_started", jobs=1
