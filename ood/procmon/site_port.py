@@ -7,6 +7,7 @@ from collections.abc import Callable, Collection, Sequence
 from msgspec.structs import replace
 
 from ood.model.apps.site_port import DECLARED_PORT, ObservedPorts
+from ood.procmon.endpoints.port import FREE_PORT_LAST
 from ood.procmon.upgrade import ListeningServer
 
 PORTS_KEPT = 64
@@ -47,17 +48,19 @@ class SiteChoice:
     """The choice of one worker's site.
 
     :param declared: the ports that the worker was asked to listen on, by precedence.
+    :param words: its arguments and variables, with which the administrator may move the site.
     :param is_first: whether it is worker 0. Others may add their number to its port.
     :ivar port: the site's port; 0 until it has listened.
     :ivar had_time: whether the worker has had time to open all its servers.
     :ivar has_finished: whether it has also shown that its start is over.
     """
 
-    def __init__(self, history: PortHistory, declared: Sequence[int], *, is_first: bool) -> None:
+    def __init__(self, history: PortHistory, declared: Sequence[int], words: Collection[str] = (), *, is_first: bool) -> None:
         self.declared = declared
         self.port = 0
         self.had_time = self.has_finished = False
         self._history = history
+        self._words = words
         self._is_first = is_first
         self._lessons = 0
 
@@ -77,8 +80,9 @@ class SiteChoice:
             return False
         if not known.sites or not self._is_first:
             return True
+        is_random = min(server.port, known.hard_coded) > FREE_PORT_LAST
         is_as_open = server.http and (server.public or known.loopback)
-        return is_as_open and (self.has_finished or bool(known.hard_coded))
+        return is_as_open and (is_random or (self.has_finished and str(server.port) in self._words))
 
     def resume(self, port: int, servers: Sequence[ListeningServer]) -> None:
         """Keep the choice of an earlier ood; those that recorded none took the first server."""

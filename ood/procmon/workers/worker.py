@@ -110,7 +110,8 @@ class Worker:
         self.was_online = False
         self.tree = ProcessTree(clock, self.pid, record.began, token=self.token, group=group)
         declared = (record.own_port or record.app.env_port, record.app.env_port, record.app.port)
-        site = SiteChoice(app.port_history, declared, is_first=not record.number)
+        words = {*record.app.args, *record.app.env.values()}
+        site = SiteChoice(app.port_history, declared, words, is_first=not record.number)
         self.endpoints = WorkerEndpoints(app, self, site)
         self._output = WorkerOutput(
             clock, context.logs, app.name, self.instance, self._watch_output, prefix=app.log_prefix
