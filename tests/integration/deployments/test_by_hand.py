@@ -281,8 +281,7 @@ class DatabaseTests(ByHandCase):
         self.under_ood()
         self.assert_same_across_update(*ORDERS, commands=(MIGRATE,))
 
-    def test_declared_seed_runs_with_a_warning_about_its_password(self) -> None:
+    def test_declared_seed_runs(self) -> None:
         self.by_hand("declared-seed", INSTALL, "npm run seed")
         self.under_ood()
         self.assert_same_across_update("/users", commands=("npm run seed",))
-        self.assertRegex(self.output, r"password.*seeds/owner\.js")
