@@ -6,7 +6,7 @@ If an app has no database, its files are its database.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -50,7 +50,7 @@ def find_storage(home: Path, app: App, workers: WorkerFiles, *, has_server: bool
     """
     identity, held = find_account(app.user, app.group).identity, writable_files(workers.pids)
     with acting_as(identity):
-        places = _Places(home, app)
+        places = _Places(home, app, workers.records)
         held = {path: flags for path, flags in held.items() if places.lasting_name(path)}
         databases = set(filter(_is_sqlite, held))
         for path in sorted(held.keys() - databases):
@@ -60,7 +60,7 @@ def find_storage(home: Path, app: App, workers: WorkerFiles, *, has_server: bool
                 return Storage(held=name)
     if has_server or databases:
         return Storage(has_database=True)
-    paths = [*_persistent_files(home, app, workers)]
+    paths = [*{*_persistent_files(home, app, workers), *places.records}]
     with acting_as(identity):
         paths.sort(key=lambda path: (not path.endswith(DATABASES), path.count("/"), path))
         data = [*islice(filter(places.is_data, paths), HEADERS_MAX)]
@@ -98,8 +98,9 @@ def _persistent_files(home: Path, app: App, workers: WorkerFiles) -> Iterator[st
 class _Places:
     """Judges absolute paths by where they are. Use it with the permissions of the app's user."""
 
-    def __init__(self, home: Path, app: App) -> None:
+    def __init__(self, home: Path, app: App, records: Iterable[str]) -> None:
         self.root = app.cwd if app.release is None else str(home / "releases" / app.release)
+        self.records = {os.path.join(self.root, path) for path in records}
         own = (self.root, str(home / "data"))
         self._own = (*own, *map(os.path.realpath, own))
         self._allowed = app.allow_write
@@ -111,13 +112,13 @@ class _Places:
         is_temporary = is_below(name, self._temporary) and not is_below(name, self._allowed)
         inner = islice(parents(path), name.count("/"))
         tags = (_head(f"{directory}/{CACHE_TAG}", len(CACHE_SIGNATURE)) for directory in inner)
-        if is_temporary or is_cache(name) or CACHE_SIGNATURE in tags:
+        if is_temporary or (is_cache(name) and path not in self.records) or CACHE_SIGNATURE in tags:
             return ""
         return name if name.isprintable() else ascii(name)
 
     def is_data(self, path: str) -> bool:
         name = "" if os.path.basename(path) in PLACEHOLDERS else self.lasting_name(path)
-        return bool(name) and may_be_data(name) and os.path.isfile(path)
+        return bool(name) and (may_be_data(name) or path in self.records) and os.path.isfile(path)
 
 
 def _is_sqlite(path: str) -> bool:

@@ -152,6 +152,7 @@ class DataFileDetector:
             frozenset(process.pid for process in newest.tree.alive()),
             frozenset((*self._kept.record.written, *newest.use.written)),
             newest.held_at_start,
+            frozenset(newest.use.records),
         )
         self._inspections += 1
         try:
@@ -185,6 +186,10 @@ class DataFileDetector:
             and not self._kept.record.storage.has_database
             and (report.use.lacks_data_file or not report.use.written <= self._inspected.written)
         )
+
+    def expects_first_save(self, report: FileUseReport, settings: App) -> bool:
+        """Whether such a worker also handles its stop signal, so that its exit is worth a wait."""
+        return self._may_create_data(report, settings) and bool(report.use.suspects())
 
     def _has_unwatched(self) -> bool:
         return any(report.has_served and not report.use.is_watched for report in self._reports)

@@ -55,7 +55,14 @@ class SiteChoice:
     :ivar has_finished: whether it has also shown that its start is over.
     """
 
-    def __init__(self, history: PortHistory, declared: Sequence[int], words: Collection[str] = (), *, is_first: bool) -> None:
+    def __init__(
+        self,
+        history: PortHistory,
+        declared: Sequence[int],
+        words: Collection[str] = (),
+        *,
+        is_first: bool,
+    ) -> None:
         self.declared = declared
         self.port = 0
         self.had_time = self.has_finished = False

@@ -47,7 +47,14 @@ class StorageTests(HandoverCase):
 
     def test_any_other_file_is_data_whoever_wrote_it(self) -> None:
         for directory in (self.current, self.data):
-            for name in ("seed.json", "blog/1", "logs/workout.json", "catalog.txt", "notes.db"):
+            for name in (
+                "seed.json",
+                "blog/1",
+                "logs/workout.json",
+                "catalog.txt",
+                "notes.db",
+                "geocaches/1",
+            ):
                 put(directory, name)
                 self.assertEqual(self.storage(), Storage(file=name))
                 (directory / name).unlink()

@@ -15,7 +15,9 @@ _LOG = re.compile(
     re.IGNORECASE,
 )
 _OF_FRAMEWORKS = (f"{re.escape(name)}/" for name in (NEXT_OUT, *PACKAGE_CACHES.values()))
-_CACHE = re.compile(rf"(?i:cache[sd]?)(?![a-z])|(?:^|/)(?:{'|'.join((*CACHES, *_OF_FRAMEWORKS))})")
+_CACHE = re.compile(
+    rf"(?:(?<![A-Za-z])c|C)ache(?![a-z])|(?:^|/)(?:{'|'.join((*CACHES, *_OF_FRAMEWORKS))})"
+)
 
 
 def is_list_of_logs(path: str) -> bool:

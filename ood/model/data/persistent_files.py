@@ -49,12 +49,14 @@ class WorkerFiles:
     """The clues that an app's workers give to where it keeps its data.
 
     :ivar written: as they have reported them; relative in the release, or in ``cwd`` without one.
+    :ivar records: the written files that are no logs or caches, whatever their paths suggest.
     :ivar held_at_start: the files that they had open for writing before their first visitor.
     """
 
     pids: frozenset[int] = frozenset()
     written: frozenset[str] = frozenset()
     held_at_start: frozenset[str] = frozenset()
+    records: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True)

@@ -24,7 +24,9 @@ MISSED = "missed"
 """Looked for during startup, but not found."""
 WROTE = "wrote"
 """Appended to, or written after startup."""
-KINDS = (LISTENS, TRAPS, STORE, EDITED, LOADED, MISSED, WROTE)
+INDEXED = "indexed"
+"""Written after startup, into a directory that was listed during startup."""
+KINDS = (LISTENS, TRAPS, STORE, EDITED, LOADED, MISSED, WROTE, INDEXED)
 
 PATHS_MAX = 1_000
 """Paths to keep of each kind: twice what one process reports."""
@@ -39,12 +41,14 @@ class FileUse:
 
     :param root: the end of the path of its release, or its directory if it has none.
     :ivar written: the files that it has written, except for logs and caches.
+    :ivar records: those of which it may keep an index, whatever their directory is called.
     """
 
     def __init__(self, root: str) -> None:
         self._root = root.rstrip("/") + "/"
         self._paths: dict[str, set[str]] = {kind: set() for kind in KINDS}
         self.written: set[str] = set()
+        self.records: set[str] = set()
 
     def feed(self, data: bytes) -> int:
         """Add the complete lines in ``data``; return their length."""
@@ -62,6 +66,10 @@ class FileUse:
         self._paths[kind].add(path)
         if kind == WROTE and may_be_data(path):
             self.written.add(path)
+        # Frameworks list their caches too, which are hidden.
+        elif kind == INDEXED and may_be_data(posixpath.basename(path)) and "/." not in f"/{path}":
+            self.written.add(path)
+            self.records.add(path)
 
     @property
     def is_watched(self) -> bool:

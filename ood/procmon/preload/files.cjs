@@ -156,6 +156,7 @@ const OBSERVERS = {
   exists: probed,
   stat: probed,
   lstat: probed,
+  readdir: (name) => use.starting && use.list(fileOf(name)),
   readFile: (name, options) =>
     read(name, typeof options === 'string' || (options && options.encoding)),
   open: opened,

@@ -21,6 +21,8 @@ class FileUse {
     this.early = new Map();
     /** @type {Map<string, 'read' | 'appended'>} its first use of other files */
     this.late = new Map();
+    /** @type {Set<string>} the directories that it listed during startup */
+    this.listed = new Set();
   }
 
   /**
@@ -31,6 +33,11 @@ class FileUse {
     if (this.early.has(file) || this.early.size >= FILES_MAX || this.exists(file)) return;
     this.early.set(file, 'probed');
     this.report('missed', file);
+  }
+
+  /** @param {string} directory */
+  list(directory) {
+    if (this.listed.size < FILES_MAX) this.listed.add(directory);
   }
 
   /** @param {string} file */
@@ -59,7 +66,10 @@ class FileUse {
     // A missing file that is created during startup is only a default, such as a secret.
     if (early === 'loaded' || (early && !this.starting)) this.report('store', file);
     else if (this.late.get(file) === 'read' && this.exists(file)) this.report('edited', file);
-    if (!this.starting) this.report('wrote', file);
+    if (this.starting) return;
+    this.report('wrote', file);
+    const isListed = this.listed.has(file.slice(0, file.lastIndexOf('/')));
+    if (isListed && this.late.get(file) !== 'appended') this.report('indexed', file);
   }
 
   /**

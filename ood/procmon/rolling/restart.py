@@ -360,10 +360,13 @@ class RollingRestart:
         """Stop the old worker while requests wait, and see whether it saves data."""
         app = self._app
         app.handing_over = True
+        is_due = app.data_files.expects_first_save(old.files, fresh.settings)
+        seconds = self._stop_seconds() if is_due else overlap.HOLD_SECONDS
         try:
-            slot.vacate()
-            old.stop(drain=True)
-            await self._until(lambda: old.state == "stopped", overlap.HOLD_SECONDS)
+            with app.pool.queue_timeout(seconds + start_timeout_seconds(fresh.settings)):
+                slot.vacate()
+                old.stop(drain=True)
+                await self._until(lambda: old.state == "stopped", seconds)
             await self._check_data(fresh, old.files)
         except BaseException:
             fresh.stop(drain=False)

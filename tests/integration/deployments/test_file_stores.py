@@ -133,6 +133,18 @@ class FileStoreTests(SynchronousTestCase):
         self.assert_keeps_writes("deploy")
         self.assertRegex(self.service.ood("plan", NAME, "--current"), r"(?s)overlap.*notes/0")
 
+    def test_records_in_a_directory_that_is_called_logs_keep_their_writes(self) -> None:
+        self.write(RECORDS.replace("notes", "logs"))
+        self.start()
+        self.assert_keeps_writes("restart")
+
+    def test_slow_first_save_at_shutdown_keeps_its_writes(self) -> None:
+        slow = AT_SHUTDOWN.replace("() => {", "async () => { await sleep(4000);")
+        sleep = "import { setTimeout as sleep } from 'timers/promises';"
+        self.write(sleep + slow.replace("'count'", "'count.json'"))
+        self.start()
+        self.assert_keeps_writes("restart")
+
     def test_data_file_in_build_output_keeps_its_writes(self) -> None:
         self.write(BUILT, scripts={"build": "mkdir dist && echo 0 >dist/db.json"})
         self.start()
