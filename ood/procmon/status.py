@@ -177,8 +177,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         advice=(
             *_store_advice(app),
             *_exposure_advice(launcher),
-            *_site_advice(slots),
-            *_port_advice(app),
+            *([*_site_advice(slots)] or _port_advice(app)),
             *_session_advice(app),
             *_sleep_advice(app, work),
             *_memory_advice(app),

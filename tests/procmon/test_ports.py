@@ -76,7 +76,7 @@ class PortTests(MonitorTestCase):
         self.program("serve('first', A); setTimeout(() => serve('second', B), 300);")
         await self.run_app()
         self.assertEqual(await self.visit(), "first")
-        advice = self.node_app.status().advice[0]
+        (advice,) = self.node_app.status().advice
         self.assertEqual(advice.key, "env.PORT")
         await self.node_app.restart(replace(self.app, env={"PORT": advice.value}))
         self.assertEqual(await self.visit(), "second")
