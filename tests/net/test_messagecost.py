@@ -12,25 +12,25 @@ class MessageCostTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.cost = MessageCost()
 
-    def add(self, now: float, seconds: float = 0, size: int = 0, descriptors: int = 0) -> str:
+    def add(self, now: float, seconds: float = 0, size: int = 0, descriptors: int = 0) -> float:
         return self.cost.add(now, seconds=seconds, size=size, descriptors=descriptors)
 
     def test_time_bytes_and_descriptors_each_have_a_limit(self) -> None:
-        most = {
-            "seconds": messagecost.TIME_SECONDS_MAX,
-            "size": messagecost.BYTES_MAX,
-            "descriptors": messagecost.DESCRIPTORS_MAX,
+        rates = {
+            "seconds": messagecost.TIME_SHARE_MAX,
+            "size": messagecost.BYTES_PER_SECOND_MAX,
+            "descriptors": messagecost.DESCRIPTORS_PER_SECOND_MAX,
         }
-        for number, (name, limit) in enumerate(most.items()):
-            now = number * messagecost.WINDOW_SECONDS
-            self.assertEqual(self.add(now, **{name: limit}), "")
-            self.assertNotEqual(self.add(now, **{name: 1}), "")
+        for number, (name, rate) in enumerate(rates.items()):
+            now = number * 100
+            self.assertEqual(self.add(now, **{name: rate * int(messagecost.BURST_SECONDS)}), 0)
+            self.assertAlmostEqual(self.add(now, **{name: rate}), 1)
 
-    def test_costs_from_earlier_windows_do_not_count(self) -> None:
-        for now in range(0, 100, 5):
-            self.assertEqual(self.add(now, seconds=messagecost.TIME_SECONDS_MAX), "")
+    def test_worker_that_keeps_to_the_rate_never_waits(self) -> None:
+        for now in range(100):
+            self.assertEqual(self.add(now, seconds=messagecost.TIME_SHARE_MAX), 0)
 
-    def test_connections_that_come_back(self) -> None:
-        """A draining process can return many connections without exceeding the limits."""
-        for _ in range(50_000):
-            self.assertEqual(self.add(0, seconds=0.0001, descriptors=1), "")
+    def test_draining_process_returns_50000_connections_with_a_short_pause(self) -> None:
+        for number in range(50_000):
+            pause = self.add(number * 0.0001, seconds=0.0001, descriptors=1)
+        self.assertLess(pause, 2)
