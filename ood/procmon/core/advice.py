@@ -160,7 +160,7 @@ def advise_on_site(new_ports: Sequence[int]) -> Remedy:
         return Remedy(SLOW_START, MORE_TIME)
     return Remedy(
         f"if the server on port {new_ports[0]} is meant to be public, choose it and try again",
-        f"ood config -a {{app}} -s {CHOOSING_KEY} {new_ports[0]}",
+        f"ood config -a {{app}} -s {CHOOSING_KEY} {shlex.quote(str(new_ports[0]))}",
     )
 
 

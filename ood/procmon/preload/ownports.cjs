@@ -13,6 +13,8 @@ const ANSWER_MILLISECONDS = 3000;
 const BACKLOG = 511;
 const ECONNREFUSED = -111;
 const LOCALHOST = /^(::ffff:)?(127\.0\.0\.1|0\.0\.0\.0)$|^::1?$/;
+/** Debian gives the machine's name this address, which no interface lists. */
+const HOST_NAME_ADDRESS = '127.0.1.1';
 const WILDCARDS = new Set(['::', '0.0.0.0']);
 
 /** On a handle: a connection from this very process. */
@@ -221,7 +223,7 @@ class OwnPorts {
  * @param {string} address
  */
 function isLocal(address) {
-  if (address.startsWith('127.')) return true;
+  if (address === HOST_NAME_ADDRESS) return true;
   try {
     const interfaces = Object.values(require('os').networkInterfaces()).flat();
     return interfaces.some((entry) => entry?.address === address);
