@@ -14,11 +14,13 @@ from typing import Any
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from ood.procmon.core.causes import NO_PORT
 from tests.support.apps import nodes
 from tests.support.hints import PROMISED, follows, written
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod, wait_until
+from tests.support.ports import free_port
 from tests.support.registry import Registry
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
@@ -163,6 +165,16 @@ class HintTests(HintCase):
         self.add("heap", {"package.json": package, "server.js": heap})
         self.service.ood("config", "-a", "heap", "-s", "nodeArgs", "--max-old-space-size=150")
         self.cure("heap", "heap")
+
+    @follows("if the server on port")
+    def test_app_whose_port_has_changed_serves_once_that_is_chosen(self) -> None:
+        directory = self.add("moved", {"server.js": SERVER}, "-s", "listenTimeout", "8s")
+        self.service.ood("start", "moved")
+        self.service.ood("stop", "moved")
+        (directory / "server.js").write_text(SERVER.replace("process.env.PORT", str(free_port())))
+        self.follow(self.hint("moved", NO_PORT))
+        self.service.ood("start", "moved")
+        self.assertEqual(get(self.service.http_port, "moved.localhost").body, b"ok")
 
     def test_option_that_npm_cannot_pass_on_is_refused(self) -> None:
         """A Node option that can't be passed through npm is refused, with a hint."""
