@@ -61,16 +61,21 @@ class Remedy:
         return ": ".join(filter(None, (self.text, self.command)))
 
 
+class LossyRemedy(Remedy):
+    """A remedy that loses data or protection, and so comes last. Its text says what it loses."""
+
+
 Hint: TypeAlias = str | Remedy | Sequence[str | Remedy]
 """One remedy, or several with the likeliest first. A string is a remedy without a command."""
 
 
-def _remedies_of(hint: Hint) -> tuple[Remedy, ...]:
-    """Return the distinct remedies in ``hint`` that aren't empty, with credentials masked."""
+def remedies_of(hint: Hint) -> tuple[Remedy, ...]:
+    """Return the distinct remedies in ``hint``, lossless ones first, with credentials masked."""
     given = (hint,) if isinstance(hint, str | Remedy) else hint
     remedies = (Remedy(entry) if isinstance(entry, str) else entry for entry in given)
     masked = (
-        Remedy(mask_credentials(each.text), mask_credentials(each.command)) for each in remedies
+        replace(each, text=mask_credentials(each.text), command=mask_credentials(each.command))
+        for each in sorted(remedies, key=lambda remedy: isinstance(remedy, LossyRemedy))
     )
     return tuple(dict.fromkeys(filter(str, masked)))
 
@@ -93,7 +98,7 @@ class OodError(Exception):
 
     def __init__(self, message: str, hint: Hint = "") -> None:
         self.message = mask_credentials(message)
-        self.remedies = _remedies_of(hint)
+        self.remedies = remedies_of(hint)
         super().__init__(self.message)
 
     @property
@@ -107,7 +112,7 @@ class OodError(Exception):
         self.set_remedies(text)
 
     def set_remedies(self, *remedies: str | Remedy) -> None:
-        self.remedies = _remedies_of(remedies)
+        self.remedies = remedies_of(remedies)
 
     def add_remedies(self, *remedies: str | Remedy) -> None:
         """Append remedies that are less likely to help than the present ones."""

@@ -18,7 +18,8 @@ from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
-from ood.model.status import Remark, WorkerStatus
+from ood.model.monitoring.findings import Finding
+from ood.model.status import WorkerStatus
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 T = TypeVar("T")
@@ -169,7 +170,7 @@ class Machines:
         """Whether all machines run the same ood, and so can read every setting."""
         return self.cluster is None or self.cluster.has_one_version()
 
-    def unreached(self, name: str) -> Sequence[str | Remark]:
+    def unreached(self, name: str) -> Sequence[str | Finding]:
         """Return the machines that a command didn't reach."""
         return () if self.cluster is None else self.cluster.missed(name)
 

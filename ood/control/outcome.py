@@ -12,8 +12,8 @@ from ood.control.verification.background_workers import background_worker_warnin
 from ood.control.verification.first_start import error_grace_seconds
 from ood.errors import ConflictError, Remedy
 from ood.model.deployment.verification import Verification
-from ood.model.remarks import HOME_PAGE_FAILS
-from ood.model.status import Remark
+from ood.model.monitoring.findings import Finding, app_fault
+from ood.model.remarks import HOME_PAGE_FAILS, NOT_READY, not_ready_text
 from ood.procmon.verification.home_page import (
     check_home_page,
     needs_verification,
@@ -30,7 +30,7 @@ class ReadinessVerdict(NamedTuple):
     """
 
     causes: list[str]
-    warnings: list[str | Remark]
+    warnings: list[str | Finding]
 
 
 class SwitchMode(Enum):
@@ -42,6 +42,10 @@ class SwitchMode(Enum):
     """The user has accepted that the home page may fail."""
     ROLLED_BACK = auto()
     """The workers got visitors at once, and may still be warming up."""
+
+
+def not_ready(cause: str) -> Finding:
+    return app_fault(not_ready_text(cause), kind=NOT_READY)
 
 
 async def required_verification(deps: Dependencies, name: str) -> Verification:
@@ -115,7 +119,7 @@ async def _home_page(deps: Dependencies, name: str, switch: SwitchMode) -> Readi
     text = f"its home page fails: {visit.describe()}; see its log: ood log {quote(name)}"
     may_be_intended = not has_worked or switch is SwitchMode.FORCED or visit.status == UNAVAILABLE
     return (
-        ReadinessVerdict([], [Remark(HOME_PAGE_FAILS, text)])
+        ReadinessVerdict([], [app_fault(text, kind=HOME_PAGE_FAILS)])
         if may_be_intended
         else ReadinessVerdict([text], [])
     )

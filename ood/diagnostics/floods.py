@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from shlex import join, quote
 
 from ood.common.clock import to_rfc3339, wall_time
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.http.rules import AI_CRAWLERS
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence
@@ -72,7 +73,7 @@ class FloodMonitor:
                 kind=FLOOD,
                 subject=app,
                 cause=". ".join(sentences) + ".",
-                command=command,
+                remedies=(Remedy("", command),),
                 apps=(app,),
                 behind=(app,),
                 after_seconds=LASTING_SECONDS,

@@ -16,6 +16,9 @@ class IProblems(Interface):
     def unresolved() -> tuple[Problem, ...]:
         """Return the problems that lasted at the last look, a few seconds ago at most."""
 
+    def advice() -> tuple[Problem, ...]:
+        """Return the advice at the last look."""
+
     def silence(problem: str, seconds: float) -> Problem:
         """Announce nothing about a problem for a time; 0 ends the silence.
 

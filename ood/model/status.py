@@ -6,8 +6,9 @@ import msgspec
 
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.monitoring.problems import Problem
-from ood.model.remarks import NOT_READY, not_ready_text
+from ood.model.monitoring.released_fields import Advice, Remark, released_fields
 from ood.model.security.findings import SecurityFinding
 from ood.model.values.revisions import UpdateStatus
 
@@ -221,42 +222,6 @@ class TaskStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     trouble: tuple[str, ...] = ()
 
 
-class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A recommendation for an app that works.
-
-    :ivar text: the reason, for people.
-    :ivar key: the setting to change, if any.
-    :ivar value: its recommended value.
-    :ivar code: identifies advice without a setting: ``exposed``, ``no_password``, or empty.
-    :ivar summary: the text without its command, if it has one.
-    """
-
-    text: str
-    key: str = ""
-    value: str = ""
-    code: str = ""
-    summary: str = ""
-
-
-class Remark(msgspec.Struct, frozen=True):
-    """A warning in an app's status (``trouble``), with a machine-readable code.
-
-    :ivar code: ``not_ready``, ``home_page_fails``, ``home_page_loops`` or ``members_missed``.
-    :ivar text: the entry, for people.
-    """
-
-    code: str
-    text: str
-
-    @classmethod
-    def not_ready(cls, cause: str) -> Remark:
-        return cls(NOT_READY, not_ready_text(cause))
-
-    def __str__(self) -> str:
-        """Return the text."""
-        return self.text
-
-
 class CacheStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The statistics of an app's response cache.
 
@@ -313,6 +278,8 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar cache: the use of its cache, if it has one.
     :ivar findings: known critical vulnerabilities, and intrusion alerts.
     :ivar problems: the problems that affect it.
+    :ivar remarks: the findings behind ``trouble`` and ``advice``, with their remedies. A command's
+        response also has the results of its own checks.
     """
 
     name: str
@@ -355,14 +322,14 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     findings: tuple[SecurityFinding, ...] = ()
     problems: tuple[Problem, ...] = ()
     coded_trouble: tuple[Remark, ...] = ()
+    remarks: tuple[Finding, ...] = ()
 
-    def with_trouble(self, *remarks: str | Remark) -> AppStatus:
-        """Return this status with more trouble; a string is a remark without a code."""
-        coded = (remark for remark in remarks if isinstance(remark, Remark))
+    def with_findings(self, *findings: str | Finding) -> AppStatus:
+        """Return this status with more findings; a string is a problem without a remedy."""
+        added = tuple(app_fault(each) if isinstance(each, str) else each for each in findings)
+        fields = {**released_fields(added), "remarks": added}
         return msgspec.structs.replace(
-            self,
-            trouble=(*self.trouble, *map(str, remarks)),
-            coded_trouble=(*self.coded_trouble, *coded),
+            self, **{name: getattr(self, name) + more for name, more in fields.items()}
         )
 
     @property

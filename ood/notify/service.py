@@ -17,6 +17,7 @@ from zope.interface import implementer
 
 from ood.common.background import Background
 from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
+from ood.errors import Remedy
 from ood.events.bus import Event, EventBus
 from ood.interfaces import INotifier, NotificationResult
 from ood.model.document import Document
@@ -220,7 +221,7 @@ class Notifier(Service):
                     kind=UNDELIVERED,
                     subject=_subject(target),
                     cause=f"ood can't {what} {target.shown}: {error}.",
-                    command="ood notify --test",
+                    remedies=(Remedy("", "ood notify --test"),),
                     after_seconds=FAILING_SECONDS,
                 )
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from ood.common.clock import wall_time
 from ood.control.controller import Controller
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import PROXY, TASK_NOUNS, WORKER
 from ood.model.death import KILL_TIMEOUT, DeathReport
@@ -194,7 +195,7 @@ def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
             subject=subject,
             apps=(status.name,),
             cause=f"{status.name}: {' '.join(finding.cause for finding in group)}",
-            command=group[0].command,
+            remedies=(Remedy("", group[0].command),),
             since=min(finding.since for finding in group),
         )
 
@@ -214,7 +215,7 @@ def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Tr
         subject=address,
         apps=(name,),
         cause=cause,
-        command=f"ood status {quote(name)}",
+        remedies=(Remedy("", f"ood status {quote(name)}"),),
         relation=TroubleRelation.CAUSE if NO_UPSTREAM_LEFT in codes else TroubleRelation.NONE,
         codes=tuple(codes),
     )
@@ -233,7 +234,7 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
             subject=status.name,
             apps=(status.name,),
             cause=with_full_stop(f"{status.name}: {text}"),
-            command=f"ood status {quote(status.name)}",
+            remedies=(Remedy("", f"ood status {quote(status.name)}"),),
             relation=TroubleRelation.CAUSE if is_down else TroubleRelation.NONE,
         )
 
@@ -301,7 +302,7 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
         subject=name,
         apps=(name,),
         cause=with_full_stop(f"{text}: {reason}" if reason else text),
-        command=f"ood why {quote(name)}",
+        remedies=(Remedy("", f"ood why {quote(name)}"),),
         after_seconds=seconds,
         relation=TroubleRelation.SYMPTOM,
     )
@@ -328,6 +329,6 @@ def task_troubles(
             kind="task",
             topic="",
             apps=(app.name,),
-            command=command,
+            remedies=(Remedy("", command),),
             relation=TroubleRelation.NONE,
         )

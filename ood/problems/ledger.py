@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339
+from ood.model.monitoring.findings import ADVICE
 from ood.model.monitoring.problems import (
     BEGAN,
     ENDED,
@@ -104,6 +105,7 @@ class ProblemLedger:
     :param machine: makes ids differ between the machines of a cluster.
     :param at_rest: whether an app is meant not to work now, so that no symptom of it begins.
     :ivar changed: set when ``record`` has changed in more than its wording.
+    :ivar advice: the advice in the last reports, which is neither stored nor announced.
     """
 
     def __init__(
@@ -115,6 +117,7 @@ class ProblemLedger:
     ) -> None:
         self.record = record
         self.changed = False
+        self.advice: tuple[Problem, ...] = ()
         self._start = start
         self._machine = machine
         self._at_rest = at_rest
@@ -161,11 +164,19 @@ class ProblemLedger:
 
     def update(self, reports: SourceReports, now: ClockReading) -> list[tuple[str, Problem]]:
         """Compare the sources' reports with the list; return the news, as outcome and problem."""
-        troubles = list(self._admitted(reports))
+        admitted = list(self._admitted(reports))
+        expired = {_key(trouble) for _, trouble in admitted if trouble.has_expired}
+        troubles = [(source, trouble) for source, trouble in admitted if not trouble.has_expired]
         self._seen = {
             key: self._seen.get(key, now) for key in (_key(trouble) for _, trouble in troubles)
         }
         ripe = [(source, trouble) for source, trouble in troubles if self._is_ripe(trouble, now)]
+        self.advice = tuple(
+            self._listed(self._hash(ADVICE, *_key(trouble)), trouble)
+            for _, trouble in ripe
+            if trouble.severity == ADVICE and not trouble.is_reported_elsewhere
+        )
+        ripe = [(source, trouble) for source, trouble in ripe if trouble.severity != ADVICE]
         self._explain((trouble for _, trouble in ripe), reports, now)
         present: set[str] = set()
         for source, trouble in ripe:
@@ -175,7 +186,8 @@ class ProblemLedger:
                 self._enter(id_, source, trouble, now)
         for id_, entry in list(self.record.entries.items()):
             if id_ not in present and reports.get(entry.source, ()) is not None:
-                self._leave(entry, now)
+                key = entry.problem.kind, entry.problem.subject, entry.topic
+                self._leave(entry, now, expired=key in expired)
         for id_ in [id_ for id_, until in self.record.silences.items() if until <= now.time]:
             del self.record.silences[id_]
         return list(self._news(now))
@@ -252,19 +264,24 @@ class ProblemLedger:
     def _last(self, id_: str) -> LedgerEntry | None:
         return next((past for past in reversed(self.record.past) if past.problem.id == id_), None)
 
-    def _enter(self, id_: str, source: str, trouble: Trouble, now: ClockReading) -> None:
-        entry = self.record.entries.get(id_)
-        seen = self._seen[_key(trouble)]
-        problem = Problem(
+    def _listed(self, id_: str, trouble: Trouble) -> Problem:
+        entry, seen = self.record.entries.get(id_), self._seen[_key(trouble)]
+        return Problem(
             id=id_,
             kind=trouble.kind,
+            severity=trouble.severity,
             subject=trouble.subject,
             apps=trouble.apps,
             since=entry.problem.since if entry else trouble.since or to_rfc3339(seen.time),
             cause=trouble.cause,
+            evidence=trouble.evidence,
+            remedies=trouble.remedies,
             command=trouble.command,
             codes=trouble.codes,
         )
+
+    def _enter(self, id_: str, source: str, trouble: Trouble, now: ClockReading) -> None:
+        entry, problem = self.record.entries.get(id_), self._listed(id_, trouble)
         if entry is None:
             last = self._last(id_)
             if last and last.problem.kind != trouble.kind:  # another symptom of the same app
@@ -281,9 +298,9 @@ class ProblemLedger:
         entry.problem, entry.source, entry.relation = problem, source, trouble.relation
         entry.topic = trouble.topic
 
-    def _leave(self, entry: LedgerEntry, now: ClockReading) -> None:
+    def _leave(self, entry: LedgerEntry, now: ClockReading, *, expired: bool) -> None:
         if entry.problem.ended is None:
-            entry.problem = replace(entry.problem, ended=to_rfc3339(now.time))
+            entry.problem = replace(entry.problem, ended=to_rfc3339(now.time), expired=expired)
             self._turn(entry.problem.id, now)
 
     def _turn(self, id_: str, now: ClockReading) -> None:

@@ -22,7 +22,7 @@ from ood.common.atomic import replace_file
 from ood.common.clock import PeriodicCall, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.speed import monitoring_clock
-from ood.errors import NotFoundError, mask_credentials
+from ood.errors import NotFoundError, Remedy, mask_credentials, remedies_of
 from ood.events.bus import EventBus
 from ood.interfaces.problems import IProblems
 from ood.model.monitoring.problems import (
@@ -109,7 +109,11 @@ class ProblemService(MultiService):
     def refresh(self) -> ProblemList:
         if self.running:
             self._compare()
-        return ProblemList(problems=self._lasting, ended=tuple(self._ledger.ended()))
+        ended = tuple(self._ledger.ended())
+        return ProblemList(problems=self._lasting, ended=ended, advice=self.advice())
+
+    def advice(self) -> tuple[Problem, ...]:
+        return self._ledger.advice
 
     def unresolved(self) -> tuple[Problem, ...]:
         return self._lasting
@@ -149,7 +153,7 @@ class ProblemService(MultiService):
                 self._ending(problem) if outcome == ENDED else _PREFIXES[outcome] + problem.text,
                 problem.apps[0] if len(problem.apps) == 1 else "",
                 outcome=outcome,
-                problem=msgspec.to_builtins(problem),
+                problem=msgspec.to_builtins(msgspec.structs.replace(problem, evidence=())),
             )
         self._save()  # after the news: a crash in between repeats it, and doesn't lose it
 
@@ -180,7 +184,7 @@ class ProblemService(MultiService):
                 subject=name,
                 cause=f"ood can't check {display_name(name)}: "
                 f"{str(error) or type(error).__name__}.",
-                command="journalctl -u ood",
+                remedies=(Remedy("", "journalctl -u ood"),),
                 after_seconds=BLIND_SECONDS,
             )
             failures.append(_printable(failure))
@@ -212,8 +216,17 @@ class ProblemService(MultiService):
 
 
 def _printable(trouble: Trouble) -> Trouble:
-    """Return a trouble whose cause is one bounded line, without passwords or control codes."""
-    cause = mask_credentials(trouble.cause)[:CAUSE_LENGTH_MAX]
-    if not cause.isprintable():
-        cause = "".join(letter if letter.isprintable() else " " for letter in cause)
-    return msgspec.structs.replace(trouble, cause=cause)
+    return msgspec.structs.replace(
+        trouble,
+        cause=_one_line(trouble.cause),
+        evidence=tuple(map(_one_line, trouble.evidence)),
+        remedies=remedies_of(trouble.remedies),
+    )
+
+
+def _one_line(text: str) -> str:
+    """Return one bounded line, without passwords or control codes."""
+    line = mask_credentials(text)[:CAUSE_LENGTH_MAX]
+    if line.isprintable():
+        return line
+    return "".join(letter if letter.isprintable() else " " for letter in line)

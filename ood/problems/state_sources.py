@@ -9,6 +9,7 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
@@ -43,7 +44,7 @@ def unsaved_config_troubles(store: IStore, lasting: Iterable[Problem]) -> Iterat
             kind="unsaved",
             subject="the configuration",
             cause="ood can't save which apps are stopped, and will start them after a restart.",
-            command="ood doctor",
+            remedies=(Remedy("", "ood doctor"),),
             after_seconds=UNSAVED_SECONDS,
         )
 
@@ -58,7 +59,7 @@ def data_troubles(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -
                 subject=name,
                 apps=(name,),
                 cause=with_full_stop(f"{name}: {fault}"),
-                command=f"ood status {quote(name)}",
+                remedies=(Remedy("", f"ood status {quote(name)}"),),
                 relation=TroubleRelation.CAUSE,
             )
 
@@ -81,7 +82,7 @@ def time_zone_troubles(
                 apps=(name,),
                 cause=f"{name}: this server doesn't know the time zone {zone} in the setting "
                 f"{key}. Until you choose another zone, ood uses UTC.",
-                command=command,
+                remedies=(Remedy("", command),),
             )
 
 
@@ -93,7 +94,12 @@ def setting_troubles(faults: Mapping[str, str]) -> Iterator[Trouble]:
     for key, fault in faults.items():
         if fault:
             cause = f"{with_full_stop(f'The setting {key} is unusable: {fault}')} Then restart ood."
-            yield Trouble(kind="setting", subject=key, cause=cause, command="systemctl restart ood")
+            yield Trouble(
+                kind="setting",
+                subject=key,
+                cause=cause,
+                remedies=(Remedy("", "systemctl restart ood"),),
+            )
 
 
 def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
@@ -103,7 +109,13 @@ def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
     """
     for topic, text in group_by_topic(texts).items():
         cause = with_full_stop(f"All apps: {text}")
-        yield Trouble(kind="service", subject="ood", topic=topic, cause=cause, command="ood doctor")
+        yield Trouble(
+            kind="service",
+            subject="ood",
+            topic=topic,
+            cause=cause,
+            remedies=(Remedy("", "ood doctor"),),
+        )
 
 
 def backup_troubles(
@@ -124,7 +136,9 @@ def backup_troubles(
         kind="backup",
         subject="backups",
         cause=cause,
-        command="sudo ood backup; sudo ood backup check" if is_test else "sudo ood backup",
+        remedies=(
+            Remedy("", "sudo ood backup; sudo ood backup check" if is_test else "sudo ood backup"),
+        ),
         behind=behind,
         after_seconds=seconds if status.wanted else UNASKED_BACKUP_SECONDS,
     )
@@ -157,7 +171,7 @@ def balancer_troubles(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]
             cause=with_full_stop(
                 f"Server {server} of load balancer service {service} is down: {reason}"
             ),
-            command=f"ood lb show-servers {quote(service)}",
+            remedies=(Remedy("", f"ood lb show-servers {quote(service)}"),),
         )
 
 
@@ -198,7 +212,7 @@ class CertificateSource:
                     subject=status.name,
                     apps=apps,
                     cause=with_full_stop(f"The certificate for {status.name} {fault}"),
-                    command=f"ood cert show {quote(status.name)}",
+                    remedies=(Remedy("", f"ood cert show {quote(status.name)}"),),
                     codes=(RENEWABLE,) if status.source == "acme" else (),
                 )
 

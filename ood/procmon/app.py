@@ -281,7 +281,7 @@ class NodeApp(BaseApp):
         slots = [self.slots[number] for number in sorted(self.slots)]
         status = self.tasks.added_to_status(app_status(self.launcher, slots, self.work))
         problems = () if self._watch is None else tuple(self._watch.problems)
-        return msgspec.structs.replace(status, urls=self._urls, trouble=problems)
+        return msgspec.structs.replace(status, urls=self._urls).with_findings(*problems)
 
     def deaths(self) -> DeathList:
         deaths = msgspec.structs.replace(

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from shlex import join, quote
 
 import msgspec
 
+from ood.errors import Remedy
 from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.apps.types import NODE
+from ood.model.monitoring.findings import Finding, app_advice
 from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS, SEVERAL_PORTS
-from ood.model.status import Advice, AppStatus, WorkerStatus
+from ood.model.status import AppStatus, WorkerStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
@@ -174,28 +177,30 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         loop_lag_ms=max(lags, default=None),
         proxied_because=settings.proxied_because() or (("partOf",) if app.hosts.every else ()),
         workers=(*wanted, *rest),
-        advice=(
-            *_store_advice(app),
-            *_exposure_advice(launcher),
-            *([*_site_advice(slots)] or _port_advice(app)),
-            *_session_advice(app),
-            *_sleep_advice(app, work),
-            *_memory_advice(app),
-        ),
+    ).with_findings(
+        *_store_advice(app),
+        *_exposure_advice(launcher),
+        *([*_site_advice(app, slots)] or _port_advice(app)),
+        *_session_advice(app),
+        *_sleep_advice(app, work),
+        *_memory_advice(app),
     )
 
 
-def _store_advice(app: BaseApp) -> Iterator[Advice]:
+def _setting(app: BaseApp, key: str, value: str) -> str:
+    return join(("ood", "config", "-a", app.name, "-s", key, value))
+
+
+def _store_advice(app: BaseApp) -> Iterator[Finding]:
     """Yield a warning if an app with a store is set to run several workers."""
     least, most = app.settings.worker_range()
     if most > 1 and (evidence := app.store_evidence()):
         effect = "its workers may lose each other's changes" if least > 1 else "it isn't scaled up"
-        yield Advice(
-            text=f"{evidence}, so {effect}", key="instances", value="1" if least else "0-1"
-        )
+        remedy = Remedy("to run one worker", _setting(app, "instances", "1" if least else "0-1"))
+        yield app_advice(f"{evidence}, so {effect}", remedy)
 
 
-def _exposure_advice(launcher: Launcher) -> Iterator[Advice]:
+def _exposure_advice(launcher: Launcher) -> Iterator[Finding]:
     """Yield a warning about workers that have opened their ports to other machines."""
     endpoints = (endpoint for worker in launcher.workers for endpoint in worker.endpoints)
     ports = (endpoint for endpoint in endpoints if isinstance(endpoint, PortEndpoint))
@@ -203,41 +208,47 @@ def _exposure_advice(launcher: Launcher) -> Iterator[Advice]:
     if exposed:
         where = f"(port {', '.join(exposed)}), where no password, rule or HTTPS applies"
         risk = f"other machines can connect to its workers directly {where}"
-        yield Advice(text=f"{risk}; make the program listen on 127.0.0.1", code=EXPOSED)
+        yield app_advice(risk, Remedy("make the program listen on 127.0.0.1"), kind=EXPOSED)
 
 
-def _site_advice(slots: Sequence[Slot]) -> Iterator[Advice]:
+def _site_advice(app: BaseApp, slots: Sequence[Slot]) -> Iterator[Finding]:
     """Yield the other ports if ood had no good reason to prefer the one that gets the visitors."""
     for endpoints in [slot.worker.endpoints for slot in slots if slot.worker is not None][:1]:
         if rivals := endpoints.site.rivals(endpoints.servers()):
             text = (
                 f"visitors get the app's port {endpoints.site.port}, but it also listens on "
-                f"{', '.join(map(str, rivals))}; to choose, set PORT to one of them and restart it"
+                f"{', '.join(map(str, rivals))}"
             )
-            yield Advice(text=text, key=CHOOSING_KEY, value=str(rivals[0]), code=SEVERAL_PORTS)
+            choose = _setting(app, CHOOSING_KEY, str(rivals[0]))
+            remedy = Remedy(
+                "to choose, set PORT to one of them and restart it",
+                f"{choose} && ood restart {quote(app.name)}",
+            )
+            yield app_advice(text, remedy, kind=SEVERAL_PORTS)
 
 
-def _port_advice(app: BaseApp) -> Iterator[Advice]:
+def _port_advice(app: BaseApp) -> Iterator[Finding]:
     """Yield advice about ports that the app opens for other machines, which can't reach them."""
     additional = (server for endpoint in app.joined() for server in endpoint.servers.additional())
     hidden = {server.port for server in additional if server.public} - {*app.settings.open_ports}
     if hidden:
         ports = ", ".join(map(str, sorted(hidden)))
-        text = f"the app's port {ports} accepts only local connections; to open it to the network"
+        text = f"the app's port {ports} accepts only local connections"
         value = ",".join(map(str, sorted({*hidden, *app.settings.open_ports})))
-        yield Advice(text=text, key=OPEN_PORTS, value=value)
+        remedy = Remedy("to open it to the network", _setting(app, OPEN_PORTS, value))
+        yield app_advice(text, remedy, kind=OPEN_PORTS)
 
 
-def _sleep_advice(app: BaseApp, work: Sequence[str]) -> Iterator[Advice]:
+def _sleep_advice(app: BaseApp, work: Sequence[str]) -> Iterator[Finding]:
     """Yield the reasons why an app doesn't sleep although it may."""
     if work:
         most = app.settings.worker_count()
         awake = f"1-{most}" if most > 1 else "1"
-        text = f"the app can't scale to zero because it has {', '.join(work)}; to keep it running"
-        yield Advice(text=text, key="instances", value=awake)
+        text = f"the app can't scale to zero because it has {', '.join(work)}"
+        yield app_advice(text, Remedy("to keep it running", _setting(app, "instances", awake)))
 
 
-def _memory_advice(app: BaseApp) -> Iterator[Advice]:
+def _memory_advice(app: BaseApp) -> Iterator[Finding]:
     """Yield the advice to let a new app sleep without visitors, if there is little memory."""
     settings = app.settings
     least, most = settings.worker_range()
@@ -247,11 +258,12 @@ def _memory_advice(app: BaseApp) -> Iterator[Advice]:
         return
     free = app.context.machine().free_bytes
     if free < SHORT_BYTES:
-        text = f"only {free >> 20} MB of memory is free; to scale the app to zero when it is idle"
-        yield Advice(text=text, key="instances", value=f"0-{most}")
+        text = f"only {free >> 20} MB of memory is free"
+        command = _setting(app, "instances", f"0-{most}")
+        yield app_advice(text, Remedy("to scale the app to zero when it is idle", command))
 
 
-def _session_advice(app: BaseApp) -> Iterator[Advice]:
+def _session_advice(app: BaseApp) -> Iterator[Finding]:
     """Yield advice about lost sessions, which the cookies of visitors reveal."""
     if app.wanted < 2 or not app.settings.serves_http or app.settings.sticky != "off":
         return
@@ -259,4 +271,4 @@ def _session_advice(app: BaseApp) -> Iterator[Advice]:
     own, foreign = (sum(counts) for counts in zip((0, 0), *replaced, strict=True))
     if foreign >= LOST_SESSIONS_MIN and foreign >= own * LOST_SESSIONS_SHARE:
         text = "visitors lose their sessions, because each worker only knows its own"
-        yield Advice(text=text, key="sticky", value="cookie")
+        yield app_advice(text, Remedy("", _setting(app, "sticky", "cookie")))

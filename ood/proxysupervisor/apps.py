@@ -15,12 +15,13 @@ from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from ood.common import userfiles
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 from ood.interfaces import IApp
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, app_urls
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.status import AppStatus, UpstreamStatus
 from ood.traffic.traffic import Traffic
 
@@ -102,9 +103,8 @@ class UpstreamApp(_AppWithoutProgram):
         reports = [self.reports[proxy_number] for proxy_number in sorted(self.reports)]
         if not reports:
             return self._status("launching")
-        return self._status(
-            reports[0].state, trouble=reports[0].trouble, upstreams=_summed(reports)
-        )
+        status = self._status(reports[0].state, upstreams=_summed(reports))
+        return status.with_findings(*reports[0].trouble)
 
 
 def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
@@ -174,7 +174,7 @@ class StaticApp(_AppWithoutProgram):
         app = self._app
         trouble = _unreadable(app)
         state = "errored" if trouble else "online"
-        return self._status(state, cwd=app.cwd, release=app.release or "", trouble=trouble)
+        return self._status(state, cwd=app.cwd, release=app.release or "").with_findings(*trouble)
 
 
 class StaticApps:
@@ -192,15 +192,14 @@ class StaticApps:
         }
 
 
-def _unreadable(app: App) -> tuple[str, ...]:
+def _unreadable(app: App) -> tuple[str | Finding, ...]:
     try:
         with userfiles.open_directory(app.cwd) as directory, suppress(OSError):
             mode = os.stat(app.index or ".", dir_fd=directory, follow_symlinks=False).st_mode
             if os.geteuid() == 0 and stat.S_ISREG(mode) and not mode & stat.S_IROTH:
-                return (
-                    f"cwd: visitors get 403, because {app.index} is not world-readable. If all "
-                    f"the files are public: chmod -R o+rX {quote(app.cwd)}",
-                )
+                cause = f"cwd: visitors get 403, because {app.index} is not world-readable"
+                remedy = Remedy("if all the files are public", f"chmod -R o+rX {quote(app.cwd)}")
+                return (app_fault(cause, remedy),)
     except OSError:
         return (f"cwd: {app.cwd} is not a readable directory",)
     return ()

@@ -8,11 +8,17 @@ from treq.testing import StubTreq
 
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.site import Api
+from ood.errors import Remedy
 from ood.model.monitoring.problems import Trouble
 from ood.problems.service import ProblemService
 from tests.cli.support import TOKEN, CliCase
 
-DISK = Trouble(kind="disk", subject="/srv", cause="The disk /srv is full.", command="df -h /srv")
+DISK = Trouble(
+    kind="disk",
+    subject="/srv",
+    cause="The disk /srv is full.",
+    remedies=(Remedy("", "df -h /srv"),),
+)
 
 
 class ProblemTests(CliCase):

@@ -6,21 +6,24 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model import remarks
+from ood.model.monitoring.findings import app_fault
 from ood.model.monitoring.problems import HOME_PAGE_DOWN, Problem
-from ood.model.status import AppStatus, Remark
+from ood.model.status import AppStatus
 
 SHOP = AppStatus(name="shop", state="online", running=True, wanted=1, port=0, user="shop")
 
 
 class CodeTests(SynchronousTestCase):
     def test_code_decides_whatever_the_wording(self) -> None:
-        status = SHOP.with_trouble("it is not ready to sleep", Remark(remarks.NOT_READY, "broken"))
+        status = SHOP.with_findings(
+            "it is not ready to sleep", app_fault("broken", kind=remarks.NOT_READY)
+        )
         app = msgspec.to_builtins(status)
         self.assertEqual(app["trouble"], ("it is not ready to sleep", "broken"))
         self.assertEqual(remarks.trouble_with(app, remarks.NOT_READY), ["broken"])
 
     def test_response_of_an_older_service_is_read_by_its_wording(self) -> None:
-        unready = Remark.not_ready("it has no tables").text
+        unready = remarks.not_ready_text("it has no tables")
         missed = "b doesn't respond; this applies there as soon as possible"
         app = {"name": "shop", "trouble": [unready, missed]}
         self.assertEqual(remarks.about_app(app, unready), "shop is not ready: it has no tables")

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.events.bus import Event, EventBus
 from ood.model.data.backups import AppBackup, BackupStatus
 from ood.model.monitoring.problems import Trouble, TroubleRelation
@@ -26,7 +26,7 @@ DATABASE = Trouble(
     kind="database",
     subject="PostgreSQL",
     cause="PostgreSQL is stopped.",
-    command="systemctl start postgresql",
+    remedies=(Remedy("", "systemctl start postgresql"),),
     apps=("shop", "blog"),
     relation=TroubleRelation.CAUSE,
 )

@@ -17,7 +17,7 @@ from ood.interfaces import IStore
 from ood.model.schema import APP_KEYS
 
 OTHER_APP = "(another app)"
-LISTS = frozenset({"apps", "removed", "problems", "ended", "builds", "actions"})
+LISTS = frozenset({"apps", "removed", "problems", "ended", "advice", "builds", "actions"})
 """Keys of a response whose entries each belong to some apps."""
 VERBATIM = frozenset(
     {"line", "log", "stack", "found", "config", "value", "commit", "previewBranch"}

@@ -192,6 +192,9 @@ def _events() -> Schema:
         "problems": array_of(
             reference("Problem"), description="All open problems; absent if nothing has changed."
         ),
+        "advice": array_of(
+            reference("Problem"), description="All advice; absent if nothing has changed."
+        ),
         "actions": schema_of("integer", "Changes whenever the history changes."),
         "builds": array_of(
             reference("Build"),

@@ -20,6 +20,7 @@ SCHEMA_NAMES = {
     "DataGap": "Gap",
     "DeployOrder": "Order",
     "DismissedAlerts": "Dismissed",
+    "Finding": "AppFinding",
     "HistoryPoint": "Point",
     "JoiningMachine": "Newcomer",
     "PackageFix": "Fix",

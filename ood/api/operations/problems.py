@@ -44,13 +44,16 @@ class ProblemHandlers(OperationGroup):
         """Return the problems for the event stream."""
         if self._problems is None:
             return {}
-        return {"problems": msgspec.to_builtins(self._problems.unresolved())}
+        return {
+            "problems": msgspec.to_builtins(self._problems.unresolved()),
+            "advice": msgspec.to_builtins(self._problems.advice()),
+        }
 
     @operation(
         "GET /problems", "ProblemList", role=Role.VIEWER, scope=Scope.CALLER, place=RunsOn.ALL
     )
     async def list_problems(self, _request: WebRequest) -> object:
-        """Open problems, and recently resolved ones."""
+        """Open problems, recently ended ones, and advice."""
         return ProblemList() if self._problems is None else self._problems.refresh()
 
     @operation("GET /machine", "MachineUsage", role=Role.VIEWER, place=RunsOn.THIS)

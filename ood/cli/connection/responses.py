@@ -58,6 +58,7 @@ if TYPE_CHECKING:
         findings: NotRequired[list[Finding]]
         problems: NotRequired[list[Problem]]
         codedTrouble: NotRequired[list[Remark]]
+        remarks: NotRequired[list[AppFinding]]
         machines: NotRequired[list[AppStatusMachine]]
 
     class AppCertificate(TypedDict):
@@ -175,21 +176,36 @@ if TYPE_CHECKING:
         urgent: bool
 
     class Problem(TypedDict):
-        id: str
         kind: str
+        cause: str
+        severity: NotRequired[str]
+        evidence: NotRequired[list[str]]
+        remedies: NotRequired[list[Remedy]]
+        id: str
         subject: str
         apps: list[str]
         since: str
-        cause: str
         command: str
         ended: str | None
+        expired: NotRequired[bool]
         silencedUntil: str | None
         machine: str
         codes: NotRequired[list[str] | None]
 
+    class Remedy(TypedDict):
+        text: str
+        command: str
+
     class Remark(TypedDict):
         code: str
         text: str
+
+    class AppFinding(TypedDict):
+        kind: str
+        cause: str
+        severity: str
+        evidence: list[str]
+        remedies: list[Remedy]
 
     class AppStatusMachine(TypedDict):
         name: str
@@ -418,10 +434,6 @@ if TYPE_CHECKING:
         task: NotRequired[str]
         machine: NotRequired[str]
 
-    class Remedy(TypedDict):
-        text: str
-        command: str
-
     class RequestInFlight(TypedDict):
         method: str
         path: str
@@ -539,6 +551,7 @@ if TYPE_CHECKING:
     class ProblemList(TypedDict):
         problems: list[Problem]
         ended: list[Problem]
+        advice: NotRequired[list[Problem]]
 
     class MachineUsage(TypedDict):
         name: str
@@ -1394,6 +1407,7 @@ if TYPE_CHECKING:
         apps: dict[str, dict[str, object]]
         removed: list[str]
         problems: NotRequired[list[Problem]]
+        advice: NotRequired[list[Problem]]
         actions: NotRequired[int]
         builds: NotRequired[list[Build]]
         machines: NotRequired[list[ClusterMachine]]

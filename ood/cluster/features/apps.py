@@ -49,9 +49,9 @@ from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, Unav
 from ood.model.cluster.members import runs_on
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, to_plain
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.remarks import MISSED
 from ood.model.schema import check_app
-from ood.model.status import Remark
 
 TOPIC = "apps"
 VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
@@ -424,7 +424,7 @@ class ClusterApps(BackgroundService):
         problem = self._local.problems.get(name) or self._local.packages.errors.get(name)
         return tuple(filter(None, (problem, self._local.obstacle(name, app))))
 
-    def missed(self, name: str) -> Sequence[str | Remark]:
+    def missed(self, name: str) -> Sequence[str | Finding]:
         """Return a remark about the last command, or else name the machines that it missed."""
         remark = self._remarks.pop(name, None)
         if remark is not None:
@@ -436,7 +436,7 @@ class ClusterApps(BackgroundService):
             return ()
         verb = "doesn't" if len(away) == 1 else "don't"
         text = f"{', '.join(away)} {verb} respond; this applies there as soon as possible"
-        return (Remark(MISSED, text),)
+        return (app_fault(text, kind=MISSED),)
 
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:

@@ -27,7 +27,7 @@ from ood.common.background import BackgroundService, with_plain_cancellation
 from ood.common.clock import Condition
 from ood.common.paths import CLUSTER_DIRECTORY, default_backup_location
 from ood.common.recordfile import RecordFile
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.model.cluster.members import runs_on
 from ood.model.data.backups import OFF, is_remote_repository
 from ood.model.monitoring.problems import Trouble, with_full_stop
@@ -261,6 +261,6 @@ class SharedRepository(BackgroundService):
             kind="setting",
             subject=f"the backup repository of {me}",
             cause=cause,
-            command=f"sudo ood backup --to {quote(shared or setting)}",
+            remedies=(Remedy("", f"sudo ood backup --to {quote(shared or setting)}"),),
             after_seconds=SETTLE_SECONDS,
         )

@@ -40,7 +40,7 @@ from ood.cluster.versions import (
 )
 from ood.common.background import BackgroundService, with_plain_cancellation
 from ood.common.leafresource import LeafResource
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 from ood.model.cluster.members import Machine
 from ood.model.cluster.merge import without_machine_settings
 from ood.model.monitoring.problems import Trouble
@@ -194,7 +194,9 @@ class PropagationChecker(BackgroundService):
             causes |= dict.fromkeys(old, f"can't read {keys} and can't apply changes")
         for name, cause in causes.items():
             text = f"The version of ood on {name} {cause}. Upgrade it."
-            yield Trouble(kind="version", subject=name, cause=text, command="ood cluster")
+            yield Trouble(
+                kind="version", subject=name, cause=text, remedies=(Remedy("", "ood cluster"),)
+            )
 
 
 def _query(app: str | None) -> str:

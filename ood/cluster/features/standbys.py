@@ -212,7 +212,7 @@ class Standbys(BackgroundService):
             kind=kind,
             subject=app,
             cause=cause,
-            command=command,
+            remedies=(Remedy("", command),),
             apps=(app,),
             relation=relation,
             after_seconds=ALERT_SECONDS,

@@ -15,13 +15,14 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines, keeps_node_version
-from ood.control.outcome import SwitchMode, check_after_switch
+from ood.control.outcome import SwitchMode, check_after_switch, not_ready
 from ood.control.verification.background_workers import background_worker_warnings
 from ood.control.verification.start_failures import start_command_hint, suggest_databases
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE
+from ood.model.monitoring.findings import Finding
 from ood.model.remarks import not_ready_text
-from ood.model.status import AppStatus, Remark
+from ood.model.status import AppStatus
 
 
 class AppLifecycle:
@@ -46,7 +47,7 @@ class AppLifecycle:
 
     @deferred
     async def start(self, name: str) -> AppStatus:
-        warnings: list[str | Remark] = []
+        warnings: list[str | Finding] = []
         if not self._store.document.app(name).running:
             self._readiness.note_version(name)
         try:
@@ -62,7 +63,7 @@ class AppLifecycle:
             raise
         return await self._readiness.after_start(status, *warnings)
 
-    async def _start(self, name: str, warnings: list[str | Remark], *, now: bool = True) -> None:
+    async def _start(self, name: str, warnings: list[str | Finding], *, now: bool = True) -> None:
         """Start an app without its components, and check that it works.
 
         :param now: whether a job also runs at once.
@@ -94,7 +95,7 @@ class AppLifecycle:
                 warnings += await first_start.warnings(name, running, placed, page, facts)
         if online:
             causes, others = await check_after_switch(self._deps, name, SwitchMode.VERIFIED)
-            warnings += (*map(Remark.not_ready, causes), *others)
+            warnings += (*map(not_ready, causes), *others)
         else:
             warnings += await background_worker_warnings(
                 self._deps.clock, name, self._deps.apps.find(name)
@@ -117,7 +118,7 @@ class AppLifecycle:
         apps = (name, *self._store.document.components(name))
         if not any(self._store.document.app(app).running for app in apps):
             return await self.start(name)
-        warnings: list[str | Remark] = []
+        warnings: list[str | Finding] = []
         restart = partial(self._restart, warnings=warnings, verify=verify)
         try:
             verb = "restart" if verify else "restart?verify=false"
@@ -128,7 +129,7 @@ class AppLifecycle:
         switch = SwitchMode.VERIFIED if verify else SwitchMode.FORCED
         return await self._readiness.after_replacement(status, switch, *warnings)
 
-    async def _restart(self, name: str, warnings: list[str | Remark], *, verify: bool) -> None:
+    async def _restart(self, name: str, warnings: list[str | Finding], *, verify: bool) -> None:
         app = self._store.document.app(name)
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name, warnings)

@@ -15,12 +15,14 @@ from ood.common.clock import to_rfc3339
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
+from ood.errors import Remedy
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
+from ood.model.monitoring.findings import Finding, app_advice
 from ood.model.remarks import NO_PASSWORD
 from ood.model.schema import changed_settings
-from ood.model.status import Advice, AppCertificate, AppStatus
+from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
 from ood.system.command import depends_on
 
@@ -68,25 +70,10 @@ class AppStatuses:
         unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
         return msgspec.structs.replace(
             status,
-            trouble=(
-                *unsaved,
-                *_missing_parent_warning(self._store.document, name),
-                *self._unisolated(name),
-                *status.trouble,
-                *self._machines.trouble(name),
-                *self._deps.trouble(name),
-                *self._deps.snapshots.trouble(name),
-                *([f"it runs on {node}"] if node is not None and node.lacking else []),
-            ),
             certificate=certificate,
             standby=self._machines.standby(name),
             maintenance=app.maintenance is not None,
             cache=self._deps.caches.status(name) if app.cache else None,
-            advice=(
-                *status.advice,
-                *unprotected_tool_advice(name, app),
-                *nextjs_cache_advice(name, placed),
-            ),
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.components(name),
             node=self._deps.nodes.number(app.node_version()) if app.is_program else "",
@@ -99,6 +86,16 @@ class AppStatuses:
             else "",
             findings=tuple(finding for source in self._deps.findings for finding in source(name)),
             problems=self._deps.problems(name),
+        ).with_findings(
+            *unsaved,
+            *_missing_parent_warning(self._store.document, name),
+            *self._unisolated(name),
+            *self._machines.trouble(name),
+            *self._deps.trouble(name),
+            *self._deps.snapshots.trouble(name),
+            *([f"it runs on {node}"] if node is not None and node.lacking else []),
+            *unprotected_tool_advice(name, app),
+            *nextjs_cache_advice(name, placed),
         )
 
     def _unisolated(self, name: str) -> Iterator[str]:
@@ -117,7 +114,7 @@ class AppStatuses:
 
     def after_command(self, name: str) -> AppStatus:
         """Return an app's state, with the servers that a command didn't reach."""
-        return self.of(name).with_trouble(*self._machines.unreached(name))
+        return self.of(name).with_findings(*self._machines.unreached(name))
 
     def deaths(self, name: str) -> DeathList:
         self._store.document.app(name)
@@ -163,7 +160,7 @@ def _missing_parent_warning(document: Document, name: str) -> Iterator[str]:
         )
 
 
-def unprotected_tool_advice(name: str, app: App) -> tuple[Advice, ...]:
+def unprotected_tool_advice(name: str, app: App) -> tuple[Finding, ...]:
     """Advise setting a password if the app is a known admin tool that is open to anyone."""
     if not app.running or not app.serves_http or app.basic_auth or app.allow:
         return ()
@@ -171,11 +168,11 @@ def unprotected_tool_advice(name: str, app: App) -> tuple[Advice, ...]:
     if found is None:
         return ()
     risk = f"anyone who finds this app can use {UNPROTECTED_TOOLS[found[1].lower()]}"
-    text = f"{risk}; to protect it: ood password {quote(name)} NAME"
-    return (Advice(text=text, code=NO_PASSWORD, summary=risk),)
+    remedy = Remedy("to protect it", f"ood password {quote(name)} NAME")
+    return (app_advice(risk, remedy, kind=NO_PASSWORD),)
 
 
-def nextjs_cache_advice(name: str, app: App) -> tuple[Advice, ...]:
+def nextjs_cache_advice(name: str, app: App) -> tuple[Finding, ...]:
     """Return a warning if ood's cache keeps pages that Next.js may invalidate.
 
     :param app: the settings, with ``cwd`` resolved to the current release.
@@ -183,4 +180,5 @@ def nextjs_cache_advice(name: str, app: App) -> tuple[Advice, ...]:
     if not app.cache or not app.is_program or not depends_on(app.cwd, "next"):
         return ()
     text = "the cache keeps Next.js pages for up to a year, even after revalidatePath"
-    return (Advice(text=f"{text}; to clear it after such a change: ood cache clear {quote(name)}"),)
+    remedy = Remedy("to clear it after such a change", f"ood cache clear {quote(name)}")
+    return (app_advice(text, remedy),)

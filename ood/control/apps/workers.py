@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import nullcontext
 
-from msgspec import structs
 from twisted.logger import Logger
 
 from ood.common.background import deferred
@@ -22,8 +21,9 @@ from ood.control.settings.checks import (
 from ood.errors import ConflictError
 from ood.model.apps.site_port import ObservedPorts
 from ood.model.document import Document
+from ood.model.monitoring.findings import Finding
 from ood.model.schema import scaled_instances
-from ood.model.status import Advice, AppStatus
+from ood.model.status import AppStatus
 
 
 class WorkerCommands:
@@ -54,7 +54,7 @@ class WorkerCommands:
             return with_app_values(document, name, instances=scaled_instances(app, instances))
 
         before, after = self._store.document.app(name), change(self._store.document).apps[name]
-        advice: tuple[Advice, ...] = ()
+        advice: tuple[Finding, ...] = ()
         if before.worker_count() < 2 <= after.worker_count():
             check_can_scale(name, after, self._deps.store_evidence(name))
             facts, spread = (
@@ -70,8 +70,7 @@ class WorkerCommands:
             await self._store.update(change)
             if self._store.document.app(name).running:
                 await self._machines.settled(name)
-        status = self._statuses.after_command(name).with_trouble(*warnings)
-        return structs.replace(status, advice=advice or status.advice)
+        return self._statuses.after_command(name).with_findings(*warnings, *advice)
 
     @deferred
     async def send_signal(self, name: str, signal: str) -> AppStatus:

@@ -24,12 +24,14 @@ from ood.control.outcome import (
     ReadinessVerdict,
     SwitchMode,
     check_after_switch,
+    not_ready,
     require_home_page,
     required_verification,
 )
 from ood.model.deployment.verification import Verification
+from ood.model.monitoring.findings import Finding
 from ood.model.remarks import about_component
-from ood.model.status import AppStatus, Remark
+from ood.model.status import AppStatus
 
 
 class _Version(NamedTuple):
@@ -70,9 +72,9 @@ class ReadinessChecker:
             self.unready[name] = cause
             self._versions[name] = _Version(app.release, app.env, since)
 
-    async def after_start(self, status: AppStatus, *warnings: str | Remark) -> AppStatus:
+    async def after_start(self, status: AppStatus, *warnings: str | Finding) -> AppStatus:
         """Add the verdict on an app and its components to its status."""
-        found: list[str | Remark] = []
+        found: list[str | Finding] = []
         for name in self._local_apps(status.name):
             causes = await self.check(name)
             others = [] if causes else await self._doubts(name)
@@ -80,14 +82,14 @@ class ReadinessChecker:
             if not (causes or others or warnings):
                 others += await empty_database_warnings(self._deps, name)
             found += _remarks(status.name, name, ReadinessVerdict(causes, [*others]))
-        return status.with_trouble(*found, *warnings)
+        return status.with_findings(*found, *warnings)
 
     async def after_replacement(
-        self, status: AppStatus, switch: SwitchMode, *warnings: str | Remark
+        self, status: AppStatus, switch: SwitchMode, *warnings: str | Finding
     ) -> AppStatus:
         """Add the verdict after a restart or switch, ignoring errors that old workers logged."""
         self.note_version(status.name)
-        found: list[str | Remark] = []
+        found: list[str | Finding] = []
         for name in self._local_apps(status.name):
             if status.running:
                 seen = await check_after_switch(self._deps, name, switch)
@@ -99,7 +101,7 @@ class ReadinessChecker:
                     name,
                     ReadinessVerdict(await table_setup_failures(self._deps, name), []),
                 )
-        return status.with_trouble(*found, *warnings)
+        return status.with_findings(*found, *warnings)
 
     async def home_page_works(self, name: str) -> bool:
         return await required_verification(self._deps, name) is Verification.REQUIRE
@@ -155,12 +157,12 @@ class ReadinessChecker:
         return [parent, *here]
 
 
-def _attributed(parent: str, name: str, remarks: Sequence[str | Remark]) -> list[str]:
+def _attributed(parent: str, name: str, remarks: Sequence[str | Finding]) -> list[str]:
     return [text if name == parent else about_component(name, text) for text in map(str, remarks)]
 
 
-def _remarks(parent: str, name: str, verdict: ReadinessVerdict) -> list[str | Remark]:
+def _remarks(parent: str, name: str, verdict: ReadinessVerdict) -> list[str | Finding]:
     """Return a verdict as trouble. A component's warnings lose their codes: the app may serve."""
-    causes = map(Remark.not_ready, _attributed(parent, name, verdict.causes))
+    causes = map(not_ready, _attributed(parent, name, verdict.causes))
     warnings = verdict.warnings if name == parent else _attributed(parent, name, verdict.warnings)
     return [*causes, *warnings]

@@ -16,7 +16,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import LockLostError
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.errors import OodError, mask_credentials
+from ood.errors import OodError, Remedy, mask_credentials
 from ood.interfaces import IStore
 from ood.model.data.snapshots import FAILED, REPLACED, Snapshot, rollback_command
 from ood.model.deployment.release import DeployOrder
@@ -219,7 +219,7 @@ def _trouble(name: str, unfinished: UnfinishedDeployment, back: str) -> Trouble:
         kind="deployment",
         subject=name,
         cause=cause,
-        command=unfinished.command,
+        remedies=(Remedy("", unfinished.command),),
         apps=(name,),
         relation=TroubleRelation.CAUSE if unfinished.migrated else TroubleRelation.NONE,
     )

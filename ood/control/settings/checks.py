@@ -20,8 +20,8 @@ from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy
 from ood.model.apps.types import JOB, PROXY, STATIC
 from ood.model.document import App, Document
 from ood.model.http.rules import AI_CRAWLERS, index_names
+from ood.model.monitoring.findings import Finding, app_advice
 from ood.model.schema import APP_KEYS, changed_app
-from ood.model.status import Advice
 from ood.traffic.routes.clients import unknown_crawlers
 
 FILES_NAMED_MAX = 5
@@ -221,7 +221,7 @@ def check_can_scale(name: str, after: App, store_evidence: str) -> None:
 
 def scaling_advice(
     name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
-) -> tuple[Advice, ...]:
+) -> tuple[Finding, ...]:
     """Return advice for an app that goes from one worker to several.
 
     :param after: the app's settings with the new number of workers.
@@ -231,15 +231,16 @@ def scaling_advice(
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
     if after.serves_http and after.overlap is False and not losses:
         losses = ["it may lose data: overlap is false, as for a single-instance app"]
-    advice = [Advice(text=found.remark)] if found.remark else []
+    advice = [app_advice(found.remark)] if found.remark else []
     advice += (
-        Advice(text=f"{fault}; one worker avoids that: ood scale {quote(name)} 1")
+        app_advice(fault, Remedy("one worker avoids that", f"ood scale {quote(name)} 1"))
         for fault in (*losses, *found.faults)
     )
     if fault := nextjs_fault(facts.nextjs, several_machines=several_machines):
-        advice.append(Advice(text=fault))
+        advice.append(app_advice(fault))
     if found.sticky and after.serves_http and after.sticky == "off":
-        advice.append(Advice(text=found.sticky, key="sticky", value="cookie"))
+        remedy = Remedy("", f"ood config -a {quote(name)} -s sticky cookie")
+        advice.append(app_advice(found.sticky, remedy))
     return tuple(advice)
 
 

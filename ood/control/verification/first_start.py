@@ -22,8 +22,8 @@ from ood.events.bus import Event, EventBus
 from ood.interfaces import IApp, ILogs
 from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
+from ood.model.monitoring.findings import Finding
 from ood.model.remarks import HOME_PAGE_LOOPS
-from ood.model.status import Remark
 from ood.procmon.core.causes import CrashCause, explain_error_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.app_facts import collect_app_facts
@@ -67,10 +67,10 @@ def error_grace_seconds(visit: PageVisit) -> float:
     return scaled_wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
 
 
-def _redirect_loop(name: str) -> Remark:
-    return Remark(
-        HOME_PAGE_LOOPS,
-        "its home page redirects to itself, even over HTTPS, so browsers can't open it. ood "
+def _redirect_loop(name: str) -> Finding:
+    return Finding(
+        kind=HOME_PAGE_LOOPS,
+        cause="its home page redirects to itself, even over HTTPS, so browsers can't open it. ood "
         "terminates HTTPS, so turn off the app's own redirect, or have it trust "
         f"X-Forwarded-Proto. Then: ood restart {quote(name)}",
     )
@@ -181,10 +181,10 @@ class FirstStartCheck:
         placed: App,
         page: PageVisit,
         facts: Callable[[], Awaitable[Facts]],
-    ) -> list[str | Remark]:
+    ) -> list[str | Finding]:
         """Return the signs that visitors won't see the app, although it answers."""
         log = await self.workers_log(name, app)
-        found: list[str | Remark] = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
+        found: list[str | Finding] = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
         if page.loops:
             return [*found, _redirect_loop(name)]
         if placed.proxied_because():  # rules may serve the page and its scripts

@@ -22,6 +22,7 @@ from ood.diagnostics.errors.core.failing import (
     is_suspect,
     update_failing_routes,
 )
+from ood.errors import Remedy
 from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import Release
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup, RouteStats
@@ -117,7 +118,7 @@ class ErrorMonitor(BackgroundService):
                     kind=KIND,
                     subject=name,
                     cause=state.cause,
-                    command=f"ood why {quote(name)}",
+                    remedies=(Remedy("", f"ood why {quote(name)}"),),
                     apps=(name,),
                     relation=TroubleRelation.SYMPTOM,
                     codes=routes,

@@ -18,6 +18,7 @@ from ood.diagnostics.leaks.core.trend import MB
 from ood.diagnostics.leaks.worker import WorkerMemory
 from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.workers import NodeProcess, node_processes
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence
@@ -106,7 +107,7 @@ class LeakMonitor(BackgroundService):
                     kind=KIND,
                     subject=app,
                     cause=f"The memory of {app} {_growth(workers)}. {end.text}.",
-                    command=f"ood why {quote(app)}",
+                    remedies=(Remedy("", f"ood why {quote(app)}"),),
                     apps=(app,),
                     behind=(app,),
                 )

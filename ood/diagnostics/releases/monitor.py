@@ -19,6 +19,7 @@ from ood.diagnostics.releases.core.comparison import is_mostly_unserved
 from ood.diagnostics.releases.core.findings import Finding
 from ood.diagnostics.releases.traffic import TrafficQuery
 from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies
+from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import Diagnosis
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
@@ -138,7 +139,7 @@ class ReleaseMonitor(BackgroundService):
                 kind=KIND,
                 subject=finding.app,
                 cause=f"{finding.app}: {finding.verdict().summary}",
-                command=f"ood why {quote(finding.app)}",
+                remedies=(Remedy("", f"ood why {quote(finding.app)}"),),
                 apps=tuple(dict.fromkeys((finding.app, name))),
                 relation=TroubleRelation.CAUSE if is_pending else self._relation(finding, age),
                 is_reported_elsewhere=is_pending,

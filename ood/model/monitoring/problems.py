@@ -8,6 +8,8 @@ from enum import Enum
 
 import msgspec
 
+from ood.model.monitoring.findings import Finding
+
 BEGAN, LASTS, ENDED = "began", "lasts", "ended"
 """The ``outcome`` of an event of kind ``problem``."""
 SILENCE_SECONDS_MAX = 30 * 86_400
@@ -41,16 +43,15 @@ class TroubleRelation(Enum):
     """Its subject is an app that doesn't work. All symptoms of an app are one problem."""
 
 
-class Trouble(msgspec.Struct, frozen=True, kw_only=True):
-    """A fault that a monitoring check currently detects; if it lasts, it becomes a problem.
+class Trouble(Finding, frozen=True, kw_only=True):
+    """A finding as a monitoring check reports it; if it lasts, it is listed.
 
     Its kind, subject and topic identify it, and are hashed into the problem's id: rewording one
     would announce the problem again and drop its silence after an upgrade.
 
-    :ivar kind: a stable word for programs.
     :ivar subject: the app, server, disk or other thing that it is about.
     :ivar cause: whole sentences for people that name the subject; may change while it lasts.
-    :ivar command: the command that helps; may be empty.
+        Advice about apps is a clause without their names, so that equal advice makes one line.
     :ivar apps: the apps that it affects.
     :ivar behind: the apps that it passes requests on to; their other problems explain a symptom.
         Any other trouble is explained while each of these apps has a known cause.
@@ -60,12 +61,11 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     :ivar topic: distinguishes faults of the same kind and subject; see :func:`group_by_topic`.
     :ivar is_reported_elsewhere: whether another problem, perhaps another member's, covers it. It
         is then not listed, but still explains its apps' symptoms if it is a cause.
+    :ivar has_expired: whether its evidence is too old, although ood has seen no success. This
+        ends the problem without calling it resolved; one such report is enough.
     """
 
-    kind: str
     subject: str
-    cause: str
-    command: str = ""
     apps: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
     after_seconds: float = 0.0
@@ -74,6 +74,12 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     codes: tuple[str, ...] = ()
     topic: str = ""
     is_reported_elsewhere: bool = False
+    has_expired: bool = False
+
+    @property
+    def command(self) -> str:
+        """The first command among the remedies; may be empty."""
+        return next((remedy.command for remedy in self.remedies if remedy.command), "")
 
 
 def without_numbers(text: str) -> str:
@@ -102,30 +108,31 @@ ProblemSource = Callable[[], Iterable[Trouble] | None]
 """Returns what is wrong now, from memory; None if it hasn't looked yet."""
 
 
-class Problem(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A condition that needs an administrator's attention, reported until it is resolved.
+class Problem(Finding, frozen=True, kw_only=True, rename="camel"):
+    """A finding on the list: a problem, which is reported until it ends, or advice.
 
     :ivar id: identifies it, and stays the same if it returns.
     :ivar kind: a stable word for programs.
+    :ivar severity: as in an app's ``remarks``, like ``evidence`` and ``remedies``.
     :ivar subject: the app, server, disk or other thing that it is about.
     :ivar apps: the apps that it affects.
     :ivar since: its start, RFC 3339 in UTC.
-    :ivar cause: whole sentences for people.
-    :ivar command: the command that helps; may be empty.
+    :ivar cause: whole sentences for people; advice about apps is a clause to follow their names.
+    :ivar command: the first command among the remedies; may be empty.
     :ivar ended: its end; null while it lasts.
+    :ivar expired: whether it ended for lack of new evidence, and not because ood saw success.
     :ivar silenced_until: until then it isn't announced, and doesn't count for exit statuses.
     :ivar machine: in a cluster, the machine that has it.
     :ivar codes: circumstances in the cause, for programs; null if an older version recorded it.
     """
 
     id: str
-    kind: str
     subject: str
     apps: tuple[str, ...] = ()
     since: str
-    cause: str
     command: str = ""
     ended: str | None = None
+    expired: bool = False
     silenced_until: str | None = None
     machine: str = ""
     codes: tuple[str, ...] | None = None
@@ -148,7 +155,9 @@ class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar problems: those that last, oldest first.
     :ivar ended: the latest that are over, newest first.
+    :ivar advice: what is merely worth knowing.
     """
 
     problems: tuple[Problem, ...] = ()
     ended: tuple[Problem, ...] = ()
+    advice: tuple[Problem, ...] = ()

@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background, collect_in_slices
 from ood.common.clock import Condition
+from ood.errors import Remedy
 from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation
 
 K = TypeVar("K")
@@ -43,7 +44,7 @@ def previous_troubles(
             kind=kind,
             subject=problem.subject,
             cause=problem.cause,
-            command=problem.command,
+            remedies=problem.remedies or (Remedy("", problem.command),),
             apps=problem.apps,
             relation=relation,
             codes=problem.all_codes,

@@ -19,7 +19,7 @@ from ood.common.background import InThread
 from ood.databases.core.env_references import LOCAL_HOSTS
 from ood.databases.server_process import DATA, LOG
 from ood.databases.service import Databases
-from ood.errors import NotFoundError, OodError
+from ood.errors import NotFoundError, OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
 from ood.model.logins import STANDBY_INSTANCE, Login
@@ -226,7 +226,7 @@ def _trouble(server: _Server) -> Trouble:
         kind=KIND,
         subject=server.subject,
         cause=f"{server.subject} {fault}{needed_by_clause(server.apps)}",
-        command=_command(server),
+        remedies=(Remedy("", _command(server)),),
         apps=server.apps,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.CAUSE,
@@ -239,7 +239,7 @@ def _refusal(server: _Server) -> Trouble:
         kind=KIND,
         subject=f"{apps[0]} in {server.subject}",
         cause=f"{server.subject} {server.refusal}{needed_by_clause(apps)}",
-        command=_shell(server),
+        remedies=(Remedy("", _shell(server)),),
         apps=apps,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.CAUSE,

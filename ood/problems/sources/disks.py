@@ -17,7 +17,7 @@ from ood.common.atomic import RESERVED_BYTES_MAX, RESERVED_SHARE
 from ood.common.background import InThread
 from ood.common.home import StateDirectory
 from ood.control.housekeeping.disk_cleanup import DiskCleanup
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.monitoring.resources import DiskUsage
@@ -313,7 +313,7 @@ def _trouble(
         kind=KIND,
         subject=volume.path,
         cause=cause,
-        command=command,
+        remedies=(Remedy("", command),),
         apps=apps,
         after_seconds=seconds,
         relation=TroubleRelation.CAUSE if fails else TroubleRelation.NONE,

@@ -11,6 +11,7 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorTime
 
 from ood.control.verification.history import HomePageHistory
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
@@ -304,7 +305,9 @@ class HttpErrorProbe(PeriodicProbe):
                 subject=name,
                 cause=cause,
                 codes=(HOME_PAGE_DOWN,) if home_fails else (),
-                command=f"ood {'why' if suspect.death or routes else 'log'} {quote(name)}",
+                remedies=(
+                    Remedy("", f"ood {'why' if suspect.death or routes else 'log'} {quote(name)}"),
+                ),
                 apps=(name,),
                 behind=behind,
                 relation=TroubleRelation.SYMPTOM,

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from ood.common.background import BackgroundService
 from ood.detect.facts import Facts
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.variables import is_plain_value
 from ood.model.document import FOUND, App, Document
@@ -99,5 +100,5 @@ def _trouble(app: str, variables: dict[str, str]) -> Trouble:
             f"these environment variables, set it yourself: ood env {quote(app)} NAME=VALUE. "
             "Remove the others."
         ),
-        command=f"{join((*config, *unset))} && {join(('ood', 'restart', app))}",
+        remedies=(Remedy("", f"{join((*config, *unset))} && {join(('ood', 'restart', app))}"),),
     )

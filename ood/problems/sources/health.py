@@ -10,6 +10,7 @@ from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.net.health_probes import HEALTHY, describe_status, without_query
@@ -73,7 +74,7 @@ def _trouble(name: str, path: str, failed: list[int | None], workers: int) -> Tr
         kind=KIND,
         subject=name,
         cause=f"{name} is running but not healthy: GET {without_query(path)} {answer}{some}.",
-        command=f"ood log {quote(name)}",
+        remedies=(Remedy("", f"ood log {quote(name)}"),),
         apps=(name,),
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.SYMPTOM,

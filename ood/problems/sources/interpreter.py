@@ -10,6 +10,7 @@ from pathlib import Path
 from ood_launcher import reinstall_command
 from twisted.internet.interfaces import IReactorTime
 
+from ood.errors import Remedy
 from ood.model.monitoring.problems import Trouble
 from ood.problems.probe import PeriodicProbe
 
@@ -47,7 +48,7 @@ def interpreter_troubles(executable: Path, running: int, system: Path) -> list[T
             subject="ood's Python",
             cause=f"ood runs on Python 3.{running}, {fault}. Reinstall ood from its git clone, or "
             "upgrade it from your apt repository.",
-            command=reinstall_command(executable.parents[1]),
+            remedies=(Remedy("", reinstall_command(executable.parents[1])),),
         )
     ]
 

@@ -10,6 +10,7 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import to_rfc3339, wall_time
+from ood.errors import Remedy
 from ood.model.death import OOM_KILL
 from ood.model.monitoring.problems import FLOOD, Trouble, TroubleRelation
 from ood.problems.probe import PeriodicProbe
@@ -85,7 +86,7 @@ class MemoryProbe(PeriodicProbe):
                 kind=MEMORY,
                 subject="the memory",
                 cause=cause,
-                command=command,
+                remedies=(Remedy("", command),),
                 apps=tuple(sorted(used)),
                 after_seconds=MEMORY_SECONDS,
                 relation=TroubleRelation.CAUSE,
@@ -105,7 +106,7 @@ def _killed(app: NodeApp) -> Trouble | None:
                 kind=OUT_OF_MEMORY,
                 subject=app.name,
                 cause=f"A worker of {app.name} was killed: {death.explanation}.",
-                command=f"ood why {quote(app.name)}",
+                remedies=(Remedy("", f"ood why {quote(app.name)}"),),
                 apps=(app.name,),
             )
     return None
@@ -157,7 +158,11 @@ class CpuProbe(PeriodicProbe):
 def _busy(cause: str, command: str, seconds: float) -> Trouble:
     subject = "the processors"
     return Trouble(
-        kind=PROCESSOR, subject=subject, cause=cause, command=command, after_seconds=seconds
+        kind=PROCESSOR,
+        subject=subject,
+        cause=cause,
+        remedies=(Remedy("", command),),
+        after_seconds=seconds,
     )
 
 

@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import to_rfc3339
 from ood.control.controller import Controller
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, with_full_stop
 from ood.model.remarks import UNREADY
@@ -68,7 +68,7 @@ class ReadinessProbe(PeriodicProbe):
                 subject=name,
                 apps=tuple(filter(None, (name, apps[name].part_of))),
                 cause=with_full_stop(self._mask_secrets(name, name + LEAD + cause)),
-                command=f"ood why {quote(name)}",
+                remedies=(Remedy("", f"ood why {quote(name)}"),),
             )
             for name, cause in self._readiness.unready.items()
             if name in apps and apps[name].running and not self._has_problem(name, "crash")

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from shlex import quote
 
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.values.networks import CLOUDFLARE, is_in_networks
@@ -97,6 +98,6 @@ def _trouble(name: str, proxy: str, trusted: Sequence[str]) -> Trouble:
         subject=name,
         cause=f"Visitors of {name} are caught in a redirect loop. {who} passes their HTTPS "
         f"requests on as plain HTTP, so ood redirects them to HTTPS again. {fix}",
-        command=command,
+        remedies=(Remedy("", command),),
         apps=(name,),
     )

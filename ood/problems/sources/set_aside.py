@@ -10,7 +10,7 @@ from shlex import join
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.model.monitoring.problems import Trouble
@@ -66,7 +66,9 @@ def _trouble(name: str, app: App, files: Sequence[SetAsideFile]) -> Trouble:
     else:
         cause += " Copy what you need from there, then mark the directory as reviewed."
     command = " && ".join(map(join, steps)) or dismiss
-    return Trouble(kind=KIND, subject=name, apps=(name,), cause=cause, command=command)
+    return Trouble(
+        kind=KIND, subject=name, apps=(name,), cause=cause, remedies=(Remedy("", command),)
+    )
 
 
 def _put_back(file: SetAsideFile) -> Iterator[tuple[str, ...]]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from shlex import quote
 
+from ood.errors import Remedy
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems.sources.core.words import join_names
 from ood.problems.sources.requester import is_blocked
@@ -55,7 +56,7 @@ def _trouble(app: NodeApp, is_computing: Callable[[str], bool]) -> Trouble | Non
         kind=KIND,
         subject=app.name,
         cause=f"{which or f'Workers {numbers} of {app.name} are stuck'}: {symptom}.",
-        command=f"ood restart {quote(app.name)}",
+        remedies=(Remedy("", f"ood restart {quote(app.name)}"),),
         apps=(app.name,),
         after_seconds=seconds if app.settings.serves_http else BACKGROUND_SECONDS,
         relation=TroubleRelation.CAUSE,

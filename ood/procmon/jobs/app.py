@@ -313,9 +313,6 @@ class JobApp(BaseApp, WorkerOwner):
         awaited = self.awaited if self._claiming and self.settings.running else ""
         return msgspec.structs.replace(
             basic_status(self, self._state(), 0),
-            trouble=tuple(
-                filter(None, (self._skipped, awaited and f"a run is waiting for {awaited}"))
-            ),
             workers=tuple(map(worker_status, self.workers)),
             job=JobStatus(
                 schedule=self.settings.schedule or "",
@@ -323,6 +320,8 @@ class JobApp(BaseApp, WorkerOwner):
                 last_run=self._record.record.last,
                 recent_runs=self._record.record.recent,
             ),
+        ).with_findings(
+            *filter(None, (self._skipped, awaited and f"a run is waiting for {awaited}"))
         )
 
     def _state(self) -> str:

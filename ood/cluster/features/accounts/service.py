@@ -22,7 +22,7 @@ from ood.cluster.features.accounts.replica import ATTEMPTS_MAX, KEYS, AccountRep
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.background import RETRY_SECONDS, BackgroundService, with_timeout
 from ood.common.paths import TOKENS_FILE, USERS_FILE
-from ood.errors import OodError, StoreError, UnavailableError
+from ood.errors import OodError, Remedy, StoreError, UnavailableError
 from ood.model.monitoring.problems import Trouble
 
 USED_CODES = "used-codes"
@@ -156,5 +156,5 @@ class SharedAccounts(BackgroundService):
                 subject=f"the {account} of {me}",
                 cause=f"{me} has its own {account}, which works only there and replaces the "
                 "cluster's. To have one for all members, remove it and add it again.",
-                command=command,
+                remedies=(Remedy("", command),),
             )

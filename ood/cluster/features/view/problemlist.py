@@ -13,7 +13,7 @@ from ood.api.responses import WebRequest
 from ood.cluster.features.view.fanout import FanoutClient
 from ood.cluster.features.view.merge import Plain
 from ood.cluster.versions import VERSION_0_1, choose_coordinator
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
 from ood.model.cluster.standbys import StandbyStatus
@@ -63,7 +63,7 @@ def find_unreachable_machines(
             kind="machine",
             subject=subject,
             cause=" ".join((cause, *exposed)),
-            command="ood cluster",
+            remedies=(Remedy("", "ood cluster"),),
             after_seconds=AWAY_SECONDS,
             is_reported_elsewhere=not is_member,
         )
@@ -101,7 +101,7 @@ def find_stranded_apps(members: IMembers, apps: Mapping[str, App]) -> Iterator[T
             subject=f"the apps of {machine}",
             apps=tuple(names),
             cause=f"No server runs {', '.join(names)}: {machine} is no longer in the cluster.",
-            command=join(("ood", "restore", *names, "--machine", machine)),
+            remedies=(Remedy("", join(("ood", "restore", *names, "--machine", machine))),),
         )
 
 
@@ -121,12 +121,12 @@ class ClusterProblems:
         """Return the problems for the event stream, as of the last :meth:`refresh`."""
         if not self._others.all_names():
             return {}
-        here = {"problems": msgspec.to_builtins(self._here.unresolved())}
-        return {"problems": self._merged(here, "problems", "since")}
+        here = {"problems": self._here.unresolved(), "advice": self._here.advice()}
+        return {key: self._merged(msgspec.to_builtins(here), key, "since") for key in here}
 
     def _merged(self, here: Plain, key: str, order: str) -> list[Plain]:
         lists = {**self._theirs, self._others.me: here}
-        found = [{**entry, "machine": name} for name in lists for entry in lists[name][key]]
+        found = [{**entry, "machine": name} for name in lists for entry in lists[name].get(key, ())]
         return sorted(found, key=lambda problem: str(problem[order]))
 
     async def list_problems(self, _request: WebRequest) -> object:
@@ -135,6 +135,7 @@ class ClusterProblems:
         return {
             "problems": self._merged(here, "problems", "since"),
             "ended": self._merged(here, "ended", "ended")[::-1],
+            "advice": self._merged(here, "advice", "since"),
         }
 
     async def silence_problem(self, request: WebRequest, problem: str) -> object:

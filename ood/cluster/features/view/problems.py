@@ -12,6 +12,7 @@ import msgspec
 from ood.cluster.features.dependencies import ClusterContext, Consequence, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
+from ood.errors import Remedy
 from ood.model.monitoring.problems import Trouble, TroubleRelation, group_by_topic, with_full_stop
 
 PROBLEMS = "troubles/"
@@ -52,7 +53,7 @@ class ProblemReporter(BackgroundService):
                 subject=me,
                 topic=topic,
                 cause=with_full_stop(f"{me}: {text}"),
-                command="journalctl -u ood",
+                remedies=(Remedy("", "journalctl -u ood"),),
                 is_reported_elsewhere=consequence is not None,
             )
         if apps := {app for found in self._consequences.values() for app in found.apps}:

@@ -1,0 +1,46 @@
+"""The one form in which any subsystem says what is wrong, and what to do about it."""
+
+from __future__ import annotations
+
+from typing import Final, Literal
+
+import msgspec
+
+from ood.errors import Remedy
+
+Severity = Literal["problem", "advice"]
+PROBLEM: Final = "problem"
+ADVICE: Final = "advice"
+
+
+class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Something that is wrong or worth knowing, with its remedies.
+
+    :ivar kind: a stable word for programs.
+    :ivar cause: what is wrong, for people.
+    :ivar severity: a ``problem`` affects visitors, data, security or an automation. Mere ``advice``
+        sends no alert, and changes no exit status.
+    :ivar evidence: supporting lines. They may quote the app, so notifications omit them.
+    :ivar remedies: those that lose nothing first, and among them the likeliest.
+    """
+
+    kind: str
+    cause: str
+    severity: Severity = PROBLEM
+    evidence: tuple[str, ...] = ()
+    remedies: tuple[Remedy, ...] = ()
+
+    def __str__(self) -> str:
+        """Return the cause and the remedies in one line."""
+        tail = (f"{';' if remedy.text else ':'} {remedy}" for remedy in self.remedies)
+        return self.cause + "".join(tail)
+
+
+def app_fault(cause: str, *remedies: Remedy, kind: str = "app") -> Finding:
+    """Return a problem for an app's status; ``cause`` is a clause to follow the app's name."""
+    return Finding(kind=kind, cause=cause, remedies=remedies)
+
+
+def app_advice(cause: str, *remedies: Remedy, kind: str = "app") -> Finding:
+    """Return advice for an app's status; ``cause`` is a clause to follow the app's name."""
+    return Finding(kind=kind, cause=cause, severity=ADVICE, remedies=remedies)

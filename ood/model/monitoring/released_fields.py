@@ -1,0 +1,62 @@
+"""Derives the older JSON fields of an app's status from its findings."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+
+import msgspec
+
+from ood.model.monitoring.findings import ADVICE, Finding
+from ood.model.remarks import EXPOSED, MISSED, NO_PASSWORD, NOT_SERVING, SEVERAL_PORTS
+
+
+class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A recommendation for an app that works.
+
+    :ivar text: the reason, for people.
+    :ivar key: the setting to change, if any.
+    :ivar value: its recommended value.
+    :ivar code: identifies advice without a setting: ``exposed``, ``no_password``, or empty.
+    :ivar summary: the text without its command, if it has one.
+    """
+
+    text: str
+    key: str = ""
+    value: str = ""
+    code: str = ""
+    summary: str = ""
+
+
+class Remark(msgspec.Struct, frozen=True):
+    """A warning in an app's status (``trouble``), with a machine-readable code.
+
+    :ivar code: ``not_ready``, ``home_page_fails``, ``home_page_loops`` or ``members_missed``.
+    :ivar text: the entry, for people.
+    """
+
+    code: str
+    text: str
+
+
+def released_fields(findings: Sequence[Finding]) -> dict[str, tuple[object, ...]]:
+    """Return the entries that findings add to ``trouble``, ``coded_trouble`` and ``advice``."""
+    faults = [finding for finding in findings if finding.severity != ADVICE]
+    coded = (fault for fault in faults if fault.kind in (*NOT_SERVING, MISSED))
+    return {
+        "trouble": tuple(map(str, faults)),
+        "coded_trouble": tuple(Remark(fault.kind, str(fault)) for fault in coded),
+        "advice": tuple(_advice(finding) for finding in findings if finding.severity == ADVICE),
+    }
+
+
+def _advice(finding: Finding) -> Advice:
+    code = finding.kind if finding.kind in (EXPOSED, NO_PASSWORD, SEVERAL_PORTS) else ""
+    for remedy in finding.remedies[:1]:
+        match shlex.split(remedy.command):
+            case ["ood", "config", "-a", _, "-s", key, value, *_]:
+                text = "; ".join(filter(None, (finding.cause, remedy.text)))
+                return Advice(text=text, key=key, value=value, code=code)
+            case [_, *_]:
+                return Advice(text=str(finding), code=code, summary=finding.cause)
+    return Advice(text=str(finding), code=code)
