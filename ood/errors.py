@@ -80,6 +80,12 @@ def remedies_of(hint: Hint) -> tuple[Remedy, ...]:
     return tuple(dict.fromkeys(filter(str, masked)))
 
 
+def with_remedies(cause: str, remedies: Sequence[Remedy]) -> str:
+    """Return a cause and its remedies in one line."""
+    tail = "".join(f"{';' if remedy.text else ':'} {remedy}" for remedy in remedies)
+    return cause.removesuffix(".") + tail if tail else cause
+
+
 class OodError(Exception):
     """An error with a cause, details and remedies, in all of which credentials are masked.
 

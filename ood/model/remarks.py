@@ -6,7 +6,10 @@ Imports no other model, because the CLI avoids msgspec.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from shlex import quote
 from typing import Any
+
+from ood.errors import Remedy
 
 OLDER_SETTINGS = "older_settings"
 """Reason code of an online worker whose app is due for a restart."""
@@ -60,6 +63,10 @@ def reason_code(worker: Mapping[str, Any]) -> str:
 def advice_code(advice: Mapping[str, Any]) -> str:
     """Return the code of a piece of advice; for older services, derive it from the text."""
     return str(advice["code"]) if "code" in advice else _legacy_code(advice["text"])
+
+
+def restart_remedy(name: str) -> Remedy:
+    return Remedy("restart it to apply changed settings", f"ood restart {quote(name)}")
 
 
 def trouble_with(app: Mapping[str, Any], *codes: str) -> list[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
@@ -17,6 +18,7 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import PROXY, TASK_NOUNS, WORKER
 from ood.model.death import KILL_TIMEOUT, DeathReport
+from ood.model.monitoring.findings import PROBLEM, app_fault
 from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import (
     AWAITS_RESPONSE,
@@ -28,6 +30,7 @@ from ood.model.monitoring.problems import (
 )
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
+from ood.problems.advice import LOOP_MILLISECONDS, advice_about
 from ood.problems.service import ProblemService
 
 APPS_PER_LOOK = 48
@@ -75,6 +78,8 @@ class AppStatusSource:
         self._answers: dict[str, dict[str, int]] = {}  # of servers when they were last out
         self._turns: deque[str] = deque()
         self._found: dict[str, list[Trouble]] = {}
+        self._advice: dict[str, list[Trouble]] = {}
+        self._apps = store.document.apps
 
     def follow(self, event: Event) -> None:
         """Look at the app of an event before its turn."""
@@ -83,14 +88,22 @@ class AppStatusSource:
 
     def __call__(self) -> Iterable[Trouble]:
         apps = self._store.document.apps
-        for name in self._next_names():
-            if name in apps and not self._controller.is_locked(name):
-                self._found.pop(name, None)
-                if troubles := list(self._look_at(name)):
-                    self._found[name] = troubles
+        before, self._apps = self._apps, apps
+        if apps is not before:
+            self._suspects.update({name: None for name in apps if apps[name] != before.get(name)})
+        for name in filter(apps.__contains__, self._next_names()):
+            [status] = self._controller.status(name)
+            self._advice[name] = list(advice_about(status))
+            if self._controller.is_locked(name):
+                self._suspects[name] = None
+                continue
+            self._found.pop(name, None)
+            if troubles := list(self._look_at(status)):
+                self._found[name] = troubles
         self._found = {name: found for name, found in self._found.items() if name in apps}
+        self._advice = {name: found for name, found in self._advice.items() if name in apps}
         self._answers = {name: self._answers[name] for name in self._answers.keys() & self._found}
-        return _joined(trouble for found in self._found.values() for trouble in found)
+        return chain(_joined(chain(*self._found.values())), *self._advice.values())
 
     def _next_names(self) -> Iterable[str]:
         apps = self._store.document.apps
@@ -105,8 +118,8 @@ class AppStatusSource:
             names[self._turns.popleft()] = None
         return names
 
-    def _look_at(self, name: str) -> Iterator[Trouble]:
-        [status] = self._controller.status(name)
+    def _look_at(self, status: AppStatus) -> Iterator[Trouble]:
+        name = status.name
         leads = self._controller.machines.leads(self._store.document.apps[name])
         yield from _findings(status, leads=leads)
         if not status.running:
@@ -117,8 +130,13 @@ class AppStatusSource:
         for task in status.tasks:
             deaths = partial(self._deaths, name, f"{task.kind}.{task.name}")
             crashes += task_troubles(status, task, deaths) if task.running else ()
+        masked = partial(self._mask_secrets, name)
+        pointer = Remedy("for the details", f"ood why {quote(name)}")
         for crash in crashes:
-            yield replace(crash, cause=self._mask_secrets(name, crash.cause))
+            remedies = (
+                dataclasses.replace(remedy, text=masked(remedy.text)) for remedy in crash.remedies
+            )
+            yield replace(crash, cause=masked(crash.cause), remedies=(*remedies, pointer))
 
     def _deaths(self, name: str, task: str) -> list[DeathReport]:
         return [death for death in self._controller.deaths(name).deaths if death.task == task]
@@ -215,7 +233,13 @@ def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Tr
         subject=address,
         apps=(name,),
         cause=cause,
-        remedies=(Remedy("", f"ood status {quote(name)}"),),
+        remedies=(
+            Remedy(f"start or repair the server at {address}; ood then uses it again"),
+            Remedy(
+                "if that address is wrong, list all upstreams anew",
+                f"ood config -a {quote(name)} -s upstreams URL",
+            ),
+        ),
         relation=TroubleRelation.CAUSE if NO_UPSTREAM_LEFT in codes else TroubleRelation.NONE,
         codes=tuple(codes),
     )
@@ -223,10 +247,16 @@ def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Tr
 
 def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
     upstreams = tuple(_dead_upstreams(status).values())
-    texts = [
-        text for text in status.trouble if text not in elsewhere and not text.startswith(upstreams)
+    faults = [
+        fault
+        for fault in status.remarks
+        if fault.severity == PROBLEM
+        and str(fault) not in elsewhere
+        and not fault.cause.startswith(upstreams)
     ]
-    for topic, text in group_by_topic(texts).items():
+    for topic, text in group_by_topic(fault.cause for fault in faults).items():
+        group = [fault for fault in faults if fault.cause in text]
+        remedies = tuple(remedy for fault in group for remedy in fault.remedies)
         is_down = status.state == "errored" and not (status.workers or status.upstreams)
         yield Trouble(
             kind="app",
@@ -234,7 +264,8 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
             subject=status.name,
             apps=(status.name,),
             cause=with_full_stop(f"{status.name}: {text}"),
-            remedies=(Remedy("", f"ood status {quote(status.name)}"),),
+            evidence=tuple(line for fault in group for line in fault.evidence),
+            remedies=remedies or (Remedy("", f"ood status {quote(status.name)}"),),
             relation=TroubleRelation.CAUSE if is_down else TroubleRelation.NONE,
         )
 
@@ -251,8 +282,8 @@ def _time_of(death: DeathReport) -> datetime:
     return datetime.fromisoformat(death.time.replace("Z", "+00:00"))
 
 
-def _is_recent_kill(death: DeathReport) -> bool:
-    return death.cause == KILL_TIMEOUT and wall_time() - _time_of(death) < KILL_REPORTED
+def _is_kill(death: DeathReport) -> bool:
+    return death.cause == KILL_TIMEOUT
 
 
 def is_crash_loop(deaths: Sequence[DeathReport], now: datetime) -> bool:
@@ -271,6 +302,7 @@ def is_crash_loop(deaths: Sequence[DeathReport], now: datetime) -> bool:
 def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> Iterator[Trouble]:
     name, last_run = status.name, status.job.last_run if status.job else None
     down = [] if status.job else [worker for worker in status.workers if _is_down(worker, status)]
+    kill = None
     if last_run is not None and last_run.outcome == "failed":
         text, reason, seconds = f"The last run of {name} failed", last_run.reason, 0.0
     elif down:
@@ -290,20 +322,27 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
             next(iter(deaths())).reason,
             0.0,
         )
-    elif status.type == WORKER and (kill := next(filter(_is_recent_kill, deaths()), None)):
+    elif status.type == WORKER and (kill := next(filter(_is_kill, deaths()), None)):
         text, reason, seconds = f"{name} {kill.reason}", kill.explanation, 0.0
     else:
         return
-    death = next(iter(deaths()), None)
+    # A worker of another release belonged to a deployment that was refused or taken back.
+    own = (death for death in deaths() if death.release == status.release)
+    death = next(own, None)
+    remedies = kill.remedies if kill else ()
+    fails_to_start = any(worker.state == "waiting-restart" for worker in down)
     if death is not None and death.reason in reason:
-        reason = death.summary
+        reason, remedies = death.summary, death.remedies
+        fails_to_start |= death.uptime_ms < LOOP_MILLISECONDS and death.cause != "killed"
     yield Trouble(
         kind="crash",
         subject=name,
         apps=(name,),
         cause=with_full_stop(f"{text}: {reason}" if reason else text),
-        remedies=(Remedy("", f"ood why {quote(name)}"),),
+        remedies=remedies,
         after_seconds=seconds,
+        is_listed_early=fails_to_start,
+        has_expired=kill is not None and wall_time() - _time_of(kill) >= KILL_REPORTED,
         relation=TroubleRelation.SYMPTOM,
     )
 
@@ -320,15 +359,14 @@ def task_troubles(
         wanted=1,
         workers=task.workers,
         job=task.job,
-        trouble=task.trouble,
+        remarks=tuple(map(app_fault, task.trouble)),
     )
     for trouble in islice(chain(_crashes(own, deaths), _faults(own, ())), 1):
-        command = f"ood why {quote(app.name)}"
         yield replace(
             trouble,
             kind="task",
             topic="",
             apps=(app.name,),
-            remedies=(Remedy("", command),),
+            remedies=trouble.remedies if trouble.kind == "crash" else (),
             relation=TroubleRelation.NONE,
         )

@@ -104,6 +104,7 @@ class ProblemLedger:
 
     :param machine: makes ids differ between the machines of a cluster.
     :param at_rest: whether an app is meant not to work now, so that no symptom of it begins.
+    :param is_closed: whether a problem's apps are out of service, so that its end is no success.
     :ivar changed: set when ``record`` has changed in more than its wording.
     :ivar advice: the advice in the last reports, which is neither stored nor announced.
     """
@@ -114,25 +115,29 @@ class ProblemLedger:
         start: ClockReading,
         machine: str,
         at_rest: Callable[[str], bool],
+        is_closed: Callable[[Problem], bool],
     ) -> None:
         self.record = record
         self.changed = False
         self.advice: tuple[Problem, ...] = ()
         self._start = start
         self._machine = machine
-        self._at_rest = at_rest
+        self._at_rest, self._is_closed = at_rest, is_closed
         self._seen: dict[tuple[str, str, str], ClockReading] = {}
+        self._early: dict[str, Problem] = {}
         self._entered: dict[str, float] = {}
         self._turned: dict[str, float] = {}  # when each entry last began or ended
         self._explained: dict[str, float] = {}  # until when, by app
 
     def unresolved(self) -> list[Problem]:
-        problems = (entry.problem for entry in self.record.entries.values())
+        problems = [entry.problem for entry in self.record.entries.values()]
+        problems += self._early.values()
         lasting = [self._shown(problem) for problem in problems if problem.ended is None]
         return sorted(lasting, key=lambda problem: problem.since)
 
     def announced(self) -> list[Problem]:
-        return [problem for problem in self.unresolved() if self.record.entries[problem.id].told]
+        entered = (problem for problem in self.unresolved() if problem.id not in self._early)
+        return [problem for problem in entered if self.record.entries[problem.id].told]
 
     def explains(self, app: str, *, besides: str = "") -> bool:
         """Return whether a problem, or one that has only just ended, says why an app fails.
@@ -154,13 +159,14 @@ class ProblemLedger:
     def silence(self, id_: str, until: datetime | None) -> Problem | None:
         """Set or remove a silence; return the problem, or None if there is none."""
         entry = self.record.entries.get(id_) or self._last(id_)
-        if entry is None:
+        problem = self._early.get(id_, entry.problem if entry else None)
+        if problem is None:
             return None
         self.record.silences.pop(id_, None)
         if until is not None:
             self.record.silences[id_] = until
         self.changed = True
-        return self._shown(entry.problem)
+        return self._shown(problem)
 
     def update(self, reports: SourceReports, now: ClockReading) -> list[tuple[str, Problem]]:
         """Compare the sources' reports with the list; return the news, as outcome and problem."""
@@ -187,7 +193,13 @@ class ProblemLedger:
         for id_, entry in list(self.record.entries.items()):
             if id_ not in present and reports.get(entry.source, ()) is not None:
                 key = entry.problem.kind, entry.problem.subject, entry.topic
-                self._leave(entry, now, expired=key in expired)
+                self._leave(entry, now, expired=key in expired or self._is_closed(entry.problem))
+        early = ((self._id(trouble), trouble) for _, trouble in troubles if trouble.is_listed_early)
+        self._early = {
+            id_: self._listed(id_, trouble)
+            for id_, trouble in early
+            if not (self._is_unresolved(id_) or self._is_folded(trouble, id_))
+        }
         for id_ in [id_ for id_, until in self.record.silences.items() if until <= now.time]:
             del self.record.silences[id_]
         return list(self._news(now))

@@ -79,7 +79,9 @@ class ProblemService(MultiService):
         self._now = now
         self._closed, self._temporary = closed, temporary
         record = RecordFile(path, LedgerRecord, LIST_BYTES_MAX).record
-        self._ledger = ProblemLedger(record, self._moment(), socket.gethostname(), at_rest)
+        self._ledger = ProblemLedger(
+            record, self._moment(), socket.gethostname(), at_rest, self._is_closed
+        )
         self._sources: dict[str, ProblemSource] = {}
         self._failing: set[str] = set()
         self._periodic = PeriodicCall(self.clock, LOOK_SECONDS, self._compare)
@@ -113,7 +115,7 @@ class ProblemService(MultiService):
         return ProblemList(problems=self._lasting, ended=ended, advice=self.advice())
 
     def advice(self) -> tuple[Problem, ...]:
-        return self._ledger.advice
+        return self._advice
 
     def unresolved(self) -> tuple[Problem, ...]:
         return self._lasting
@@ -157,14 +159,15 @@ class ProblemService(MultiService):
             )
         self._save()  # after the news: a crash in between repeats it, and doesn't lose it
 
+    def _is_closed(self, problem: Problem) -> bool:
+        return bool(problem.apps) and all(map(self._closed, problem.apps))
+
     def _ending(self, problem: Problem) -> str:
-        """Announce a resolved problem, with a caveat if its apps are out of service."""
-        states = [self._closed(app) for app in problem.apps]
-        if not states or not all(states):
+        """Announce the end of a problem, with the reason if its apps are out of service."""
+        if not self._is_closed(problem):
             return resolution_text(problem)
-        why = (
-            f"{problem.apps[0]} {states[0]}" if len(states) == 1 else "the apps are out of service"
-        )
+        app, *others = problem.apps
+        why = "the apps are out of service" if others else f"{app} {self._closed(app)}"
         return resolution_text(problem, why)
 
     def _ask(self, name: str, failures: list[Trouble]) -> list[Trouble] | None:
@@ -204,6 +207,12 @@ class ProblemService(MultiService):
         for problem in self._lasting:
             for app in problem.apps:
                 self._by_app.setdefault(app, []).append(problem)
+        general = [problem for problem in self._lasting if not problem.apps]
+        self._advice = tuple(
+            note
+            for note in self._ledger.advice
+            if not any(note.cause in each.cause for each in (*general, *self.of_app(note.subject)))
+        )
 
     def _save(self) -> None:
         if not self._ledger.changed:

@@ -40,12 +40,12 @@ def resolution_text(problem: Problem, caveat: str = "") -> str:
         for time in (problem.since, problem.ended)
     )
     lasted = rough_duration((ended - since).total_seconds())
-    if problem.expired:
+    if problem.expired and not caveat:
         return (
             f"Expired: the problem with {subject} hasn't recurred, but ood hasn't seen a success "
             f"either. The alert was: {problem.cause}"
         )
-    label = f"Resolved ({caveat})" if caveat else "Resolved"
+    label = f"Closed ({caveat})" if caveat else "Resolved"
     return (
         f"{label}: the problem with {subject} is over (lasted {lasted}). "
         f"The alert was: {problem.cause}"

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 from unittest import mock
 
+import msgspec
 from treq.testing import StubTreq
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
@@ -23,6 +24,8 @@ from ood.cli.console.output import Output
 from ood.cli.main import run
 from ood.cli.session import BoundCommand, CommandContext, Invocation
 from ood.events.bus import EventBus
+from ood.model.status import AppStatus
+from ood.problems.advice import advice_about
 from ood.testing.certificate_admin import MemoryCertificateAdmin
 from ood.testing.cluster import MemoryCluster
 from ood.testing.controller import MemoryController
@@ -53,6 +56,15 @@ class Result:
     @property
     def value(self) -> Any:
         return json.loads(self.out)
+
+
+def listed_advice(*statuses):
+    """Return what the service would list as advice about apps with these JSON statuses."""
+    return tuple(
+        {**msgspec.to_builtins(note), "command": note.command}
+        for status in statuses
+        for note in advice_about(msgspec.convert(status, AppStatus))
+    )
 
 
 class CliCase(SynchronousTestCase):

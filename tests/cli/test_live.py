@@ -18,14 +18,15 @@ from ood.api.status_changes import StatusTracker
 from ood.api.types import LOG_STREAMS
 from ood.cli.console.output import Output
 from ood.cli.status.command import show_app_details
-from ood.cli.status.describe import app_remarks, is_healthy, one_line_status
+from ood.cli.status.describe import one_line_status, worker_lines
 from ood.cli.status.live import LiveApps, apply_status_change, with_current_uptimes
 from ood.cli.status.monit import MonitView
+from ood.cli.status.problems import Findings
 from ood.cli.status.screen import parse_keystrokes
 from ood.cli.status.watch import draw_status
 from ood.model.remarks import HELD
 from ood.model.status import AppCertificate, AppStatus, UpstreamStatus, WorkerStatus
-from tests.cli.support import CliCase
+from tests.cli.support import CliCase, listed_advice
 
 WORKERS = st.builds(
     WorkerStatus,
@@ -113,7 +114,7 @@ class AsWantedTests(CliCase):
             (app("a", worker(), certificate=AppCertificate(state="failed")), False),
             (app("a", worker(), certificate=AppCertificate(state="none")), True),
         ):
-            self.assertEqual(is_healthy(plain(status)), expected, status)
+            self.assertEqual(not Findings().fails_unlisted(plain(status)), expected, status)
 
     def test_exit_status_is_3_if_any_app_has_a_problem(self) -> None:
         """The exit status is 3 if any listed app has a problem."""
@@ -126,16 +127,6 @@ class AsWantedTests(CliCase):
             self.assertEqual((result.status, result.err), (3, ""))
             self.assertIn("port 3001 is in use", result.out)
         self.assertIn("3  there is a problem", self.ood("help", "status").out)
-
-    def test_maintenance_is_shown_but_is_no_problem(self) -> None:
-        """Maintenance mode is shown but doesn't count as a problem."""
-        self.ood("start", "shop.example")
-        self.ood("maintenance", "shop.example", "on")
-        result = self.ood("status")
-        self.assertEqual(result.status, 0)
-        self.assertIn("shop.example: in maintenance", result.out)
-        self.ood("maintenance", "shop.example", "off")
-        self.assertNotIn("maintenance", self.ood("status").out)
 
     def test_report_explains_why_an_app_has_no_certificate(self) -> None:
         for state, text in (
@@ -160,6 +151,7 @@ class AsWantedTests(CliCase):
         status = app("a", worker(), certificate=certificate, latency_p50_ms=1.2, loop_lag_ms=20.4)
         out = io.StringIO()
         show_app_details(Output(out, out), plain(status))
+        Findings(advice=listed_advice(plain(status))).show(Output(out, out))
         for text in (
             "https       partial for a.example until 2026-12-01",
             "traffic     0.0 requests/s, 0.0 errors/s, p50 1.2 ms, lag 20 ms",
@@ -171,26 +163,14 @@ class AsWantedTests(CliCase):
         status = plain(app("shop", worker(), worker(1, reason="waits", reason_code=HELD)))
         self.assertEqual(one_line_status(status), "shop is online, 1 worker.")
         self.assertEqual(
-            list(app_remarks(status)), ["worker 1 is on standby: other workers serve the requests"]
+            list(worker_lines(status, spares=True)),
+            ["worker 1 is on standby: other workers serve the requests"],
         )
 
-    def test_where_the_reason_is(self) -> None:
-        """Failed workers point to ``ood why``, and failed upstreams to ``ood log``."""
-        for kind, verb in (("node", "why"), ("proxy", "log")):
-            said = list(app_remarks(plain(app("shop", state="errored", type=kind))))
-            self.assertEqual(said, [f"to see why: ood {verb} shop"])
-        again = worker(
-            state="launching", restarts=2, reason="the previous worker exited with status 3"
-        )
-        said = list(app_remarks(plain(app("shop", again, state="launching"))))
-        self.assertEqual(said[-1], "to see why: ood why shop")
+    def test_worker_that_waits_says_for_what(self) -> None:
         first = worker(state="launching", reason="waits for db")
-        said = list(app_remarks(plain(app("shop", first, state="launching"))))
+        said = list(worker_lines(plain(app("shop", first, state="launching"))))
         self.assertEqual(said, ["worker 0 is launching: waits for db"])
-
-    def test_pending_restart_is_shown_with_the_command_to_run(self) -> None:
-        said = list(app_remarks(plain(app("shop", worker(), pending_restart=True))))
-        self.assertEqual(said, ["restart it to apply changed settings: ood restart shop"])
 
 
 def _set_zone(name: str | None) -> None:

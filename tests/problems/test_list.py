@@ -84,6 +84,38 @@ class ListCase(SynchronousTestCase):
         return [problem.kind for problem in self.problems.refresh().problems]
 
 
+class SeverityTests(ListCase):
+    def test_advice_is_listed_but_neither_announced_nor_stored(self) -> None:
+        self.have(HOUR, replace(FORECAST, severity="advice"))
+        self.assertEqual([note.cause for note in self.problems.advice()], [FORECAST.cause])
+        self.assertEqual((self.listed(), self.told(), self.path.exists()), ([], [], False))
+
+    def test_advice_that_a_problem_repeats_is_omitted(self) -> None:
+        note = replace(FORECAST, severity="advice", subject="shop", cause="PostgreSQL is stopped")
+        self.have(MINUTE, DATABASE, note)
+        self.assertEqual(self.problems.advice(), ())
+
+    def test_expired_problem_is_not_called_resolved(self) -> None:
+        self.have(MINUTE, FORECAST)
+        self.have(LOOK_SECONDS, replace(FORECAST, has_expired=True))
+        self.have(MINUTE)
+        self.assertEqual(self.events[-1].text.partition(":")[0], "Expired")
+        self.assertTrue(self.problems.refresh().ended[0].expired)
+
+    def test_evidence_is_listed_but_not_published(self) -> None:
+        self.have(MINUTE, replace(FORECAST, evidence=("Ann's card",)))
+        self.assertEqual(self.problems.unresolved()[0].evidence, ("Ann's card",))
+        [event] = self.events
+        self.assertNotIn("Ann", repr(event))
+
+    def test_early_listing_does_not_hasten_the_alert(self) -> None:
+        self.have(45, symptom("crash", after_seconds=20, is_listed_early=True))
+        self.assertEqual((self.listed(), self.told()), (["crash"], []))
+        self.have(5 * MINUTE)
+        self.have(0, symptom("crash", after_seconds=20, is_listed_early=True))
+        self.assertEqual((self.listed(), self.problems.announced()), (["crash"], []))
+
+
 class TopicTests(ListCase):
     def faults(self, *texts: str) -> None:
         self.have(2 * MINUTE, *state_sources.service_troubles(texts))

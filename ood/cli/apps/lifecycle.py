@@ -12,20 +12,27 @@ from ood.cli.apps.last_app import warn_of_last_web_app
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
-from ood.cli.console.text import pluralize, restart_advice
+from ood.cli.console.text import pluralize
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import degrade_if_unready, set_config, show_app_trouble
 from ood.cli.status.describe import (
     advice_line,
-    closed_port_advice,
     name_with_components,
     one_line_status,
 )
-from ood.errors import NotFoundError, OodError
+from ood.cli.status.problems import ask_findings, remedies_in
+from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.apps.types import HTTP_TYPES
-from ood.model.remarks import EXPOSED, OPEN_PORTS, SEVERAL_PORTS, advice_code
+from ood.model.remarks import (
+    EXPOSED,
+    NO_PASSWORD,
+    OPEN_PORTS,
+    SEVERAL_PORTS,
+    advice_code,
+    restart_remedy,
+)
 
 ALL = "all"
 """Means every app, unless one has this name."""
@@ -115,6 +122,11 @@ async def _select_apps(
 async def _start(session: CommandContext, app: str) -> responses.AppStatus:
     with session.waiting(f"starting {app}"):
         status = await session.client.ask(routes.start_app(app))
+    if status["state"] == "stopped" and not status["running"]:
+        findings = (await ask_findings(session)).about([status["name"]])
+        remedies = [remedy for problem in findings.problems for remedy in remedies_in(problem)]
+        error = ConflictError(f"{app} is still stopped", remedies)
+        raise error.with_details(*findings.lines([status]))
     degrade_if_unready(session, status)
     if status["certificate"] and status["certificate"]["state"] == "terms":
         from ood.cli.certs.commands import ask_for_terms
@@ -142,16 +154,16 @@ def _show(session: CommandContext, status: responses.AppStatus) -> None:
     else:
         session.output.sentence(one_line_status(status))
         show_app_trouble(session, status)
-        advice = status.get("advice", ())
-        exposed = (
-            advice_line(status["name"], entry)
-            for entry in advice
-            if advice_code(entry) in (EXPOSED, SEVERAL_PORTS)
-        )
+        name = status["name"]
         if status["running"] and status["pendingRestart"]:
-            session.output.sentence(f"{status['name']}: {restart_advice(status['name'])}")
-        for text in (*exposed, *closed_port_advice(status)):
-            session.output.sentence(f"{status['name']}: {text}")
+            session.output.sentence(f"{name}: {restart_remedy(name)}")
+        for advice in filter(_is_about_access, status.get("advice", ())):
+            session.output.sentence(f"{name}: {advice_line(name, advice)}")
+
+
+def _is_about_access(advice: responses.Advice) -> bool:
+    codes = EXPOSED, NO_PASSWORD, SEVERAL_PORTS
+    return advice["key"] == OPEN_PORTS or advice_code(advice) in codes
 
 
 @command("signal", "ood signal example.com USR2", "ood signal example.com HUP")
@@ -191,7 +203,7 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
     _show(session, status)
     if not session.output.json:
         for advice in status.get("advice", ()):
-            if advice["key"] != OPEN_PORTS and advice_code(advice) != SEVERAL_PORTS:
+            if not _is_about_access(advice):
                 await offer_setting(session, app, advice)
 
 

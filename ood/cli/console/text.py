@@ -6,7 +6,6 @@ import json
 import re
 from collections.abc import Mapping
 from datetime import datetime
-from shlex import quote
 from textwrap import wrap
 
 from ood.cli.sections import SECTIONS
@@ -80,11 +79,6 @@ def wrap_sentence(text: str, columns: int, hang: int = HANG) -> list[str]:
         head, columns, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
     return [*lines, *(indent + one for one in command)]
-
-
-def restart_advice(name: str) -> str:
-    """Return the hint to restart an app whose settings have changed."""
-    return f"restart it to apply changed settings: ood restart {quote(name)}"
 
 
 def format_value(value: object) -> str:

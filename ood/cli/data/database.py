@@ -30,7 +30,7 @@ from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import degrade_if_unready
-from ood.cli.status.problems import ask_problems
+from ood.cli.status.problems import ask_findings
 from ood.common.atomic import unreserved_bytes
 from ood.detect.analyzer.blocking import analyse_blocking
 from ood.detect.databases.advice import (
@@ -87,7 +87,7 @@ async def list_databases(session: CommandContext) -> None:
             for one in answer["databases"]
         ]
         session.output.table(("app", "engine", "database", "server", "note"), rows)
-        for problem in await ask_problems(session):
+        for problem in (await ask_findings(session)).problems:
             if problem["kind"] == "database":
                 session.output.remark(f"{problem['cause']} Run: {problem['command']}")
     else:

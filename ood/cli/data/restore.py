@@ -17,7 +17,7 @@ from ood.cli.data.rollback import show_replacement_notes
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.packages import install_first_available
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import grouped_remarks
+from ood.cli.status.problems import ask_findings
 from ood.common.clock import wall_time
 from ood.errors import DataLossRiskError, OodError
 
@@ -180,8 +180,8 @@ class RestoreRunner:
         for replaced in reversed(result["results"].values()):
             show_replacement_notes(self._session, {**replaced, "gaps": []})
         apps = (await self._session.client.ask(routes.list_apps()))["apps"]
-        for text in grouped_remarks(app for app in apps if app["name"] in result["sites"]):
-            output.sentence(text)
+        if restored := [app for app in apps if app["name"] in result["sites"]]:
+            (await ask_findings(self._session)).about(result["sites"]).show(output, restored)
 
     def _report_gaps(self, result: responses.Restored) -> None:
         report_gaps(self._session.invocation, result["gaps"])

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from shlex import quote
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
+from ood.cli.status.problems import is_reported
 from ood.detect.runtime.scaling import NEEDS_STICKY
 from ood.model.http.upstreams import unverified_upstreams
 from ood.model.values.networks import is_in_networks
@@ -15,10 +16,11 @@ ADDRESSES_SHOWN = 3
 
 def check_apps(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that each app can start: its user exists, and its files are present and readable."""
+    findings = facts.findings
     for name, app in facts.apps.items():
-        if app.obstacle:
+        if app.obstacle and not is_reported(app.obstacle, facts.problems):
             yield CheckResult(FAIL, "app", f"{name}: {app.obstacle}", app.fix)
-        else:
+        elif not (app.obstacle or findings.affects(name)):
             yield CheckResult(OK, "app", f"{name} can be started")
 
 

@@ -13,7 +13,7 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.console.text import pluralize
-from ood.cli.doctor import apps, cluster, exposure, firewall, machine, sandbox, service
+from ood.cli.doctor import apps, cluster, firewall, machine, sandbox, service
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts, ServiceAnswers
 from ood.cli.doctor.gather import gather_facts
 from ood.cli.root import command
@@ -38,12 +38,10 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
     machine.check_npm,
     apps.check_apps,
     service.check_app_states,
-    service.check_error_pages,
     service.check_notify,
     service.check_backups,
     service.check_database_connections,
     service.check_redis,
-    exposure.check_exposure,
     sandbox.check_sandbox,
     apps.check_stickiness,
     apps.check_upstreams,
@@ -70,6 +68,11 @@ LABELS = {
     "confinement": "sandbox",
     "hole": "security",
     "machine": "server",
+    "newer_version": "update",
+    "no_password": "security",
+    "pending_restart": "app",
+    "several_ports": "ports",
+    "unchecked": "security",
     "processor": "cpu",
     "rights": "permissions",
     "spin": "event loop",
@@ -101,7 +104,8 @@ def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | No
         answers["version"] = (await get(routes.get_version()))["ood"]
         answers["settings"] = await get(routes.get_settings())
         with suppress(ApiError):  # the service may lack this route, or one of those below
-            answers["problems"] = (await get(routes.list_problems()))["problems"]
+            listed = await get(routes.list_problems())
+            answers["problems"], answers["advice"] = listed["problems"], listed.get("advice", [])
         with suppress(ApiError):
             apps = await get(routes.list_apps())
             answers["apps"], is_cluster = apps["apps"], "machines" in apps
@@ -155,8 +159,10 @@ def _write(output: Output, finding: CheckResult) -> None:
         adapt_sudo(f"{finding.level:<4}  {label:<11}  {finding.text}"),
         COLOURS[finding.level],
     )
-    if finding.fix and finding.level != OK:
-        output.advise(f"{'':<19}→ {finding.fix}")
+    fixes = [*map(str, finding.remedies)] or [finding.fix]
+    if finding.level != OK:
+        for fix in filter(None, fixes):
+            output.advise(f"{'':<19}→ {fix}")
 
 
 @command("doctor", "ood doctor", "sudo ood doctor", "ood doctor --json")

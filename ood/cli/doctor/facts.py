@@ -9,7 +9,9 @@ from typing import Any, TypedDict
 
 from ood.cli.connection import responses
 from ood.cli.console.text import local_time
+from ood.cli.status.problems import Findings
 from ood.common.clock import wall_time
+from ood.errors import Remedy
 from ood.model.document import App, Document
 from ood.model.security.sandbox import SandboxStatus
 
@@ -24,12 +26,14 @@ class CheckResult:
     :ivar check: what was checked, in a word.
     :ivar text: one sentence.
     :ivar fix: what to do, if possible as a command.
+    :ivar remedies: all remedies, for a finding of the service.
     """
 
     level: str
     check: str
     text: str
     fix: str = ""
+    remedies: Sequence[Remedy] = ()
 
 
 @dataclass(frozen=True)
@@ -117,6 +121,7 @@ class ServiceAnswers(TypedDict, total=False):
     version: str
     settings: responses.Settings
     problems: list[responses.Problem]
+    advice: list[responses.Problem]
     apps: list[responses.AppStatus]
     certificates: list[responses.CertificateStatus]
     backups: responses.BackupStatus
@@ -143,7 +148,7 @@ class MachineFacts:
     :ivar forbidden: whether this user is denied access to the service, which may be running.
     :ivar service_pids: the service's processes, itself first.
     :ivar statuses: the apps' states, from the service.
-    :ivar problems: the unresolved problems, from the service.
+    :ivar problems: the unresolved problems, from the service, like ``advice``.
     :ivar cluster: the cluster's members, from the service; None on a standalone server.
     :ivar risks: what the loss of each member would cost, from the service.
     :ivar floating: the cluster's floating IPs, from the service.
@@ -170,7 +175,6 @@ class MachineFacts:
     :ivar open_files: limit of open files of the service, or of this shell.
     :ivar owned: the owner and mode of the state directory's private files, by name.
     :ivar ktls: whether the kernel supports TLS.
-    :ivar ktls_at_boot: whether the kernel's TLS module is loaded at boot.
     :ivar ip_vs: whether the kernel supports IPVS.
     :ivar synchronised: whether the clock is synchronized; None if unknown.
     :ivar unit: the service's unit; None if systemd doesn't run.
@@ -189,6 +193,7 @@ class MachineFacts:
     service_pids: tuple[int, ...] = ()
     statuses: tuple[responses.AppStatus, ...] = ()
     problems: tuple[responses.Problem, ...] = ()
+    advice: tuple[responses.Problem, ...] = ()
     cluster: responses.MachineList | None = None
     risks: tuple[responses.LossRisk, ...] = ()
     floating: tuple[responses.AddressStatus, ...] = ()
@@ -216,7 +221,6 @@ class MachineFacts:
     open_files: int = 0
     owned: Mapping[str, Ownership] = field(default_factory=dict)
     ktls: bool = False
-    ktls_at_boot: bool = False
     ip_vs: bool = False
     synchronised: bool | None = None
     unit: UnitState | None = None
@@ -231,6 +235,10 @@ class MachineFacts:
     def members(self) -> Sequence[responses.MachineListMachine]:
         """The cluster's members; none on a standalone server."""
         return self.cluster["machines"] if self.cluster else ()
+
+    @property
+    def findings(self) -> Findings:
+        return Findings(self.problems, self.advice).about()
 
     def problem_subjects(self, kind: str) -> set[str]:
         """Return the subjects of one kind of problems, which other checks needn't repeat."""

@@ -61,8 +61,6 @@ from ood.system.command import NodeRuntime, read_manifest, resolve_command
 
 RESOLVE_SECONDS = 4.0
 """Timeout for resolving all names; an unresponsive resolver is reported as a finding."""
-MODULE_DIRECTORIES = ("etc/modules-load.d", "usr/lib/modules-load.d", "lib/modules-load.d")
-"""Directories with modules that the kernel loads at boot."""
 PROGRAM_SECONDS = 5.0
 """Timeout of external programs."""
 PRIVATE_SUFFIXES = tuple(f".{suffix}" for suffix in LOCAL_SUFFIXES)
@@ -108,6 +106,7 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         service_pids=pids,
         statuses=tuple(answers.get("apps", ())),
         problems=tuple(answers.get("problems", ())),
+        advice=tuple(answers.get("advice", ())),
         cluster=answers.get("cluster"),
         risks=tuple(answers.get("risks", ())),
         floating=tuple(answers.get("addresses", ())),
@@ -135,7 +134,6 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         open_files=_open_files(pids[0] if pids else os.getpid()),
         owned=file_ownerships(home, (".", TOKEN_FILE, DOCUMENT_FILE, RUN_DIRECTORY)),
         ktls="tls" in _read("/proc/sys/net/ipv4/tcp_available_ulp").split(),
-        ktls_at_boot=loads_at_boot("tls"),
         ip_vs=Path("/proc/net/ip_vs").exists(),
         synchronised=_synchronised(),
         unit=service_unit(),
@@ -427,19 +425,6 @@ def _read(path: str | Path) -> str:
         return Path(path).read_text("utf-8", "replace")
     except OSError:
         return ""
-
-
-def loads_at_boot(module: str, root: Path = Path("/")) -> bool:
-    """Whether a kernel module that is available now will also be available after a reboot.
-
-    A module that isn't listed in /proc/modules is assumed to be built in.
-
-    :param root: the machine's root directory.
-    """
-    if module not in _read(root / "proc/modules").split():
-        return True  # it is built in
-    files = [file for directory in MODULE_DIRECTORIES for file in (root / directory).glob("*.conf")]
-    return any(module in _read(file).splitlines() for file in files)
 
 
 def _number(path: str, default: int) -> int:

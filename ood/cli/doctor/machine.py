@@ -20,9 +20,6 @@ OPEN_FILES_FAIL = 4096
 """Minimum limit on open files: each visitor needs one or two, so a busy app would refuse some."""
 OPEN_FILES_WARN = 65_536
 DOWNLOADED = "apps use a Node.js that ood downloads"
-KTLS_AT_BOOT = (
-    "to load it at boot: sudo ood install, or: echo tls | tee /etc/modules-load.d/ood.conf"
-)
 
 
 def check_node(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -70,16 +67,10 @@ def check_kernel(facts: MachineFacts) -> Iterator[CheckResult]:
     """Check that the kernel supports TLS offload (kTLS) and, for the load balancer, IPVS."""
     services = bool(facts.document and facts.document.services)
     engine = facts.document.settings.balancer_engine if facts.document else "auto"
-    if facts.ktls and (facts.ktls_at_boot or facts.unit is None):
+    if facts.ktls:
         yield CheckResult(OK, "kernel", "the kernel supports TLS (kTLS)")
-    elif facts.ktls:
-        text = "the kernel supports TLS (kTLS), but the tls module is not loaded at boot"
-        yield CheckResult(WARN, "kernel", text, KTLS_AT_BOOT)
     else:
-        level = WARN if facts.ports.get("httpsPort") and facts.statuses else OK
-        text = "kernel TLS (kTLS) is not available: HTTPS works, but ood has to do all encryption"
-        fix = f"modprobe tls; {KTLS_AT_BOOT}"
-        yield CheckResult(level, "kernel", text, fix)
+        yield CheckResult(OK, "kernel", "HTTPS works without kernel TLS (kTLS)")
     if facts.ip_vs:
         yield CheckResult(OK, "kernel", "the kernel supports IPVS (ood lb)")
     elif services and engine == "ipvs":
@@ -100,6 +91,8 @@ def check_disk(facts: MachineFacts) -> Iterator[CheckResult]:
         low = free < FREE_BYTES_WARN or free / total < FREE_FRACTION_WARN
         text = f"{binary_size(free)} free for {what}"
         fix = f"free some space, for example by deleting releases in {facts.home}/apps/APP/releases"
+        if facts.service_version and free >= FREE_BYTES_WARN:  # its monitoring decides
+            full = low = False
         if full or low:
             yield CheckResult(FAIL if full else WARN, "disk", text, fix)
         elif disk.total_files and disk.free_files / disk.total_files < FREE_FRACTION_FAIL:

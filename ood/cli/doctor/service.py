@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
 from shlex import quote
 
@@ -10,8 +9,7 @@ from ood.cli.connection import responses
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, ListeningPort, MachineFacts
 from ood.cli.omissions import gap_text
 from ood.cli.status.command import backup_sentence, backups_failing
-from ood.cli.status.describe import apps_without_problems, is_healthy
-from ood.cli.status.problems import cause_of, is_reported
+from ood.cli.status.problems import cause_of, is_reported, remedies_in
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, SYSTEM_HOME, TOKEN_FILE
 from ood.model.apps.types import PROGRAMS
@@ -28,7 +26,7 @@ WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "process
 
 
 def check_problems(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Yield a failure or warning for each problem that the service's monitoring reports."""
+    """Yield a failure or warning for each finding on the service's list."""
     unusable = {
         certificate["name"]
         for certificate in facts.certificates
@@ -41,7 +39,9 @@ def check_problems(facts: MachineFacts) -> Iterator[CheckResult]:
         level, text = FAIL if grave else WARN, cause_of(problem)
         if problem["silencedUntil"]:
             level, text = WARN, f"{text} (silenced)"
-        yield CheckResult(level, problem["kind"], text, problem["command"])
+        yield CheckResult(level, problem["kind"], text, problem["command"], remedies_in(problem))
+    for text, note in facts.findings.notes():
+        yield CheckResult(WARN, note["kind"], text, note["command"], remedies_in(note))
 
 
 def check_service(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -200,7 +200,12 @@ def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
     """Report each certificate's state, unless it is already listed as a problem."""
     listed = facts.problem_subjects("certificate")
     for one in facts.certificates:
-        if one["name"] in listed:
+        is_noted = (
+            one["state"] == "pending"
+            and one.get("trouble")
+            and is_reported(one["trouble"], facts.advice)
+        )
+        if one["name"] in listed or is_noted:
             continue
         end = one.get("notAfter")
         level, text = _certificate(one, facts.days_until(end) if end else None)
@@ -227,44 +232,14 @@ def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[st
 
 
 def check_app_states(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Report unhealthy apps that no listed problem covers, and pending restarts."""
-    common = _unused_error_pages(facts)
-    unexplained = {
-        status["name"] for status in apps_without_problems(facts.statuses, facts.problems)
-    }
+    """Report unhealthy apps that no listed problem covers; certificates have their own check."""
+    findings = facts.findings
     for status in facts.statuses:
-        name = status["name"]
-        # Certificates and the service's error pages have their own checks.
-        trouble = [text for text in status["trouble"] if text not in common]
-        checked: responses.AppStatus = {**status, "certificate": None, "trouble": trouble}
-        if name in unexplained and not is_healthy(checked, facts.problems):
-            problems = "; ".join(trouble)
-            text = f"{name} is {status['state']}{f': {problems}' if problems else ''}"
+        if findings.fails_unlisted({**status, "certificate": None, "findings": []}):
+            name, faults = status["name"], "; ".join(findings.unlisted(status))
+            text = f"{name} is {status['state']}{f': {faults}' if faults else ''}"
             why = f"; ood why {quote(name)}" if status["type"] in PROGRAMS else ""
             yield CheckResult(FAIL, "app", text, f"ood status {quote(name)}" + why)
-        elif status["pendingRestart"]:
-            text = f"{name} needs a restart to use its new settings"
-            yield CheckResult(WARN, "app", text, f"ood restart {quote(name)}")
-
-
-def _unused_error_pages(facts: MachineFacts) -> dict[str, str]:
-    """Return the problems with the service's error pages, which all apps report, and their keys."""
-    pages = facts.document.settings.error_pages if facts.document else {}
-    return {
-        text: f"errorPages.{name}"
-        for status in facts.statuses
-        for text in status["trouble"]
-        for name, path in pages.items()
-        if text.startswith(f"errorPages.{name}: {os.path.join('/', path)} ")
-    }
-
-
-def check_error_pages(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Check that the service can read its error pages."""
-    for text, key in _unused_error_pages(facts).items():
-        fix = f"put the file there, readable by all, or: ood config --unset {quote(key)}"
-        if not is_reported(text, facts.problems):
-            yield CheckResult(FAIL, "error page", text, fix)
 
 
 def check_notify(facts: MachineFacts) -> Iterator[CheckResult]:

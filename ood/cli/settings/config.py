@@ -16,7 +16,7 @@ from ood.cli.connection import responses, routes
 from ood.cli.connection.access import NotRunningError
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
-from ood.cli.console.text import format_value, restart_advice
+from ood.cli.console.text import format_value
 from ood.cli.help import OodCommand
 from ood.cli.names import APP, KEY, KeyAndValue
 from ood.cli.root import command
@@ -28,7 +28,7 @@ from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apps.types import STATIC
 from ood.model.deployment.build_variables import is_build_time_variable
 from ood.model.plan import PLAN_SETTINGS
-from ood.model.remarks import MISSED, NOT_READY, about_app, trouble_with
+from ood.model.remarks import MISSED, NOT_READY, about_app, restart_remedy, trouble_with
 from ood.model.values.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
@@ -310,7 +310,7 @@ async def _show_app_effects(
     if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
         session.output.remark(rebuild)
     elif status["pendingRestart"] and not before["pendingRestart"]:
-        session.output.remark(restart_advice(app))  # else it may be due to another change
+        session.output.remark(str(restart_remedy(app)))  # else it may be due to another change
     if "upstreams" in changes:
         warn_of_unverified_upstreams(session, values)
 

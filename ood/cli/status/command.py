@@ -17,17 +17,17 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.describe import (
     app_details,
-    app_remarks,
-    apps_without_problems,
-    closed_port_advice,
-    grouped_remarks,
-    is_healthy,
     job_sentence,
     one_line_status,
-    task_lines,
+    state_lines,
+    worker_lines,
 )
 from ood.cli.status.local_backups import restore_advice
-from ood.cli.status.problems import any_unsilenced, ask_problems, problems_of_apps, show_problems
+from ood.cli.status.problems import (
+    Findings,
+    any_unsilenced,
+    ask_findings,
+)
 from ood.cli.status.server_loss import loss_lines
 from ood.cli.status.storage import ask_storage, storage_details
 from ood.cli.status.tables import (
@@ -36,7 +36,6 @@ from ood.cli.status.tables import (
     UPSTREAM_COLUMNS,
     app_rows,
     show_cluster_table,
-    show_findings,
     unreachable_hosts,
     upstream_rows,
     worker_rows,
@@ -50,30 +49,20 @@ FACT_CHARACTERS = 14
 FAILING_STATES = frozenset({"failed", "late"})
 
 
-def show_status_table(
-    output: Output, apps: Sequence[responses.AppStatus], problems: Sequence[responses.Problem] = ()
-) -> None:
-    """Print the table of ``ood status``, then any warnings not already in ``problems``."""
+def show_status_table(output: Output, apps: Sequence[responses.AppStatus]) -> None:
     rows = [row for app in apps for row in app_rows(app, repeat=not output.terminal)]
     output.table(COLUMNS, rows, NUMBERS)
     for app in apps:
         if app["type"] == "job" and app["running"]:
             output.sentence(f"{app['name']}: {job_sentence(app)}")
-    for text in (*task_lines(apps), *grouped_remarks(apps, problems)):
+    for text in state_lines(apps):
         output.sentence(text)
-    show_findings(output, apps, problems)
 
 
 def show_app_details(
-    output: Output,
-    app: responses.AppStatus,
-    problems: Sequence[responses.Problem] = (),
-    storage: responses.AppStorage | None = None,
+    output: Output, app: responses.AppStatus, storage: responses.AppStorage | None = None
 ) -> None:
-    """Print the output of ``ood status APP``: details, disk usage, workers and warnings.
-
-    :param problems: problems that are printed separately, and so not repeated as warnings.
-    """
+    """Print an app's details, disk usage and workers."""
     output.sentence(one_line_status(app))
     usage = storage_details(storage, wall_time(), app.get("standby")) if storage else ()
     for label, text in (*app_details(app), *usage):
@@ -84,9 +73,8 @@ def show_app_details(
     if app["upstreams"]:
         output.say()
         output.table(UPSTREAM_COLUMNS, upstream_rows(app), NUMBERS)
-    for text in (*app_remarks(app, problems), *closed_port_advice(app)):
+    for text in worker_lines(app, spares=True):
         output.sentence(text)
-    show_findings(output, [app], problems)
 
 
 def select_apps(
@@ -142,38 +130,36 @@ async def status_command(session: CommandContext, apps: tuple[str, ...], watch: 
 
 
 async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
-    problems = await ask_problems(session)  # first, because the apps' statuses repeat the result
+    findings = await ask_findings(session)  # first, because the apps' statuses repeat the result
     if len(names) == 1:
-        await _show_one(session, names[0], problems)
+        await _show_one(session, names[0], findings)
     else:
-        await _show_several(session, names, problems)
+        await _show_several(session, names, findings.about(names))
 
 
-async def _show_one(
-    session: CommandContext, name: str, problems: Sequence[responses.Problem]
-) -> None:
+async def _show_one(session: CommandContext, name: str, findings: Findings) -> None:
     app, output = await session.client.ask(routes.get_app(name)), session.output
     storage = await ask_storage(session, name)
-    problems = problems_of_apps(problems, [app["name"]])
+    findings = findings.about([app["name"]])
+    problems = findings.problems
     if output.json:
         output.value({**app, **({"storage": storage} if storage else {}), "problems": problems})
     else:
-        show_app_details(output, app, problems, storage)
-        show_problems(output, problems)
-    if _is_degraded([app], unreachable_hosts(app), problems):
+        show_app_details(output, app, storage)
+        findings.show(output, [app])
+    if _is_degraded([app], unreachable_hosts(app), findings):
         raise DegradedError
 
 
-async def _show_several(
-    session: CommandContext, names: Sequence[str], problems: Sequence[responses.Problem]
-) -> None:
+async def _show_several(session: CommandContext, names: Sequence[str], findings: Findings) -> None:
     """Show the named apps; without names, all apps and the backups."""
     answer, output = await session.client.ask(routes.list_apps()), session.output
     apps = answer["apps"] = select_apps(answer["apps"], names)
-    problems = problems_of_apps(problems, names) if names else problems
+    problems = findings.problems
     backups = None if names else await _backups(session)
     if output.json:
-        output.value({**answer, "problems": problems, **({"backups": backups} if backups else {})})
+        listed = {"problems": problems, "advice": findings.advice}
+        output.value({**answer, **listed, **({"backups": backups} if backups else {})})
     else:
         _show_apps(output, answer, problems)
         if not apps and session.invocation.host is None:
@@ -181,9 +167,9 @@ async def _show_several(
                 output.advise(line)
         if backups is not None:
             _show_backups(output, backups, apps, problems)
-        show_problems(output, problems)
+        findings.show(output, apps)
     unreachable = [member["name"] for member in answer.get("machines", ()) if not member["answers"]]
-    if _is_degraded(apps, unreachable, problems) or (
+    if _is_degraded(apps, unreachable, findings) or (
         backups and backups_failing(backups, problems)
     ):
         raise DegradedError
@@ -199,21 +185,17 @@ def _show_apps(
     elif "machines" in answer:
         show_cluster_table(output, answer, problems)
     else:
-        show_status_table(output, answer["apps"], problems)
+        show_status_table(output, answer["apps"])
 
 
 def _is_degraded(
-    apps: Sequence[responses.AppStatus],
-    unreachable: Sequence[str],
-    problems: Sequence[responses.Problem],
+    apps: Sequence[responses.AppStatus], unreachable: Sequence[str], findings: Findings
 ) -> bool:
     """Return whether there is an unsilenced problem, or trouble that isn't listed as one yet."""
-    subjects = {problem["subject"] for problem in problems}
-    if any_unsilenced(problems) or not subjects.issuperset(unreachable):
+    subjects = {problem["subject"] for problem in findings.problems}
+    if any_unsilenced(findings.problems) or not subjects.issuperset(unreachable):
         return True
-    apps = apps_without_problems(apps, problems)
-    urgent = any(finding["urgent"] for app in apps for finding in app.get("findings", ()))
-    return urgent or not all(is_healthy(app, problems) for app in apps)
+    return any(map(findings.fails_unlisted, apps))
 
 
 async def _backups(session: CommandContext) -> responses.BackupStatus | None:

@@ -14,27 +14,17 @@ from ood.cli.console.text import (
     format_milliseconds,
     format_time,
     pluralize,
-    restart_advice,
 )
-from ood.cli.status.problems import is_reported
-from ood.model.apps.types import PROGRAMS
 from ood.model.remarks import (
     HELD,
     NOT_SERVING,
     OLDER_SETTINGS,
-    OPEN_PORTS,
     reason_code,
     trouble_with,
 )
 
 UNKNOWN = "unknown"
 """State of an app on a machine that doesn't answer."""
-NAMES_SHOWN = 3
-"""Maximum number of apps to name for a shared problem."""
-LOOP_DEATHS = 3
-"""Number of deaths after which an online worker may soon die again."""
-LOOP_MILLISECONDS = 15_000
-"""Uptime after which a worker isn't in a crash loop."""
 SHORT_MS = 10_000
 """Shorter runs are shown with tenths of a second."""
 
@@ -163,81 +153,13 @@ def one_line_status(app: responses.AppStatus) -> str:
     return f"{name} is {app['state']}, {workers}{where}"
 
 
-def is_healthy(app: responses.AppStatus, problems: Sequence[responses.Problem] = ()) -> bool:
-    """Whether an app is fully reachable (online or asleep), or was stopped on purpose.
-
-    :param problems: known problems; warnings that merely repeat them are ignored.
-    """
-    if not app["running"]:
-        return True
-    trouble = [text for text in app["trouble"] if not is_reported(text, problems)]
-    if app["type"] == "job":
-        return app["state"] != "errored" and not trouble
-    secure = not app["certificate"] or app["certificate"]["state"] != "failed"
-    asleep = app["state"] == "asleep"
-    served = app["type"] not in PROGRAMS or bool(app["workers"]) or asleep
-    return (app["state"] == "online" or asleep) and served and not trouble and secure
-
-
-def apps_without_problems(
-    apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
-) -> list[responses.AppStatus]:
-    """Return the apps that aren't affected by any of ``problems``.
-
-    Their state still counts for exit statuses: they may be starting, or the service may be older.
-    """
-    named = {name for problem in problems for name in problem["apps"]}
-    return [app for app in apps if app["name"] not in named]
-
-
-def app_remarks(
-    app: responses.AppStatus, problems: Sequence[responses.Problem] = ()
-) -> Iterable[str]:
-    """Yield an app's warnings and advice, except those that ``problems`` already report."""
-    own = [problem for problem in problems if app["name"] in (problem["apps"] or [app["name"]])]
-    return (text for text in _remarks(app, own) if not is_reported(text, own))
-
-
-def _remarks(app: responses.AppStatus, problems: Sequence[responses.Problem]) -> Iterable[str]:
-    if app["maintenance"]:
-        yield f"in maintenance mode; to turn it off: ood maintenance {shlex.quote(app['name'])} off"
-    yield from app["trouble"]
-    if app["certificate"]:
-        yield from app["certificate"]["trouble"]
-    others = (one for one in app.get("advice", ()) if one["key"] != OPEN_PORTS)
-    yield from (advice_line(app["name"], one) for one in others)
-    if (update := app.get("update")) and update["newer"]:
-        yield f"version {update['newer']} is available; to deploy it: {update['command']}"
-    if app["pendingRestart"]:
-        yield restart_advice(app["name"])
+def worker_lines(app: responses.AppStatus, *, spares: bool = False) -> Iterable[str]:
+    """Yield the reasons for the states of an app's workers."""
     for worker in app["workers"]:
-        if reason_code(worker) == HELD:
+        if spares and reason_code(worker) == HELD:
             yield f"{_named(worker)} is on standby: other workers serve the requests"
-        elif worker["reason"] and reason_code(worker) != OLDER_SETTINGS:  # this was just shown
+        elif worker["reason"] and reason_code(worker) not in (HELD, OLDER_SETTINGS):
             yield f"{_named(worker)} is {worker['state']}: {worker['reason']}"
-    for worker in app["workers"]:
-        if worker["state"] == "online" and _in_crash_loop(worker):
-            yield f"{_named(worker)} has crashed {worker['restarts']} times: {_why(app)}"
-    explained = any(problem["command"] == _why(app) for problem in problems)
-    if app["running"] and _fails_to_start(app) and not explained:
-        yield f"to see why: {_why(app)}"
-
-
-def grouped_remarks(
-    apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem] = ()
-) -> Iterable[str]:
-    """Yield each of the apps' warnings once, prefixed with the names of the affected apps.
-
-    :param problems: known problems; warnings that merely repeat them are omitted.
-    """
-    apps_by_text: dict[str, list[str]] = {}
-    for app in apps:
-        for text in dict.fromkeys(app_remarks(app, problems)):
-            apps_by_text.setdefault(text, []).append(app["name"])
-    for text, names in apps_by_text.items():
-        shown = ", ".join(names[:NAMES_SHOWN])
-        more = len(names) - NAMES_SHOWN
-        yield f"{shown}{f' and {more} more' if more > 0 else ''}: {text}"
 
 
 def _named(worker: responses.WorkerStatus) -> str:
@@ -252,35 +174,12 @@ def machine_summary(entry: responses.AppStatusMachine) -> str:
     return f"{entry['online']}/{entry['wanted']}" if entry["wanted"] else str(entry["state"])
 
 
-def closed_port_advice(app: responses.AppStatus) -> Iterable[str]:
-    """Yield advice on opening the app's ports, which may be closed on purpose."""
-    found = (one for one in app.get("advice", ()) if one["key"] == OPEN_PORTS)
-    yield from (advice_line(app["name"], one) for one in found)
-
-
 def advice_line(name: str, advice: responses.Advice) -> str:
     """Format a recommendation for an app, with the ``ood config`` command that applies it."""
     if not advice["key"]:
         return str(advice["text"])
     quoted = shlex.join((advice["key"], advice["value"]))
     return f"{advice['text']}: ood config -a {shlex.quote(name)} -s {quoted}"
-
-
-def _why(app: responses.AppStatus) -> str:
-    verb = "why" if app["type"] in PROGRAMS else "log"  # other types have no workers
-    return f"ood {verb} {app['name']}"
-
-
-def _in_crash_loop(worker: responses.WorkerStatus) -> bool:
-    """Whether an online worker seems to be in a crash loop."""
-    return bool(worker["restarts"] >= LOOP_DEATHS and worker["uptimeMs"] < LOOP_MILLISECONDS)
-
-
-def _fails_to_start(app: responses.AppStatus) -> bool:
-    """Whether workers exit before they start responding."""
-    if app["state"] == "launching":
-        return any(worker["restarts"] and worker["reason"] for worker in app["workers"])
-    return app["state"] in {"errored", "waiting-restart"}
 
 
 def job_details(app: responses.AppStatus) -> list[tuple[str, str]]:
@@ -325,9 +224,10 @@ def task_sentence(app: responses.AppStatus, task: responses.TaskStatus) -> str:
     return "; ".join((task["state"], *reasons))
 
 
-def task_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
-    """Yield a status line for each cron job and background worker of the running apps."""
+def state_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
+    """Yield the states that a table has no room for: workers' reasons, and running apps' tasks."""
     for app in apps:
+        yield from (f"{app['name']}: {line}" for line in worker_lines(app))
         for task in tasks_of(app) if app["running"] else ():
             yield f"{app['name']}, {task['kind']} {task['name']}: {task_sentence(app, task)}"
 

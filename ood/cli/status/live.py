@@ -11,7 +11,7 @@ from ood.api.types import STATUS_EVENT
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.session import CommandContext
-from ood.cli.status.problems import problems_of_apps
+from ood.cli.status.problems import Findings
 from ood.cli.status.tables import ClusterState
 from ood.errors import OodError, UnavailableError
 
@@ -84,7 +84,7 @@ class LiveApps:
         self._apps: dict[str, ReceivedStatus] = {}
         self.warning = ""
         self.cluster: ClusterState = {}
-        self.problems: Sequence[responses.Problem] = ()
+        self.findings = Findings()
 
     def statuses(self) -> list[responses.AppStatus]:
         """Return the apps by name, with their last known state."""
@@ -133,8 +133,9 @@ class LiveApps:
             self.cluster["machines"] = change["machines"]
         if "majority" in change:
             self.cluster["majority"] = change["majority"]
-        problems = change.get("problems", self.problems)
-        self.problems = problems_of_apps(problems, self._names) if self._names else problems
+        problems = change.get("problems", self.findings.problems)
+        advice = change.get("advice", self.findings.advice)
+        self.findings = Findings(problems, advice).about(self._names)
         self._set_warning("")
 
     def _set_warning(self, warning: str) -> None:

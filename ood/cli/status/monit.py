@@ -17,10 +17,11 @@ from ood.cli.console.terminal import NAME, STATE_COLOURS, fit_columns
 from ood.cli.console.text import binary_size, escape_controls, local_time, pluralize, shorten_middle
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import grouped_remarks, is_healthy
+from ood.cli.status.describe import worker_lines
 from ood.cli.status.live import LiveApps
 from ood.cli.status.log_filter import LogFilter
 from ood.cli.status.logs import LOG_COLOURS, origin_of
+from ood.cli.status.problems import Findings
 from ood.cli.status.screen import NoTerminalError, Screen
 from ood.cli.status.tables import NUMBERS, ClusterState, machine_problems, worker_cells
 from ood.errors import OodError
@@ -74,6 +75,7 @@ class MonitView:
     apps: list[responses.AppStatus] = field(default_factory=list)
     warning: str = ""
     cluster: ClusterState = field(default_factory=ClusterState)
+    findings: Findings = field(default_factory=Findings)
     selected: str = ""
     stream: str | None = None
     log: list[responses.LogLine] = field(default_factory=list)
@@ -119,7 +121,10 @@ class MonitView:
 
     def _head(self) -> Text:
         workers = [worker for app in self.apps for worker in app["workers"]]
-        healthy = sum(map(is_healthy, self.apps))
+        healthy = sum(
+            not (self.findings.affects(app["name"]) or self.findings.fails_unlisted(app))
+            for app in self.apps
+        )
         cpu = sum(worker["cpuPercent"] for worker in workers)
         rate = sum(worker["requestsPerSecond"] for worker in workers)
         memory = binary_size(sum(worker["memoryBytes"] for worker in workers))
@@ -137,7 +142,8 @@ class MonitView:
         texts = [self.warning] if self.warning else []
         texts += machine_problems(self.cluster)
         chosen = [app for app in self.apps if app["name"] == self.selected]
-        texts += grouped_remarks(chosen)
+        texts += self.findings.about([self.selected]).lines(chosen)
+        texts += (f"{self.selected}: {line}" for app in chosen for line in worker_lines(app))
         return [escape_controls(text) for text in texts]
 
     def _rows(self) -> list[tuple[str, dict[str, str]]]:
@@ -208,6 +214,7 @@ class _Monit:
         )
 
     def _changed(self) -> None:
+        self.view.findings = self.apps.findings
         self.view.update(self.apps.statuses(), self.apps.warning, self.apps.cluster)
         self.screen.refresh()
 

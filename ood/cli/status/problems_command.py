@@ -12,7 +12,11 @@ from ood.cli.console.input import duration_callback
 from ood.cli.console.text import format_time
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError
-from ood.cli.status.problems import any_unsilenced, cause_of, show_problems
+from ood.cli.status.problems import (
+    Findings,
+    any_unsilenced,
+    cause_of,
+)
 from ood.errors import NotFoundError
 from ood.model.monitoring.problems import SILENCE_SECONDS_MAX
 
@@ -31,19 +35,25 @@ subcommand = partial(command, parent=problems)
 
 @subcommand("list", "ood problems list", "ood problems list --json")
 async def list_problems(session: CommandContext) -> None:
-    """List problems. The exit status is 3 if there is one that isn't silenced."""
+    """List problems and advice. The exit status is 3 if a problem isn't silenced."""
     answer, output = await session.client.ask(routes.list_problems()), session.output
     if output.json:
         output.value(answer)
     else:
-        show_problems(output, answer["problems"])
-        if not answer["problems"]:
+        findings = Findings(answer["problems"], answer.get("advice", ())).about()
+        Findings(findings.problems).show(output)
+        if not findings.problems:
             output.say("There are no problems.")
+        if findings.advice:
+            output.say()
+            output.say("Good to know:")
+            Findings(advice=findings.advice).show(output)
         if answer["ended"]:
             output.say()
         for problem in answer["ended"][:ENDED_SHOWN]:
             assert problem["ended"], "it is listed as ended"
-            output.sentence(f"Resolved at {format_time(problem['ended'])}: {cause_of(problem)}")
+            label = "Expired" if problem.get("expired") else "Resolved"
+            output.sentence(f"{label} at {format_time(problem['ended'])}: {cause_of(problem)}")
     if any_unsilenced(answer["problems"]):
         raise DegradedError
 

@@ -9,8 +9,13 @@ from typing import TypedDict
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import binary_size, format_duration, format_milliseconds
-from ood.cli.status.describe import DURATIONS, UNKNOWN, grouped_remarks, machine_summary, task_lines
-from ood.cli.status.problems import is_reported, problems_of_apps
+from ood.cli.status.describe import (
+    DURATIONS,
+    UNKNOWN,
+    machine_summary,
+    state_lines,
+)
+from ood.cli.status.problems import is_reported
 
 COLUMNS = (
     "name",
@@ -133,22 +138,8 @@ def show_cluster_table(
     width = get_terminal_size().columns if output.terminal else None
     headers, rows, right_aligned = cluster_table(answer["apps"], answer["machines"], width)
     output.table(headers, rows, right_aligned)
-    for text in (*task_lines(answer["apps"]), *grouped_remarks(answer["apps"], problems)):
+    for text in state_lines(answer["apps"]):
         output.sentence(text)
-    show_findings(output, answer["apps"], problems)
-
-
-def show_findings(
-    output: Output, apps: Iterable[responses.AppStatus], problems: Sequence[responses.Problem]
-) -> None:
-    """Print the apps' security findings with their remedies, except those in ``problems``."""
-    for app in apps:
-        own = problems_of_apps(problems, [app["name"]])
-        for finding in app.get("findings", ()):  # an older ood has none
-            if not is_reported(finding["cause"], own):
-                output.sentence(f"{app['name']}: {finding['cause']}")
-                if finding["command"]:
-                    output.advise(f"  {finding['command']}")
 
 
 def machine_problems(cluster: ClusterState) -> Iterable[str]:
@@ -160,7 +151,7 @@ def machine_problems(cluster: ClusterState) -> Iterable[str]:
         for text in one.get("troubles", ()):
             yield f"{one['name']}: {text}"
     if not cluster.get("majority", True):
-        yield "The cluster has no quorum: apps keep running, but jobs wait and changes are refused."
+        yield "The cluster has no quorum: jobs wait, and changes are refused."
 
 
 def unreachable_hosts(app: responses.AppStatus) -> list[str]:

@@ -10,9 +10,8 @@ from rich.text import Text
 from ood.cli.console.terminal import make_table
 from ood.cli.console.text import escape_controls
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import app_details, grouped_remarks, one_line_status
+from ood.cli.status.describe import app_details, one_line_status, worker_lines
 from ood.cli.status.live import LiveApps
-from ood.cli.status.problems import cause_of
 from ood.cli.status.screen import NoTerminalError, Screen
 from ood.cli.status.tables import (
     COLUMNS,
@@ -61,8 +60,8 @@ async def _lines(session: CommandContext, names: Sequence[str]) -> None:
 def draw_status(apps: LiveApps, width: int, height: int) -> RenderableType:
     """Render the screen of ``ood status --watch``: one app in detail, or a table of several."""
     found = apps.statuses()
-    warnings = [escape_controls(cause_of(problem)) for problem in apps.problems]
-    warnings += [escape_controls(text) for text in grouped_remarks(found, apps.problems)]
+    reasons = (f"{app['name']}: {line}" for app in found for line in worker_lines(app))
+    warnings = [escape_controls(text) for text in (*apps.findings.lines(found), *reasons)]
     if apps.warning:
         warnings.insert(0, escape_controls(apps.warning))
     head = [escape_controls(text) for text in machine_problems(apps.cluster)]

@@ -21,9 +21,13 @@ from ood.cli.status.diagnoses import (
     show_diagnoses,
     show_errors,
 )
-from ood.cli.status.problems import ask_problems, problems_of_apps, show_problems
+from ood.cli.status.problems import (
+    Findings,
+    ask_findings,
+    remedies_in,
+)
 from ood.cli.status.tables import unreachable_servers, warn_of_unreachable
-from ood.model.remarks import UNREADY, not_ready_text
+from ood.model.remarks import not_ready_text
 from ood.model.security.findings import INTRUSION
 
 REQUESTS_SHOWN = 8
@@ -63,10 +67,8 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     output = session.output
     warn_of_unreachable(output, found.get("silent", ()), "crashes")
     status = await session.client.ask(routes.get_app(app))
-    alerts, problems = (
-        _alerts_in(status),
-        problems_of_apps(await ask_problems(session), [status["name"]]),
-    )
+    alerts = _alerts_in(status)
+    findings = (await ask_findings(session)).about([status["name"], *status.get("parts", ())])
     variables = await _variables_of_ood(session, app) if status["release"] else []
     name = status["name"]
     diagnostics = {
@@ -79,7 +81,8 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
                 **found,
                 "deaths": deaths,
                 "signs": alerts,
-                "problems": problems,
+                "problems": findings.problems,
+                "advice": findings.advice,
                 "variables": variables,
                 "diagnoses": _flatten(diagnostics),
                 "errors": own["errors"],
@@ -87,15 +90,16 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
         )
         return
     show_diagnoses(output, diagnostics, implied=name)
-    _show_problems(output, [one for one in problems if one["kind"] != UNREADY], diagnostics)
+    _show_findings(output, findings, diagnostics)
     _show_alerts(output, app, alerts)
     _show_scaling_events(output, app, found.get("resizings", ())[:number])
     _show_denials(output, app, found.get("refusals", ()))
     for text in found.get("needs", ()):
-        output.sentence(not_ready_text(text, app))
+        if not findings.mentions(text):
+            output.sentence(not_ready_text(text, app))
     grouped = found.get("lastErrors", []) if recent_errors(own) else []
     for text in found.get("symptoms", ()):
-        if text not in grouped:
+        if text not in grouped and not findings.mentions(text):
             output.sentence(f"{app}: {text}")
     show_errors(output, app, own, deaths)
     _show_deaths(output, app, deaths, found)
@@ -149,23 +153,31 @@ def _show_deaths(
         output.advise(f"{pluralize(others, 'earlier crash', 'earlier crashes')}: {command}")
 
 
-def _show_problems(
-    output: Output,
-    problems: Sequence[responses.Problem],
-    diagnostics: Mapping[str, responses.AppDiagnostics],
+def _show_findings(
+    output: Output, findings: Findings, diagnostics: Mapping[str, responses.AppDiagnostics]
 ) -> None:
-    """Show problems, without what this command shows in more detail."""
-    shown: list[responses.Problem] = [
-        {**problem, "command": ""} if problem["command"].startswith("ood why") else problem.copy()
-        for problem in problems
-        if problem["kind"] != INTRUSION
-    ]
-    for problem in shown:
+    """Show the list, without what this command shows in more detail."""
+    problems = [_without_pointer(each) for each in findings.problems if each["kind"] != INTRUSION]
+    for problem in problems:
         if is_diagnosed(problem, diagnostics):
             problem["cause"] = f"See the diagnosis of {problem['subject']} above."
-    show_problems(output, shown)
-    if shown:
+            problem["evidence"] = []
+    advice = [
+        _without_pointer(note)
+        for note in findings.advice
+        if note["kind"] != INTRUSION and not is_diagnosed(note, diagnostics)
+    ]
+    Findings(problems, advice).show(output)
+    if problems or advice:
         output.say()
+
+
+def _without_pointer(finding: responses.Problem) -> responses.Problem:
+    others = (each for each in remedies_in(finding) if not each.command.startswith("ood why"))
+    remedies: list[responses.Remedy] = [
+        {"text": remedy.text, "command": remedy.command} for remedy in others
+    ]
+    return {**finding, "command": "", "remedies": remedies}
 
 
 def _alerts_in(status: responses.AppStatus) -> list[responses.Finding]:
@@ -229,11 +241,11 @@ async def _latest(session: CommandContext, number: int) -> None:
     found = []
     apps = await session.client.ask(routes.list_apps())
     warn_of_unreachable(session.output, unreachable_servers(apps), "crashes")
-    problems = await ask_problems(session)
+    findings = (await ask_findings(session)).about()
     diagnostics = {app["name"]: await ask_diagnostics(session, app["name"]) for app in apps["apps"]}
     if not session.output.json:
         show_diagnoses(session.output, diagnostics)
-        _show_problems(session.output, problems, diagnostics)
+        _show_findings(session.output, findings, diagnostics)
     for status in apps["apps"]:
         name = status["name"]
         if not session.output.json:
@@ -244,7 +256,12 @@ async def _latest(session: CommandContext, number: int) -> None:
     if session.output.json:
         deaths = [{"app": name, **death} for _, name, death in found]
         session.output.value(
-            {"deaths": deaths, "problems": problems, "diagnoses": _flatten(diagnostics)}
+            {
+                "deaths": deaths,
+                "problems": findings.problems,
+                "advice": findings.advice,
+                "diagnoses": _flatten(diagnostics),
+            }
         )
     elif not found:
         session.output.say("No worker has crashed.")

@@ -19,7 +19,7 @@ from ood.errors import Remedy
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
-from ood.model.monitoring.findings import Finding, app_advice
+from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import NO_PASSWORD
 from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
@@ -98,12 +98,12 @@ class AppStatuses:
             *nextjs_cache_advice(name, placed),
         )
 
-    def _unisolated(self, name: str) -> Iterator[str]:
+    def _unisolated(self, name: str) -> Iterator[Finding]:
         if self._deps.databases.misplaced(name):
             others = "production" if self._store.document.app(name).clone_of else "clones"
-            yield (
-                f"it is not isolated from {others} until its database has moved to another "
-                f"server; if this lasts, see: ood log {quote(name)}"
+            yield app_fault(
+                f"it is not isolated from {others} until its database has moved to another server",
+                Remedy("if this lasts, see", f"ood log {quote(name)}"),
             )
 
     def listed(self, name: str | None) -> list[AppStatus]:

@@ -6,7 +6,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from ood.errors import Remedy
+from ood.errors import Remedy, with_remedies
 
 Severity = Literal["problem", "advice"]
 PROBLEM: Final = "problem"
@@ -32,8 +32,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     def __str__(self) -> str:
         """Return the cause and the remedies in one line."""
-        tail = (f"{';' if remedy.text else ':'} {remedy}" for remedy in self.remedies)
-        return self.cause + "".join(tail)
+        return with_remedies(self.cause, self.remedies)
 
 
 def app_fault(cause: str, *remedies: Remedy, kind: str = "app") -> Finding:

@@ -56,6 +56,7 @@ class Trouble(Finding, frozen=True, kw_only=True):
     :ivar behind: the apps that it passes requests on to; their other problems explain a symptom.
         Any other trouble is explained while each of these apps has a known cause.
     :ivar after_seconds: how long it must last without a break to be a problem.
+    :ivar is_listed_early: whether it is listed, though never announced, before that.
     :ivar since: its start, RFC 3339 in UTC, if the source knows it.
     :ivar codes: circumstances that the source needs to know again, also after a restart.
     :ivar topic: distinguishes faults of the same kind and subject; see :func:`group_by_topic`.
@@ -69,6 +70,7 @@ class Trouble(Finding, frozen=True, kw_only=True):
     apps: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
     after_seconds: float = 0.0
+    is_listed_early: bool = False
     relation: TroubleRelation = TroubleRelation.NONE
     since: str = ""
     codes: tuple[str, ...] = ()
@@ -120,7 +122,8 @@ class Problem(Finding, frozen=True, kw_only=True, rename="camel"):
     :ivar cause: whole sentences for people; advice about apps is a clause to follow their names.
     :ivar command: the first command among the remedies; may be empty.
     :ivar ended: its end; null while it lasts.
-    :ivar expired: whether it ended for lack of new evidence, and not because ood saw success.
+    :ivar expired: whether it ended although ood saw no success: its evidence grew old, or its
+        apps were taken out of service.
     :ivar silenced_until: until then it isn't announced, and doesn't count for exit statuses.
     :ivar machine: in a cluster, the machine that has it.
     :ivar codes: circumstances in the cause, for programs; null if an older version recorded it.

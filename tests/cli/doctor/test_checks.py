@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.doctor import apps, cluster, exposure, firewall, machine, sandbox, service
+from ood.cli.doctor import apps, cluster, firewall, machine, sandbox, service
 from ood.cli.doctor.command import CHECKS, run_checks
 from ood.cli.doctor.facts import (
     FAIL,
@@ -24,11 +24,12 @@ from ood.cli.doctor.facts import (
 from ood.model.document import App, Document, Settings
 from ood.model.http.upstreams import UPSTREAMS
 from ood.model.monitoring.notify import NotifyTarget
-from ood.model.remarks import EXPOSED
+from ood.model.monitoring.problems import Problem
 from ood.model.security.sandbox import AppSandboxStatus, SandboxStatus
 from ood.model.services import Service
-from ood.model.status import Advice, AppCertificate, AppStatus, WorkerStatus
+from ood.model.status import AppCertificate, AppStatus, WorkerStatus
 from ood.model.values.node_versions import NodeChoice
+from tests.cli.support import listed_advice
 
 GB = 1 << 30
 NOON = datetime(2026, 1, 2, 12, tzinfo=timezone.utc)
@@ -49,7 +50,6 @@ HEALTHY = MachineFacts(
     open_files=1 << 20,
     owned={"api-token": Ownership(0o600, "root", True)},
     ktls=True,
-    ktls_at_boot=True,
     synchronised=True,
     unit=INSTALLED,
     now=NOON,
@@ -111,7 +111,13 @@ def floating(*machines: str) -> dict[str, Any]:
 
 UNUSED = ("errorPages.503: /etc/503.html is not used: No such file or directory",)
 WITHOUT_PAGE = {
-    "document": a_document(error_pages={"503": "/etc/503.html"}),
+    "problems": (
+        msgspec.to_builtins(
+            Problem(
+                id="1", kind="service", subject="ood", since="", cause=f"All apps: {UNUSED[0]}."
+            )
+        ),
+    ),
     "statuses": (a_status(trouble=UNUSED), a_status(name="blog", trouble=UNUSED)),
 }
 
@@ -139,22 +145,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     (machine.check_node, {"node": ("/n", "")}, WARN, "its version", "/n --version"),
     (machine.check_node, {}, OK, "Node.js v20.1.0", ""),
     (machine.check_npm, {"npm": ""}, OK, "npm is not installed", ""),
-    (machine.check_kernel, {"ktls": False}, OK, "HTTPS works", ""),
-    (
-        machine.check_kernel,
-        {"ktls": False, "statuses": (a_status(),)},
-        WARN,
-        "kernel TLS (kTLS) is not available",
-        "modprobe tls",
-    ),
-    (
-        machine.check_kernel,
-        {"ktls_at_boot": False},
-        WARN,
-        "the tls module is not loaded at boot",
-        "sudo ood install",
-    ),
-    (machine.check_kernel, {"ktls_at_boot": False, "unit": None}, OK, "supports TLS", ""),
+    (machine.check_kernel, {"ktls": False, "statuses": (a_status(),)}, OK, "HTTPS works", ""),
     (machine.check_kernel, {"ip_vs": True}, OK, "IPVS", ""),
     (machine.check_kernel, {"document": L4}, WARN, "relays", "modprobe ip_vs"),
     (
@@ -449,17 +440,10 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "ood why shop",
     ),
     (
-        exposure.check_exposure,
-        {"statuses": (a_status(advice=(Advice(text="it is open", code=EXPOSED),)),)},
+        service.check_problems,
+        {"advice": listed_advice(a_status(pending_restart=True))},
         WARN,
-        "shop: it is open",
-        "ood restart shop",
-    ),
-    (
-        service.check_app_states,
-        {"statuses": (a_status(pending_restart=True),)},
-        WARN,
-        "needs a restart",
+        "shop: a restart is pending",
         "ood restart shop",
     ),
     (
@@ -469,7 +453,6 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "shop: user www can't enter /srv",
         "give www the right",
     ),
-    (service.check_error_pages, WITHOUT_PAGE, FAIL, "/etc/503.html", "--unset errorPages.503"),
     (
         service.check_notify,
         {"notify_programs": {"/bin/page": "doesn't exist"}},
@@ -722,7 +705,7 @@ class CheckTests(SynchronousTestCase):
 
     def test_missing_error_page_of_the_service_is_one_finding(self) -> None:
         findings = run_checks(MachineFacts(**{**vars(HEALTHY), **WITHOUT_PAGE}))
-        self.assertEqual([found.check for found in findings if found.level == FAIL], ["error page"])
+        self.assertEqual([found.check for found in findings if found.level == FAIL], ["service"])
 
     def test_check_that_does_not_apply_reports_nothing(self) -> None:
         for check, changes in (

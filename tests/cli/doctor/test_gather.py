@@ -20,7 +20,6 @@ from ood.cli.doctor.gather import (
     file_ownerships,
     gather_facts,
     listening_ports,
-    loads_at_boot,
     public_names,
     resolve_names,
 )
@@ -153,17 +152,6 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual(found["a.example"], frozenset({"192.0.2.1"}))
         self.assertEqual(found["gone.example"], "Name or service not known")
         self.assertIn("no answer", found["silent.example"])
-
-    def test_loads_at_boot(self) -> None:
-        """A module loads at boot if it is built in or listed in modules-load.d."""
-        root = Path(self.mktemp())
-        self.assertTrue(loads_at_boot("tls", root))
-        for name, text in (("proc/modules", "tls 1 0"), ("etc/modules-load.d/a.conf", "# tls\nx")):
-            (root / name).parent.mkdir(parents=True)
-            (root / name).write_text(text)
-        self.assertFalse(loads_at_boot("tls", root))
-        (root / "etc/modules-load.d/ood.conf").write_text("# by ood\ntls\n")
-        self.assertTrue(loads_at_boot("tls", root))
 
     def test_mode_and_ownership_are_reported_for_existing_paths(self) -> None:
         home = StateDirectory(self.home)

@@ -99,7 +99,7 @@ class SiteTests(WatchedTests):
         self.told(OVER, "blog answers")
         self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
         self.service.ood("stop", "shop")
-        self.told("Resolved (shop is stopped): ", "shop answers")
+        self.told("Closed (shop is stopped): ", "shop answers")
 
     def test_site_that_never_responds_is_told_once_a_visitor_has_given_up(self) -> None:
         self.service.add_script("shop", SITE)
@@ -293,7 +293,7 @@ class SiteTests(WatchedTests):
         self.service.run("start", "job")
         self.told("The last run of job failed", "refused")
         self.service.ood("delete", "job")
-        self.told("Resolved (job was deleted)", "refused")
+        self.told("Closed (job was deleted)", "refused")
         self.assertEqual(self.mail.matching(key), [])
 
     def test_former_value_of_a_variable_is_not_mailed_even_after_a_restart(self) -> None:
@@ -332,7 +332,7 @@ class SiteTests(WatchedTests):
         self.break_path("shop", "up")
         self.told("not healthy")
         self.service.ood("maintenance", "shop", "on")
-        self.told("Resolved (shop is in maintenance)")
+        self.told("Closed (shop is in maintenance)")
 
     def test_health_checks_let_a_site_sleep_even_if_checks_wake_it(self) -> None:
         self.service.add_script("shop", SITE)
@@ -385,4 +385,4 @@ class SiteTests(WatchedTests):
         self.told("blog answers", meanwhile=visit_both)
         self.assertIn("redirect-loop", {found["kind"] for found in self.problems()})
         self.service.ood("stop", "files.example")
-        self.told("Resolved (files.example is stopped)", "redirect loop")
+        self.told("Closed (files.example is stopped)", "redirect loop")

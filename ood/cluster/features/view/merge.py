@@ -49,6 +49,7 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         "pendingRestart": any(report["pendingRestart"] for report in entries),
         "trouble": _problems(reports),
         "advice": _advice(entries),
+        "remarks": _unique(report.get("remarks", ()) for report in entries),
         "update": max(updates, key=lambda update: str(update["checked"]), default=None),
         "findings": _findings(entries or [here]),
         "problems": [

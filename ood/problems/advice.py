@@ -1,0 +1,56 @@
+"""Finds what is worth knowing, but no problem, in an app's status."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from shlex import quote
+
+from ood.errors import Remedy
+from ood.model.monitoring.findings import ADVICE, Finding, app_advice
+from ood.model.monitoring.problems import Trouble, without_numbers
+from ood.model.remarks import restart_remedy
+from ood.model.status import AppStatus
+
+LOOP_DEATHS = 3
+"""Number of deaths after which an online worker may soon die again."""
+LOOP_MILLISECONDS = 15_000
+"""Uptime after which a worker isn't in a crash loop."""
+
+
+def advice_about(status: AppStatus) -> Iterator[Trouble]:
+    for finding in _findings(status):
+        yield Trouble(
+            kind=finding.kind,
+            severity=ADVICE,
+            subject=status.name,
+            topic=without_numbers(finding.cause),
+            apps=(status.name,),
+            cause=finding.cause,
+            evidence=finding.evidence,
+            remedies=finding.remedies,
+        )
+
+
+def _findings(status: AppStatus) -> Iterator[Finding]:
+    quoted = quote(status.name)
+    if status.maintenance:
+        remedy = Remedy("to turn it off", f"ood maintenance {quoted} off")
+        yield app_advice("in maintenance mode", remedy, kind="maintenance")
+    # The faults of a stopped app affect nobody yet.
+    yield from (each for each in status.remarks if each.severity == ADVICE or not status.running)
+    for text in status.certificate.trouble if status.certificate else ():
+        yield app_advice(text, kind="certificate")
+    if (update := status.update) and update.newer:
+        remedy = Remedy("to deploy it", update.command)
+        yield app_advice(f"version {update.newer} is available", remedy, kind="newer_version")
+    if status.pending_restart:
+        remedy = restart_remedy(status.name)
+        yield app_advice("a restart is pending", remedy, kind="pending_restart")
+    for found in status.findings:
+        if not found.urgent:
+            yield app_advice(found.cause, Remedy("", found.command), kind=found.kind)
+    for worker in status.workers:
+        is_young = worker.state == "online" and worker.uptime_ms < LOOP_MILLISECONDS
+        if is_young and worker.restarts >= LOOP_DEATHS:
+            text = f"worker {worker.instance} has crashed {worker.restarts} times"
+            yield app_advice(text, Remedy("", f"ood why {quoted}"), kind="crash")
