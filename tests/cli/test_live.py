@@ -280,7 +280,7 @@ class WatchTests(SynchronousTestCase):
     def test_upstreams_of_a_proxy_app_are_shown(self) -> None:
         servers = (UpstreamStatus(address="10.0.0.5:8080", state="errored"),)
         known = plain([app("far", upstreams=servers)])
-        apps = SimpleNamespace(statuses=lambda: known, warning="", cluster={}, problems=())
+        apps = SimpleNamespace(statuses=lambda: known, warning="", cluster={}, findings=Findings())
         out = io.StringIO()
         Console(file=out, width=100).print(draw_status(cast("LiveApps", apps), 100, 20))
         self.assertIn("10.0.0.5:8080   errored", out.getvalue())

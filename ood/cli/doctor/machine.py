@@ -91,8 +91,6 @@ def check_disk(facts: MachineFacts) -> Iterator[CheckResult]:
         low = free < FREE_BYTES_WARN or free / total < FREE_FRACTION_WARN
         text = f"{binary_size(free)} free for {what}"
         fix = f"free some space, for example by deleting releases in {facts.home}/apps/APP/releases"
-        if facts.service_version and free >= FREE_BYTES_WARN:  # its monitoring decides
-            full = low = False
         if full or low:
             yield CheckResult(FAIL if full else WARN, "disk", text, fix)
         elif disk.total_files and disk.free_files / disk.total_files < FREE_FRACTION_FAIL:

@@ -185,7 +185,9 @@ class CommandTests(CliCase):
         self.assertEqual(result.status, 1)
         checks = {finding["check"] for finding in result.value["findings"]}
         self.assertLessEqual({"service", "config", "disk", "files", "ports"}, checks)
-        self.assertEqual(set(result.value["findings"][0]), {"level", "check", "text", "fix"})
+        self.assertEqual(
+            set(result.value["findings"][0]), {"level", "check", "text", "fix", "remedies"}
+        )
 
     def report(self, facts: MachineFacts) -> str:
         out = io.StringIO()
