@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ood.composition.assembly import Subsystems
 from ood.control.apps.statuses import UNSAVED
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.monitoring.problems import ProblemSource
 from ood.problems import state_sources
 from ood.problems.apps import AppStatusSource
@@ -29,19 +30,16 @@ def _add_known(subsystems: Subsystems) -> None:
         subsystems.controller.machines,
     )
 
-    def common() -> list[str]:
-        return list(
-            dict.fromkeys(
-                filter(None, (machines.fault, *subsystems.network.proxies.trouble(COMMON)))
-            )
-        )
+    def common() -> list[Finding]:
+        faults = [app_fault(machines.fault)] if machines.fault else []
+        return [*faults, *dict.fromkeys(subsystems.network.proxies.trouble(COMMON))]
 
     def is_mine(name: str) -> bool:
         app = store.document.apps.get(name)
         return app is not None and app.running and machines.leads(app)
 
     def elsewhere(name: str) -> list[str]:
-        return [UNSAVED, *common(), *subsystems.state.archives.trouble(name)]
+        return [UNSAVED, *map(str, (*common(), *subsystems.state.archives.trouble(name)))]
 
     def has_database(name: str) -> bool:
         return name in store.document.apps and bool(subsystems.runtime.databases.of(name))

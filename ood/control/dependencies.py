@@ -34,6 +34,7 @@ from ood.interfaces.data import IAppSnapshots, IDatabases
 from ood.model.deployment.pushes import PushSecret
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
+from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
 from ood.model.security.findings import SecurityFinding
 from ood.model.security.sandbox import SandboxStatus
@@ -93,7 +94,7 @@ class Dependencies:
     in_thread: InThread
     overrides: Mapping[str, int]
     port_is_free: Callable[[int], bool]
-    trouble: Callable[[str], tuple[str, ...]]
+    trouble: Callable[[str], tuple[Finding, ...]]
     obstacle: Callable[[], str]
     events: EventBus
     notifier: INotifier

@@ -19,6 +19,7 @@ from ood.model.logins import (
     Login,
     ServerProfile,
 )
+from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.sessions import SessionSample
 
 if TYPE_CHECKING:
@@ -597,7 +598,7 @@ class IAppSnapshots(ISnapshotBase):
         :raises ConflictError: its data is still half replaced.
         """
 
-    def trouble(app: str) -> tuple[str, ...]:
+    def trouble(app: str) -> tuple[Finding, ...]:
         """Return why a failed replacement keeps an app paused, or its undo snapshot is pending."""
 
     def record_settings(name: str, app: App) -> None:

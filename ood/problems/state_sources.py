@@ -14,6 +14,7 @@ from ood.interfaces import IStore
 from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.monitoring.problems import (
     RENEWABLE,
     Problem,
@@ -44,22 +45,30 @@ def unsaved_config_troubles(store: IStore, lasting: Iterable[Problem]) -> Iterat
             kind="unsaved",
             subject="the configuration",
             cause="ood can't save which apps are stopped, and will start them after a restart.",
-            remedies=(Remedy("", "ood doctor"),),
+            remedies=(Remedy("to find the cause", "ood doctor"),),
             after_seconds=UNSAVED_SECONDS,
         )
 
 
-def data_troubles(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterator[Trouble]:
+def _by_topic(faults: Sequence[Finding]) -> Iterator[tuple[str, Finding]]:
+    for topic, cause in group_by_topic(fault.cause for fault in faults).items():
+        remedies = (remedy for fault in faults if fault.cause in cause for remedy in fault.remedies)
+        yield topic, app_fault(cause, *remedies)
+
+
+def data_troubles(
+    apps: Iterable[str], faults: Callable[[str], Sequence[Finding]]
+) -> Iterator[Trouble]:
     """Report apps whose data is half replaced, even stopped ones."""
     for name in apps:
-        for topic, fault in group_by_topic(faults(name)).items():
+        for topic, fault in _by_topic(faults(name)):
             yield Trouble(
                 kind="data",
                 topic=topic,
                 subject=name,
                 apps=(name,),
-                cause=with_full_stop(f"{name}: {fault}"),
-                remedies=(Remedy("", f"ood status {quote(name)}"),),
+                cause=with_full_stop(f"{name}: {fault.cause}"),
+                remedies=fault.remedies,
                 relation=TroubleRelation.CAUSE,
             )
 
@@ -82,7 +91,7 @@ def time_zone_troubles(
                 apps=(name,),
                 cause=f"{name}: this server doesn't know the time zone {zone} in the setting "
                 f"{key}. Until you choose another zone, ood uses UTC.",
-                remedies=(Remedy("", command),),
+                remedies=(Remedy("choose a zone such as Europe/Berlin", command),),
             )
 
 
@@ -93,28 +102,27 @@ def setting_troubles(faults: Mapping[str, str]) -> Iterator[Trouble]:
     """
     for key, fault in faults.items():
         if fault:
-            cause = f"{with_full_stop(f'The setting {key} is unusable: {fault}')} Then restart ood."
             yield Trouble(
                 kind="setting",
                 subject=key,
-                cause=cause,
-                remedies=(Remedy("", "systemctl restart ood"),),
+                cause=with_full_stop(f"The setting {key} is unusable: {fault}"),
+                remedies=(Remedy("correct that, then restart ood", "sudo systemctl restart ood"),),
             )
 
 
-def service_troubles(texts: Sequence[str]) -> Iterator[Trouble]:
+def service_troubles(faults: Sequence[Finding]) -> Iterator[Trouble]:
     """Report faults of the ood service itself, which affect all apps.
 
-    :param texts: what every app's status repeats, such as proxy processes that keep exiting.
+    :param faults: what every app's status repeats, such as proxy processes that keep exiting.
     """
-    for topic, text in group_by_topic(texts).items():
-        cause = with_full_stop(f"All apps: {text}")
+    for topic, fault in _by_topic(faults):
+        cause = with_full_stop(f"All apps: {fault.cause}")
         yield Trouble(
             kind="service",
             subject="ood",
             topic=topic,
             cause=cause,
-            remedies=(Remedy("", "ood doctor"),),
+            remedies=fault.remedies or (Remedy("to find the cause", "ood doctor"),),
         )
 
 
@@ -171,8 +179,19 @@ def balancer_troubles(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]
             cause=with_full_stop(
                 f"Server {server} of load balancer service {service} is down: {reason}"
             ),
-            remedies=(Remedy("", f"ood lb show-servers {quote(service)}"),),
+            remedies=(
+                Remedy("start that server, then check it", f"ood lb show-servers {quote(service)}"),
+            ),
         )
+
+
+def _renewal(status: CertificateStatus) -> Remedy:
+    if status.needs_terms:
+        return Remedy("accept the CA's terms", "ood config -s acmeAgreeTos true")
+    command = f"ood cert renew {quote(status.name)}"
+    if status.files:
+        return Remedy(f"replace {status.files[0]} with a new certificate, then load it", command)
+    return Remedy("once that is corrected, try again", command)
 
 
 class CertificateSource:
@@ -212,7 +231,10 @@ class CertificateSource:
                     subject=status.name,
                     apps=apps,
                     cause=with_full_stop(f"The certificate for {status.name} {fault}"),
-                    remedies=(Remedy("", f"ood cert show {quote(status.name)}"),),
+                    remedies=(
+                        _renewal(status),
+                        Remedy("for details", f"ood cert show {quote(status.name)}"),
+                    ),
                     codes=(RENEWABLE,) if status.source == "acme" else (),
                 )
 
@@ -228,4 +250,4 @@ class CertificateSource:
         if status.source == "acme":
             return f"{expires} and can't be renewed{reason}" if reason else ""
         end = datetime.fromisoformat(status.not_after.replace("Z", "+00:00"))
-        return f"{expires}; replace its file{reason}" if end - self._now() < EXPIRY_WARNING else ""
+        return f"{expires}{reason}" if end - self._now() < EXPIRY_WARNING else ""

@@ -172,7 +172,7 @@ class StaticApp(_AppWithoutProgram):
     def status(self) -> AppStatus:
         """Return its state, which depends on whether its directory and home page can be read."""
         app = self._app
-        trouble = _unreadable(app)
+        trouble = _unreadable(self._name, app)
         state = "errored" if trouble else "online"
         return self._status(state, cwd=app.cwd, release=app.release or "").with_findings(*trouble)
 
@@ -192,7 +192,7 @@ class StaticApps:
         }
 
 
-def _unreadable(app: App) -> tuple[str | Finding, ...]:
+def _unreadable(name: str, app: App) -> tuple[Finding, ...]:
     try:
         with userfiles.open_directory(app.cwd) as directory, suppress(OSError):
             mode = os.stat(app.index or ".", dir_fd=directory, follow_symlinks=False).st_mode
@@ -201,5 +201,9 @@ def _unreadable(app: App) -> tuple[str | Finding, ...]:
                 remedy = Remedy("if all the files are public", f"chmod -R o+rX {quote(app.cwd)}")
                 return (app_fault(cause, remedy),)
     except OSError:
-        return (f"cwd: {app.cwd} is not a readable directory",)
+        command = f"ood config -a {quote(name)} -s cwd DIRECTORY"
+        remedy = Remedy("put it back, or choose another", command)
+        if app.release is not None:
+            remedy = Remedy("deploy the site again", f"ood deploy {quote(name)}")
+        return (app_fault(f"cwd: {app.cwd} is not a readable directory", remedy),)
     return ()

@@ -9,8 +9,9 @@ from shlex import quote
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
-from ood.errors import StartupError
+from ood.errors import Remedy, StartupError
 from ood.model.document import Document
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.net.connect import LOOPBACK
 from ood.net.listen import bind, port_is_free
 from ood.proxy import limits
@@ -69,12 +70,12 @@ class AppPorts:
             self._closed(sock)
             sock.close()
 
-    def trouble(self, app: str) -> tuple[str, ...]:
+    def trouble(self, app: str) -> tuple[Finding, ...]:
         """Return why the app's own port does not answer, if it doesn't."""
         if app not in self._occupied:
             return ()
         _, error = self._occupied[app]
-        return (f"{error.message}; {error.hint}",)
+        return (app_fault(error.message, *error.remedies),)
 
     def _open_missing(self) -> None:
         """Listen on every port that is still missing; try again later if one is taken."""
@@ -98,7 +99,8 @@ class AppPorts:
         try:
             sock = bind(LOOPBACK, port, what=f"app {name} (port)")
         except StartupError as failure:
-            hint = f"for another port: ood config -a {quote(name)} --unset port"
+            command = f"ood config -a {quote(name)} --unset port && ood restart {quote(name)}"
+            hint = Remedy("for another port", command)
             error = StartupError(failure.message, hint)
             self._occupied[name] = port, error
             if str(error) != str(why):  # log it only once

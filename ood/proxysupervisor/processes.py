@@ -15,7 +15,8 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from ood.common.clock import PeriodicCall
-from ood.errors import StartupError, WorkerError
+from ood.errors import Remedy, StartupError, WorkerError
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.net.link import MessageLink
 from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.state import ProxyState, Update
@@ -169,13 +170,15 @@ class ProxyProcesses:
             return "the proxy processes keep exiting"
         return "the proxy processes are starting"
 
-    def trouble(self) -> tuple[str, ...]:
+    def trouble(self) -> tuple[Finding, ...]:
         """Return the obstacle, except during the first start, and any unresponsive ports."""
         obstacle = self.obstacle() if self._failed else ""
         errors = sorted(
             {process.probe_error for process in self.accepting() if process.probe_error}
         )
-        return (f"not accepting connections: {obstacle}", *errors) if obstacle else tuple(errors)
+        causes = [f"not accepting connections: {obstacle}", *errors] if obstacle else errors
+        remedy = Remedy("see ood's log", "sudo journalctl -u ood -n 50")
+        return tuple(app_fault(cause, remedy) for cause in causes)
 
     def scale_to(self, count: int | None) -> None:
         """Set the number of proxy processes; by default as many as fit this machine."""

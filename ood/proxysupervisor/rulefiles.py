@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Callable, Mapping
+from shlex import join
 
 import msgspec
 from cryptography.x509 import load_pem_x509_certificates
@@ -14,8 +15,10 @@ from twisted.internet.threads import deferToThread
 
 from ood.common import userfiles
 from ood.common.background import Background, InThread
+from ood.errors import Fault, Remedy
 from ood.model.document import Document
 from ood.model.http.rules import ERROR_PAGE_BYTES_MAX, REDIRECTS_FILE_BYTES_MAX
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.proxy.core.rules.redirectfile import read_redirects
 from ood.proxy.ipc.state import COMMON, RuleFiles
 from ood.proxy.static.files import is_world_accessible
@@ -55,7 +58,7 @@ class LoadedRuleFiles(msgspec.Struct, frozen=True):
     named: RuleFilePaths
     stamps: tuple[_Stamp, ...]
     files: RuleFiles
-    errors: tuple[str, ...]
+    errors: tuple[Fault, ...]
     complete: bool
 
 
@@ -99,11 +102,11 @@ def _read(named: RuleFilePaths, stamps: tuple[_Stamp, ...]) -> LoadedRuleFiles:
             )
         except (OSError, TextError) as error:
             reason = (isinstance(error, OSError) and error.strerror) or error
-            errors.append(f"redirectsFile: {path} is not used: {reason}")
+            errors.append(Fault("redirectsFile", f"{path} is not used: {reason}"))
             complete = False
         else:
             redirects = listed
-            errors += (f"redirectsFile: {path}: {one}" for one in invalid)
+            errors += (Fault("redirectsFile", f"{path}: {one}") for one in invalid)
     client_ca = b""
     if named.client_ca:
         path = os.path.join(named.cwd, named.client_ca)
@@ -112,7 +115,9 @@ def _read(named: RuleFilePaths, stamps: tuple[_Stamp, ...]) -> LoadedRuleFiles:
             load_pem_x509_certificates(client_ca)
         except (OSError, ValueError) as error:
             reason = (isinstance(error, OSError) and error.strerror) or "it has no certificate"
-            errors.append(f"clientCa: {path} can't be used, so nobody has access: {reason}")
+            errors.append(
+                Fault("clientCa", f"{path} can't be used, so nobody has access: {reason}")
+            )
             client_ca, complete = b"", False
     files = RuleFiles(pages, redirects, client_ca)
     return LoadedRuleFiles(named, stamps, files, tuple(errors), complete)
@@ -158,10 +163,10 @@ class RuleFilesWatch:
         self._wanted = wanted
         self._background.run("reading apps' files", self._watch(wanted))
 
-    def trouble(self, app: str) -> tuple[str, ...]:
+    def trouble(self, app: str) -> tuple[Finding, ...]:
         """Return the errors in an app's files and in the files for all apps."""
-        read = (self._found.get(name) for name in (COMMON, app))
-        return tuple(text for one in read if one is not None for text in one.errors)
+        names = (name for name in (COMMON, app) if name in self._found)
+        return tuple(_finding(name, fault) for name in names for fault in self._found[name].errors)
 
     def stop(self) -> None:
         self._wanted = {}
@@ -180,20 +185,29 @@ class RuleFilesWatch:
             await deferLater(self._clock, POLL_SECONDS)
 
 
-def read_error_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[str]]:
+def _finding(app: str, fault: Fault) -> Finding:
+    config = ("ood", "config") if app == COMMON else ("ood", "config", "-a", app)
+    if fault.key.startswith("errorPages."):
+        text, options = "use ood's own page", ["--unset", fault.key]
+    else:
+        text, options = "choose another", ["-s", fault.key, "FILE"]
+    return app_fault(str(fault), Remedy(f"correct the file, or {text}", join((*config, *options))))
+
+
+def read_error_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[Fault]]:
     """Read custom error pages; return them by name, and why any are unusable. Blocks.
 
     :param cwd: the base of relative paths.
     """
     pages: dict[str, bytes] = {}
-    errors: list[str] = []
+    errors: list[Fault] = []
     for name, path in paths.items():
         where = os.path.join(cwd, path)
         try:
             pages[name] = read_world_readable(where, ERROR_PAGE_BYTES_MAX)
         except OSError as error:
             reason = error.strerror or str(error)
-            errors.append(f"errorPages.{name}: {where} is not used: {reason}")
+            errors.append(Fault(f"errorPages.{name}", f"{where} is not used: {reason}"))
     return pages, errors
 
 

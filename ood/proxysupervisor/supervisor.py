@@ -21,6 +21,7 @@ from ood.deploy.releases.files import ReleaseFiles
 from ood.interfaces import Backend, IProxy, ReservedRequests
 from ood.model.apps.types import NODE
 from ood.model.document import App, Document, Settings
+from ood.model.monitoring.findings import Finding
 from ood.model.settings.key import fields_where
 from ood.net.closing import as_untrusted
 from ood.procmon.endpoints.pool import EndpointPool
@@ -269,7 +270,7 @@ class ProxySupervisor(Service):
         self._workers.greet(process)
         self._sync.open_ports(process)
 
-    def trouble(self, app: str) -> tuple[str, ...]:
+    def trouble(self, app: str) -> tuple[Finding, ...]:
         """Return why visitors can't reach an app, and the errors in its rules."""
         return (*self._processes.trouble(), *self._ports.trouble(app), *self._files.trouble(app))
 

@@ -400,7 +400,7 @@ def _database_gaps(
         for reference in reversed(unknown.values())
     ]
     named = filter(None, (diagnose_mongodb_name(facts, login) for login in logins))
-    gaps += [DataGap(app=name, text=cause, hint=remedy) for cause, remedy in named]
+    gaps += [DataGap(app=name, text=one.cause, hint=str(one.remedies[0])) for one in named]
     engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         gaps += [

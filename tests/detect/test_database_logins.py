@@ -60,11 +60,9 @@ class DatabaseVariableTests(SynchronousTestCase):
     def test_refused_user_is_found_in_a_tools_settings(self):
         settings = "exports.a = { dialect: 'mysql', username: 'root', database: 'mine' }"
         both = site({"app.js": f"{MYSQL}mysql.createPool({FROM_ENV})", "config.js": settings})
-        cause, remedy = diagnose_refused_login(
-            both, "mariadb", "Access denied for user 'root'@'localhost'"
-        )
-        self.assertIn("user 'root' (config.js:1)", cause)
-        self.assertIn("process.env.DB_USER", remedy)
+        found = diagnose_refused_login(both, "mariadb", "Access denied for user 'root'@'localhost'")
+        self.assertIn("user 'root' (config.js:1)", found.cause)
+        self.assertIn("process.env.DB_USER", found.remedies[0].text)
         self.assertIsNone(
             diagnose_refused_login(both, "mariadb", "Access denied for user 'shop'@'a'")
         )
@@ -115,7 +113,7 @@ class DatabaseVariableTests(SynchronousTestCase):
             "config/default.json": {"db": {"user": "dev", "password": "dev"}},
             "app.js": MYSQL + "mysql.createPool(require('config').get('db'))",
         }
-        cause, _ = diagnose_fixed_login(site(files), "mariadb")
+        cause = diagnose_fixed_login(site(files), "mariadb").cause
         self.assertIn("hard-codes the database user 'dev' (config/default.json:1), so", cause)
 
     def test_each_library_is_understood(self):
@@ -227,7 +225,7 @@ class LoginWarningTests(SynchronousTestCase):
         self.assertIn("user 'root' (app.ts:2) and password (app.ts:3)", warning)
         self.assertNotIn("hunter2", warning)
         url = "require('postgres')(`postgres://${env.UNO}:${env.DOS}@db.example/shop`)"
-        self.assertIn("host 'db.example'", diagnose_fixed_login(site(url), "postgres")[0])
+        self.assertIn("host 'db.example'", diagnose_fixed_login(site(url), "postgres").cause)
 
     def test_remedy_suits_the_way_in_which_the_login_is_written(self):
         connect = "require('mongoose').connect"
@@ -248,7 +246,7 @@ class LoginWarningTests(SynchronousTestCase):
                 'add the line "use_env_variable": "DATABASE_URL",',
             ),
         ):
-            self.assertIn(remedy, diagnose_fixed_login(site(files), engine)[1])
+            self.assertIn(remedy, diagnose_fixed_login(site(files), engine).remedies[0].text)
         self.assertIsNone(
             diagnose_fixed_login(site(MYSQL + "mysql.createPool({ port: 3306 })"), "mariadb")
         )
@@ -267,7 +265,8 @@ class LoginWarningTests(SynchronousTestCase):
             ("postgres", "pg", f"new (require('pg').Pool)({FROM_ENV})", ""),  # it reads PGPORT
         ):
             found = site(code, driver)
-            _, advised = diagnose_fixed_login(found, engine, "4000") or ("", "")
+            fixed = diagnose_fixed_login(found, engine, "4000")
+            advised = fixed.remedies[0].text if fixed else ""
             self.assertIn(remedy, advised, code)
             self.assertEqual(bool(advised), bool(remedy), code)
         found = site(f"{MYSQL}mysql.createPool({FROM_ENV})")

@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import NotFoundError, Remedy
 from ood.events.bus import Event, EventBus
 from ood.model.data.backups import AppBackup, BackupStatus
+from ood.model.monitoring.findings import app_fault
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems import state_sources
 from ood.problems.probe import PeriodicProbe
@@ -118,7 +119,7 @@ class SeverityTests(ListCase):
 
 class TopicTests(ListCase):
     def faults(self, *texts: str) -> None:
-        self.have(2 * MINUTE, *state_sources.service_troubles(texts))
+        self.have(2 * MINUTE, *state_sources.service_troubles([*map(app_fault, texts)]))
 
     def test_new_fault_is_announced_while_the_end_of_another_is_withheld(self) -> None:
         for _ in range(2):
@@ -136,7 +137,7 @@ class TopicTests(ListCase):
         self.assertEqual(self.told(), ["service began"] * 2)
 
     def test_problem_of_an_earlier_version_continues(self) -> None:
-        [trouble] = state_sources.service_troubles(["port 80 is taken"])
+        [trouble] = state_sources.service_troubles([app_fault("port 80 is taken")])
         self.have(MINUTE, replace(trouble, topic=""))
         self.restart()
         self.faults("a proxy process keeps exiting", "port 80 is taken")

@@ -374,7 +374,7 @@ class RouteTests(ProxyTestCase):
             self.converge(site=port)
             self.advance(limits.PORT_RETRY_SECONDS * 3)
             self.assertEqual(1, len(self.trouble))
-            self.assertIn("is in use", self.proxy.trouble("site")[0])
+            self.assertIn("is in use", self.proxy.trouble("site")[0].cause)
         self.advance(limits.PORT_RETRY_SECONDS)
         self.assertEqual((), self.proxy.trouble("site"))
         (await self.client(port)).close()

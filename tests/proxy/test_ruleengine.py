@@ -425,10 +425,10 @@ class RedirectsFileTests(SitesTestCase):
         self.advance(rulefiles.POLL_SECONDS)
         client.send(GET.replace(b"/ H", b"/old H"))
         self.assertIn(b"\r\nLocation: /newer\r\n", await client.response())
-        self.assertIn("moved.csv: line 2: ftp://x is neither", self.proxy.trouble("site")[0])
+        self.assertIn("moved.csv: line 2: ftp://x is neither", self.proxy.trouble("site")[0].cause)
         file.unlink()
         self.advance(rulefiles.POLL_SECONDS)
-        self.assertIn("is not used: No such file", self.proxy.trouble("site")[0])
+        self.assertIn("is not used: No such file", self.proxy.trouble("site")[0].cause)
         await self.answered(client, GET.replace(b"/ H", b"/old H"))
 
 
@@ -458,7 +458,7 @@ class ErrorPageTests(SynchronousTestCase):
         (self.directory / "404.html").symlink_to(vault / "key.html")
         pages, troubles = read_error_pages(str(self.directory), {"404": "404.html"})
         self.assertEqual({}, pages)
-        self.assertIn("a symbolic link leads", troubles[0])
+        self.assertIn("a symbolic link leads", troubles[0].problem)
 
     def test_unusable_page_is_reported_and_the_others_are_used(self) -> None:
         """Each unusable page is reported with its reason, and the others are still used."""
@@ -473,4 +473,4 @@ class ErrorPageTests(SynchronousTestCase):
         self.assertEqual({"400": b"<h1>"}, pages)
         expected = ("errorPages.401", "longer than", "not a file", "No such file", "directory")
         for trouble, words in zip(troubles, expected, strict=True):
-            self.assertIn(words, trouble)
+            self.assertIn(words, str(trouble))

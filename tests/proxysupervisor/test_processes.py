@@ -76,7 +76,7 @@ class ProcessesTests(SynchronousTestCase):
         self.assertEqual(edges.trouble(), ())
         self.end_all()
         self.assertIn("keep exiting", edges.obstacle())
-        self.assertIn("keep exiting", edges.trouble()[0])
+        self.assertIn("keep exiting", edges.trouble()[0].cause)
         self.clock.advance(RESTART_DELAY_SECONDS)
         edge: MessageLink[m.FromProxy, m.ToProxy] = MessageLink(
             MemoryReactor(),  # type: ignore[arg-type]
@@ -99,7 +99,7 @@ class ProcessesTests(SynchronousTestCase):
         edges.scale_to(1)
         (edge,) = edges
         edge.probe_error = "nobody answers on port 80 (IPv6)"
-        self.assertEqual(edges.trouble(), (edge.probe_error,))
+        self.assertEqual([fault.cause for fault in edges.trouble()], [edge.probe_error])
         edges.replace(edge)
         self.assertEqual((len(edges.accepting()), edges.trouble()), (1, ()))
         self.assertNotIn(edge, edges.accepting())
@@ -110,7 +110,7 @@ class ProcessesTests(SynchronousTestCase):
         self.forks_fail = True
         self.edges.scale_to(2)
         self.clock.advance(RESTART_DELAY_SECONDS)
-        self.assertIn("keep exiting", self.edges.trouble()[0])
+        self.assertIn("keep exiting", self.edges.trouble()[0].cause)
         self.forks_fail = False
         self.clock.advance(RESTART_DELAY_SECONDS)
         self.assertEqual(len(self.edges.accepting()), 2)

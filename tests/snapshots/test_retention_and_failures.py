@@ -312,7 +312,9 @@ class UndoTests(SiteDataCase):
         (copy,), (alert,) = self.sites.list_snapshots("shop"), self.machine.alerts
         self.assertIn(f"ood rollback shop --snapshot {copy.name}", alert)
         self.assertEqual(self.machine.state()["running"], (False, None))
-        self.assertIn("may be incomplete", Machine(self.machine.home).sites.trouble("shop")[0])
+        self.assertIn(
+            "may be incomplete", Machine(self.machine.home).sites.trouble("shop")[0].cause
+        )
         self.refused(self.sites.save("shop", self.top / "backup"), ConflictError)
         patch.restore()
         self.engine.broken = False

@@ -85,7 +85,7 @@ class UndoSnapshotTests(RollbackCase):
     def test_pending_snapshot_is_reported_and_protected_until_there_is_room(self) -> None:
         replaced = self.roll_back_on_a_full_disk()
         self.assertIn(f"{replaced.copy} is pending", replaced.notes[0])
-        self.assertIn("No space left", self.sites.trouble("shop")[0])
+        self.assertIn("No space left", self.sites.trouble("shop")[0].cause)
         listed = self.sites.list_snapshots("shop")[0]
         self.assertEqual((listed.in_progress, listed.partial), (True, False))
         self.assertEqual(self.sites.releases_in_use("shop"), [NEW])

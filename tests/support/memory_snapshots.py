@@ -23,6 +23,7 @@ from ood.model.data.snapshots import (
     SnapshotOccasion,
 )
 from ood.model.document import App
+from ood.model.monitoring.findings import Finding
 
 
 @implementer(IAppSnapshots)
@@ -112,7 +113,7 @@ class MemorySnapshots:
     def releases_in_use(self, name: str) -> list[str]:
         return []
 
-    def trouble(self, app: str) -> tuple[str, ...]:
+    def trouble(self, app: str) -> tuple[Finding, ...]:
         return ()
 
     def former_settings(self, name: str) -> App | None:

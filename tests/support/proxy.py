@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred
 from ood.common.background import Background
 from ood.interfaces import ICertificates
 from ood.model.document import Document
+from ood.model.monitoring.findings import Finding
 from ood.proxy.context import ProxyContext
 from ood.proxy.reverseproxy import ReverseProxy
 from ood.proxysupervisor.ports import AppPorts
@@ -57,7 +58,7 @@ class ProxyAlone(ReverseProxy):
         self.files.converge(document)
         self.ports.converge(document)
 
-    def trouble(self, app: str) -> tuple[str, ...]:
+    def trouble(self, app: str) -> tuple[Finding, ...]:
         return (*self.ports.trouble(app), *self.files.trouble(app))
 
     async def settle(self) -> None:

@@ -39,6 +39,7 @@ from ood.errors import (
     MissingPackagesError,
     NotFoundError,
     OodError,
+    Remedy,
 )
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppSnapshots, IDatabaseAdmin, ILimitingEngine, IMeasuringEngine
@@ -190,7 +191,7 @@ class DatabaseAdmin:
                 f"{command}"
             )
         if other := diagnose_mongodb_name(databases, login):
-            yield f"warning: {'; '.join(other)}"
+            yield f"warning: {other}"
         elif not login.external or bypasses_database(databases, login):
             doubts = [*login_suggestions(databases, name, engine, str(login.port), app.env)]
             yield from map(as_note, doubts)
@@ -348,7 +349,7 @@ class DatabaseAdmin:
         found = next((one for one in self._databases.of(app) if one.engine == engine), None)
         if found is None:
             self._databases.engine(engine)
-            hint = f"to create one: ood database add {quote(app)} {quote(engine)}"
+            hint = Remedy("to create one", add_command(app, engine))
             raise NotFoundError(f"{app} has no {engine} database", hint)
         return found
 

@@ -22,16 +22,18 @@ from ood.detect.databases.advice import (
     unmet_suggestion,
 )
 from ood.detect.databases.diagnosis import (
-    Diagnosis,
     add_command,
     conflicting_literals,
     diagnose_fixed_login,
+    source_suggestion,
 )
 from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed, LoginVariable
+from ood.errors import Remedy
 from ood.model import logins
 from ood.model.data.database_urls import LOCATING, variables_for_other_database
 from ood.model.data.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, default_url_variable
 from ood.model.logins import Login
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import (
     DATABASE,
     DECLARED,
@@ -79,7 +81,7 @@ class ProvidedDatabases:
     elsewhere: tuple[str, ...] = ()
     sqlite: bool = False
     foreign: Mapping[str, str] = field(default_factory=dict)
-    unreached: tuple[str, str] | None = None
+    unreached: Finding | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -262,7 +264,7 @@ class DatabaseDecision:
     def _port(self, engine: str) -> str:
         return self._observed.ports.get(engine, "")
 
-    def _fixed(self, engine: str) -> Diagnosis | None:
+    def _fixed(self, engine: str) -> Finding | None:
         return diagnose_fixed_login(self._facts, engine, self._port(engine))
 
     def _is_overridden(self, engine: str) -> bool:
@@ -293,16 +295,16 @@ class DatabaseDecision:
         )
         return self._is_bypassed(engine) or any(given[name] for name in in_settings)
 
-    def _unreached(self, engine: str) -> Diagnosis | None:
+    def _unreached(self, engine: str) -> Finding | None:
         app = "" if self._situation.is_first else self._situation.name
         unread = diagnose_unread_login(self._facts, app, engine, self._given)
         return self._fixed(engine) or self._diverted(engine) or unread
 
-    def _diverted(self, engine: str) -> Diagnosis | None:
+    def _diverted(self, engine: str) -> Finding | None:
         for name in variables_for_other_database(self._situation.configured, self._env, engine):
-            return Diagnosis(
+            return app_fault(
                 f"its own settings ({OWN_FILE}) point {name} at a database other than ood's",
-                f"in the source code, change that value to {self._env[name]}",
+                Remedy(f"in the source code, change that value to {self._env[name]}"),
             )
         return None
 
@@ -369,7 +371,7 @@ class DatabaseDecision:
         yield from storage_suggestions(facts, name, self._given)
         for engine in (one for one in self._engines if not self._skips(DATABASE, one)):
             if diverted := self._diverted(engine):
-                yield diverted.suggestion(name)
+                yield source_suggestion(name, diverted)
             if self._situation.infers:
                 yield from login_suggestions(facts, name, engine, self._port(engine), self._given)
             yield from self._on_variables(engine)
@@ -386,7 +388,9 @@ class DatabaseDecision:
         app = self._situation.name
         if self._is_overridden(engine):
             cause = "its .env overrides the variables for ood's database"
-            yield Diagnosis(cause, "to use that database, remove those lines").suggestion(app)
+            yield source_suggestion(
+                app, app_fault(cause, Remedy("to use that database, remove those lines"))
+            )
             return
         for variable in self._facts.access(engine).variables:
             name, host = variable.name, variable.remote_host

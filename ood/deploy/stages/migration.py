@@ -44,6 +44,7 @@ from ood.errors import ReleaseError, Remedy
 from ood.model.data.engines import MONGODB, SQL, SQLITE
 from ood.model.data.tables import abbreviate_names, has_own_tables, is_migrations_table
 from ood.model.deployment.release import MIGRATING, SchemaSetup
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Plan
 from ood.system.command import OWN_PROGRAMS
 from ood.system.requirements import provide_command, unmet_requirement
@@ -377,7 +378,7 @@ class MigrationStage:
             hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
             hint = hint if situation.is_first else need_advice(situation.name, missing[0])
             return ReleaseError(error.message, hint, error.log)
-        found: tuple[str, str | Remedy] | None = (
+        found = (
             self._provided.unreached
             or diagnose_refused_login(
                 situation.facts.databases, self._database.engine, "\n".join(error.log)
@@ -386,13 +387,13 @@ class MigrationStage:
         )
         if step.client_user:
             cause = f"it logs in as {step.client_user}, not as the app's user"
-            found = cause, "change it to read the credentials from the app's environment variables"
+            remedy = "change it to read the credentials from the app's environment variables"
+            found = app_fault(cause, Remedy(remedy))
         if found is None:
             return error
-        cause, remedy = found
-        return _DiagnosedError(f"{error.message}; {cause}", remedy, error.log)
+        return _DiagnosedError(f"{error.message}; {found.cause}", found.remedies, error.log)
 
-    def _unset(self, error: ReleaseError) -> tuple[str, Remedy] | None:
+    def _unset(self, error: ReleaseError) -> Finding | None:
         missing = self._situation.facts.variables.missing({*self._steps.context.env, *self._env})
         if failure_kind(error) is FailureKind.UNEXPLAINED:
             missing = tuple(one for one in missing if "migrat" in one.evidence.lower())
@@ -401,7 +402,8 @@ class MigrationStage:
         if not (names := [variable.name for variable in missing]):
             return None
         remedy = how_to_set(self._situation, "to set one", f"env.{names[0]}", "VALUE")
-        return f"it reads environment variables that are not set: {abbreviate_names(names)}", remedy
+        cause = f"it reads environment variables that are not set: {abbreviate_names(names)}"
+        return app_fault(cause, remedy)
 
 
 class _DiagnosedError(ReleaseError):

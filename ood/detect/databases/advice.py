@@ -6,14 +6,15 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import join, quote
 
-from ood.detect.databases.diagnosis import Diagnosis, add_command, diagnose_fixed_login
+from ood.detect.databases.diagnosis import add_command, diagnose_fixed_login, source_suggestion
 from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed
 from ood.detect.facts import Facts
-from ood.errors import Choice, QuestionError
+from ood.errors import Choice, QuestionError, Remedy
 from ood.model.data.database_urls import default_login, local_login
 from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, default_url_variable
 from ood.model.deployment.build_variables import is_build_time_variable
 from ood.model.logins import DATABASE, NONE, Login
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import DECLARED, Suggestion
 
 _PLACEHOLDER = re.compile(r"<[\w -]{1,40}>|\byour[ _-]", re.IGNORECASE)
@@ -124,20 +125,23 @@ def login_suggestions(
     if engine == REDIS and access.at_default_address:
         yield _default_address(facts, app, engine)
     elif fixed := diagnose_fixed_login(facts, engine, port):
-        yield fixed.suggestion(app)
+        yield source_suggestion(app, fixed)
     elif unread := diagnose_unread_login(facts, app, engine, given):
-        yield Suggestion(text=f"{unread.cause}; {unread.remedy}.", warning=True)
+        yield Suggestion(text=f"{unread}.", warning=True)
     if access.tls and not any("sslmode=" in value for value in given.values()):
         yield _without_tls(facts, app, engine)
     for name, value in {**access.env, **given}.items():
         if is_build_time_variable(name) and any(
             f"{{{engine}.{part}}}" in value for part in ("url", "password")
         ):
-            yield Diagnosis(
-                f"{name} contains the database password, and builds embed variables with that "
-                "prefix in public pages",
-                "remove the prefix in the source code",
-            ).suggestion(app)
+            yield source_suggestion(
+                app,
+                app_fault(
+                    f"{name} contains the database password, and builds embed variables with that "
+                    "prefix in public pages",
+                    Remedy("remove the prefix in the source code"),
+                ),
+            )
 
 
 def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
@@ -151,12 +155,12 @@ def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
         command = set_command(app, url, "{postgres.url}?sslmode=disable")
         return Suggestion(text=f"{text}.", command=command, evidence=access.tls, warning=True)
     remedy = "remove the ssl or sslmode option from the source code"
-    return Diagnosis(f"{text} ({access.tls})", remedy).suggestion(app)
+    return source_suggestion(app, app_fault(f"{text} ({access.tls})", Remedy(remedy)))
 
 
 def diagnose_unread_login(
     facts: DatabaseFacts, app: str, engine: str, given: Mapping[str, str]
-) -> Diagnosis | None:
+) -> Finding | None:
     """Return a diagnosis if the app seems to read its database credentials from no variable.
 
     :param app: empty if it doesn't exist yet.
@@ -165,12 +169,14 @@ def diagnose_unread_login(
     if is_read or any(f"{{{engine}." in value for value in given.values()):
         return None
     url = f"{{{engine}.url}}"
-    setting = set_command(app, "NAME", url) if app else f"--env NAME={quote(url)}"
-    return Diagnosis(
+    text = "if the app's documentation lists one, use it as NAME"
+    return app_fault(
         "ood found no environment variable from which the app reads its "
         f"{TITLES.get(engine, engine)} credentials",
-        f"if the app's documentation lists one, use it as NAME: {setting} (for separate "
-        "variables, see: ood help databases)",
+        Remedy(text, set_command(app, "NAME", url))
+        if app
+        else Remedy(f"{text}: --env NAME={quote(url)}"),
+        Remedy("for separate variables, see", "ood help databases"),
     )
 
 
@@ -182,7 +188,9 @@ def storage_suggestions(
         cause = (
             f"it uses an in-memory database, which is empty after every restart ({facts.in_memory})"
         )
-        yield Diagnosis(cause, "in the source code, change :memory: to app.db").suggestion(app)
+        yield source_suggestion(
+            app, app_fault(cause, Remedy("in the source code, change :memory: to app.db"))
+        )
     if facts.development_settings and "NODE_ENV" not in given:
         yield Suggestion(
             text="The app has database settings only for development. In development mode, its "

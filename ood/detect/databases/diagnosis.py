@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from shlex import quote
-from typing import NamedTuple
 
 from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts, LoginLiteral
 from ood.errors import Remedy
 from ood.model.data.database_urls import LOCAL
 from ood.model.data.engines import MONGODB, PORTS, TITLES
 from ood.model.logins import Login
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Suggestion
 from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED
 
@@ -19,16 +19,11 @@ _NOUNS = {"database": "name", "url": "URL"}
 _REFUSED_USER = re.compile(r"""(?:(?:denied|failed) for user|\brole) ["']([^"'\n]{1,80})["']""")
 
 
-class Diagnosis(NamedTuple):
-    """The cause of an app's database problem, and its remedy, as text for the user."""
-
-    cause: str
-    remedy: str
-
-    def suggestion(self, app: str) -> Suggestion:
-        """Suggest a remedy that is a change to the app's sources."""
-        text = f"{self.cause[0].upper()}{self.cause[1:]}; {self.remedy}."
-        return Suggestion(text=text, command=f"ood update {quote(app)}", warning=True)
+def source_suggestion(app: str, finding: Finding) -> Suggestion:
+    """Return the suggestion for a finding whose remedy is a change to the app's source code."""
+    text = f"{finding}."
+    command = f"ood update {quote(app)}"
+    return Suggestion(text=text[0].upper() + text[1:], command=command, warning=True)
 
 
 def add_command(app: str, engine: str) -> str:
@@ -65,14 +60,14 @@ def conflicting_literals(access: DatabaseAccess, engine: str, port: str) -> list
     return [one for one in literals if one.text not in suitable.get(one.part, ())]
 
 
-def diagnose_fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Diagnosis | None:
+def diagnose_fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Finding | None:
     """Return a diagnosis if hard-coded credentials keep an app from using ood's database."""
     access = facts.access(engine)
     literals = conflicting_literals(access, engine, port)
     if not literals:
         return None
     cause = f"{_fixes(literals)}, so the app doesn't use the database that ood provides"
-    return Diagnosis(cause, access.remedy or _options(access, literals))
+    return app_fault(cause, Remedy(access.remedy or _options(access, literals)))
 
 
 def _fixes(literals: Iterable[LoginLiteral]) -> str:
@@ -93,26 +88,28 @@ def _options(access: DatabaseAccess, literals: Sequence[LoginLiteral]) -> str:
     return f"in the source code, pass {' and '.join(changes)} there, without quotes"
 
 
-def diagnose_refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis | None:
+def diagnose_refused_login(facts: DatabaseFacts, engine: str, output: str) -> Finding | None:
     """Explain a failed database login or TLS handshake in ``output`` from the app's code."""
     access, refused = facts.access(engine), _REFUSED_USER.findall(output)
     if re.search(NO_DATABASE_TLS, output) or (access.tls and re.search(SELF_SIGNED, output)):
         place = access.tls and f" ({access.tls})"
-        return Diagnosis(
+        return app_fault(
             f"it requires TLS, which its database doesn't offer{place}",
-            "a local database needs no encryption: remove the ssl or sslmode option from the "
-            "source code",
+            Remedy(
+                "a local database needs no encryption: remove the ssl or sslmode option from the "
+                "source code"
+            ),
         )
     if users := [user for user in access.users if user.text in refused][:1]:
         remedy = (
             "change the source code to read the credentials from environment variables such as "
             "process.env.DB_USER"
         )
-        return Diagnosis(_fixes(users), access.remedy or remedy)
+        return app_fault(_fixes(users), Remedy(access.remedy or remedy))
     if access.passwordless and "using password: NO" in output:
-        return Diagnosis(
+        return app_fault(
             f"its database settings have no password option ({access.passwordless})",
-            "in the source code, add the option password: process.env.DB_PASSWORD",
+            Remedy("in the source code, add the option password: process.env.DB_PASSWORD"),
         )
     return None
 
@@ -128,15 +125,17 @@ def bypasses_database(facts: DatabaseFacts, login: Login) -> bool:
     return any(one.text not in suitable[one.part] for one in literals if one.part in suitable)
 
 
-def diagnose_mongodb_name(facts: DatabaseFacts, login: Login) -> Diagnosis | None:
+def diagnose_mongodb_name(facts: DatabaseFacts, login: Login) -> Finding | None:
     """Return a diagnosis if the code selects another MongoDB database than ood backs up."""
     literals = facts.access(MONGODB).literals if login.engine == MONGODB and login.external else ()
     names = [one for one in literals if one.part == "database" and one.text != login.database]
     if not names or any(one.part == "url" for one in literals):
         return None
-    return Diagnosis(
+    return app_fault(
         f"its code uses the database {names[0].text!r} ({names[0].evidence}), but ood backs up "
         f"only {login.database!r}",
-        f"detach the database, and add its URL again with /{names[0].text} as the path; see: ood "
-        "help mongodb",
+        Remedy(
+            f"detach the database, and add its URL again with /{names[0].text} as the path; see",
+            "ood help mongodb",
+        ),
     )

@@ -19,7 +19,7 @@ from ood.common.background import InThread
 from ood.databases.core.env_references import LOCAL_HOSTS
 from ood.databases.server_process import DATA, LOG
 from ood.databases.service import Databases
-from ood.errors import NotFoundError, OodError, Remedy
+from ood.errors import LossyRemedy, NotFoundError, OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
 from ood.model.logins import STANDBY_INSTANCE, Login
@@ -226,7 +226,7 @@ def _trouble(server: _Server) -> Trouble:
         kind=KIND,
         subject=server.subject,
         cause=f"{server.subject} {fault}{needed_by_clause(server.apps)}",
-        remedies=(Remedy("", _command(server)),),
+        remedies=(_remedy(server),),
         apps=server.apps,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.CAUSE,
@@ -239,28 +239,32 @@ def _refusal(server: _Server) -> Trouble:
         kind=KIND,
         subject=f"{apps[0]} in {server.subject}",
         cause=f"{server.subject} {server.refusal}{needed_by_clause(apps)}",
-        remedies=(Remedy("", _shell(server)),),
+        remedies=(_shell(server),),
         apps=apps,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.CAUSE,
     )
 
 
-def _command(server: _Server) -> str:
+def _remedy(server: _Server) -> Remedy:
     sudo, listener = "sudo " if os.geteuid() == 0 else "", server.listener
     if server.fault == SILENT and listener and processes.is_alive(listener.process):
         pid = listener.process.pid
         if processes.status_field(pid, "State") == "T":
-            return f"{sudo}kill -CONT {pid}"
+            return Remedy("resume its suspended process", f"{sudo}kill -CONT {pid}")
         if server.own is not None:
-            return f"{sudo}kill -KILL {pid}"  # ood starts it again
+            text = "kill it so that ood starts it again; writes that it hasn't saved are lost"
+            return LossyRemedy(text, f"{sudo}kill -KILL {pid}")
     if server.own is not None:
-        return f"{sudo}tail {quote(str(server.own / LOG))}"
-    if server.package and SYSTEMD.is_dir():
-        verb = "start" if server.fault == STOPPED else "restart"
-        return join(("sudo", "systemctl", verb, server.package[0]))
+        command = f"{sudo}tail {quote(str(server.own / LOG))}"
+        return Remedy("correct the error in its log", command)
+    if server.package:
+        verb, unit = "start" if server.fault == STOPPED else "restart", server.package[0]
+        words = ("systemctl", verb, unit) if SYSTEMD.is_dir() else ("service", unit, verb)
+        return Remedy(f"{verb} it", join(("sudo", *words)))
     return _shell(server)
 
 
-def _shell(server: _Server) -> str:
-    return f"ood database shell {quote(server.apps[0])} --engine {quote(server.login.engine)}"
+def _shell(server: _Server) -> Remedy:
+    command = f"ood database shell {quote(server.apps[0])} --engine {quote(server.login.engine)}"
+    return Remedy("correct that on the database server, then test the login", command)

@@ -75,9 +75,9 @@ class _Resource(NamedTuple):
     du: tuple[str, ...]
 
 
-BYTES = _Resource("full", RESERVED_BYTES_MAX, 32 << 20, format_size, ("sudo", "du", "-xh"))
+BYTES = _Resource("full", RESERVED_BYTES_MAX, 32 << 20, format_size, ("-xah",))
 INODES = _Resource(
-    "out of inodes", 50_000, 100, lambda count: f"{count:,.0f} inodes", (*BYTES.du, "--inodes")
+    "out of inodes", 50_000, 100, lambda count: f"{count:,.0f} inodes", ("-xh", "--inodes")
 )
 
 
@@ -198,12 +198,12 @@ class DiskProbe(PeriodicProbe):
         for disk in self._watched():
             path = disk.volume.path
             if path not in measured:
-                troubles.append(_trouble(disk, "doesn't respond", f"findmnt {quote(path)}"))
+                remedy = Remedy("check the device or server behind it", f"findmnt {quote(path)}")
+                troubles.append(_trouble(disk, "doesn't respond", remedy))
                 continue
             if disk.volume.is_read_only:
-                troubles.append(
-                    _trouble(disk, "has become read-only", "sudo dmesg --level=err,crit")
-                )
+                remedy = Remedy("see the kernel's errors", "sudo dmesg --level=err,crit")
+                troubles.append(_trouble(disk, "has become read-only", remedy))
                 continue
             self._free_if_due(disk)
             if trouble := self._judge(disk, known.get(path)):
@@ -296,12 +296,14 @@ def _is_tight(levels: Iterable[_Level]) -> bool:
     return any(level.is_low(FREEING_MARGIN) for level in levels)
 
 
-def _du(disk: _Disk, level: _Level) -> str:
-    return f"{join((*level.resource.du, disk.volume.path))} | sort -h | tail -n 20"
+def _du(disk: _Disk, level: _Level) -> Remedy:
+    command = join(("sudo", "du", *level.resource.du, disk.volume.path))
+    text = "enlarge the disk, or delete files that you don't need; to see what fills it"
+    return Remedy(text, f"{command} | sort -h | tail -n 20")
 
 
 def _trouble(
-    disk: _Disk, state: str, command: str, *, fails: bool = True, seconds: float = LASTING_SECONDS
+    disk: _Disk, state: str, remedy: Remedy, *, fails: bool = True, seconds: float = LASTING_SECONDS
 ) -> Trouble:
     volume, apps = disk.volume, tuple(sorted(disk.volume.apps))
     users = [display_name(user) if user == APPS else user for user in volume.users]
@@ -313,7 +315,7 @@ def _trouble(
         kind=KIND,
         subject=volume.path,
         cause=cause,
-        remedies=(Remedy("", command),),
+        remedies=(remedy,),
         apps=apps,
         after_seconds=seconds,
         relation=TroubleRelation.CAUSE if fails else TroubleRelation.NONE,

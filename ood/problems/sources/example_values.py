@@ -96,9 +96,10 @@ def _trouble(app: str, variables: dict[str, str]) -> Trouble:
         apps=(app,),
         cause=(
             f"{app} runs with {shown}, which ood copied from its example .env or README. Example "
-            "values like these can disable authentication or erase data. If the app needs one of "
-            f"these environment variables, set it yourself: ood env {quote(app)} NAME=VALUE. "
-            "Remove the others."
+            "values like these can disable authentication or erase data."
         ),
-        remedies=(Remedy("", f"{join((*config, *unset))} && {join(('ood', 'restart', app))}"),),
+        remedies=(
+            Remedy("remove them", f"{join((*config, *unset))} && ood restart {quote(app)}"),
+            Remedy("if the app needs one, set it yourself", f"ood env {quote(app)} NAME=VALUE"),
+        ),
     )

@@ -18,7 +18,7 @@ from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
 from ood.problems.sources.checks import ConcurrentChecks, previous_troubles
 from ood.problems.sources.requester import AppRequester
-from ood.procmon.verification.visitor import LIMITED
+from ood.procmon.verification.visitor import LIMITED, SERVER_ERROR
 from ood.procmon.workers.worker import Worker
 
 KIND = "health"
@@ -70,11 +70,15 @@ class HealthPathProbe(PeriodicProbe):
 def _trouble(name: str, path: str, failed: list[int | None], workers: int) -> Trouble:
     some = f" in {len(failed)} of its {workers} workers" if len(failed) < workers else ""
     answer = describe_status(failed[0])
+    remedy = Remedy("replace its workers", f"ood restart {quote(name)}")
+    if failed[0] and failed[0] < SERVER_ERROR:
+        command = f"ood config -a {quote(name)} -s healthPath /PATH"
+        remedy = Remedy("choose a page that exists and needs no login", command)
     return Trouble(
         kind=KIND,
         subject=name,
         cause=f"{name} is running but not healthy: GET {without_query(path)} {answer}{some}.",
-        remedies=(Remedy("", f"ood log {quote(name)}"),),
+        remedies=(remedy, Remedy("see its log", f"ood log {quote(name)}")),
         apps=(name,),
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.SYMPTOM,

@@ -46,9 +46,13 @@ def interpreter_troubles(executable: Path, running: int, system: Path) -> list[T
         Trouble(
             kind="python",
             subject="ood's Python",
-            cause=f"ood runs on Python 3.{running}, {fault}. Reinstall ood from its git clone, or "
-            "upgrade it from your apt repository.",
-            remedies=(Remedy("", reinstall_command(executable.parents[1])),),
+            cause=f"ood runs on Python 3.{running}, {fault}.",
+            remedies=(
+                Remedy(
+                    "reinstall ood from its git clone", reinstall_command(executable.parents[1])
+                ),
+                Remedy("or upgrade it from your apt repository"),
+            ),
         )
     ]
 

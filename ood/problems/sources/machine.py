@@ -77,16 +77,17 @@ class MemoryProbe(PeriodicProbe):
             "are available."
         )
         command = "ps -eo rss,user,comm --sort=-rss | head"
+        remedy = Remedy("stop a program that you don't need; to list the largest", command)
         if sum(used.values()) > (total - free) / 2:
             largest = max(used, key=used.__getitem__)
             cause += f" {largest} uses the most, {format_size(used[largest])}."
-            command = f"ood restart {quote(largest)}"
+            remedy = Remedy("to free its memory for now", f"ood restart {quote(largest)}")
         return [
             Trouble(
                 kind=MEMORY,
                 subject="the memory",
                 cause=cause,
-                remedies=(Remedy("", command),),
+                remedies=(remedy, Remedy("to add swap or limit the apps", "ood help memory")),
                 apps=tuple(sorted(used)),
                 after_seconds=MEMORY_SECONDS,
                 relation=TroubleRelation.CAUSE,
@@ -148,20 +149,22 @@ class CpuProbe(PeriodicProbe):
             busiest = max(used, key=used.__getitem__)
             fraction = min(used[busiest] / cores, 1)
             cause = f"The apps are overloading the server's CPU; {busiest} uses {fraction:.0%}."
-            return [_busy(cause, f"ood status {quote(busiest)}", APPS_SECONDS)]
+            remedy = Remedy("to see what keeps it busy", f"ood why {quote(busiest)}")
+            return [_busy(cause, remedy, APPS_SECONDS)]
         if share < least or shared_machine_paths() or (self._working() and not lasts):
             return []
         cause = f"The server's CPU usage remains high, at {share:.0%}."
-        return [_busy(cause, "top -b -n 1 | head -n 15", OTHERS_SECONDS)]
+        remedy = Remedy("to list the busiest programs", "top -b -n 1 | head -n 15")
+        return [_busy(cause, remedy, OTHERS_SECONDS)]
 
 
-def _busy(cause: str, command: str, seconds: float) -> Trouble:
+def _busy(cause: str, remedy: Remedy, seconds: float) -> Trouble:
     subject = "the processors"
     return Trouble(
         kind=PROCESSOR,
         subject=subject,
         cause=cause,
-        remedies=(Remedy("", command),),
+        remedies=(remedy,),
         after_seconds=seconds,
     )
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ipaddress import ip_address
 from shlex import quote
 
-from ood.errors import Remedy
+from ood.errors import LossyRemedy, Remedy
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.values.networks import CLOUDFLARE, is_in_networks
@@ -19,6 +19,7 @@ from ood.traffic.traffic import Traffic
 KIND = "redirect-loop"
 CALM_SECONDS = 60.0
 """An app that has served visitors, and had no loop for this long, was fixed at its proxy."""
+USE_HTTPS = Remedy("configure the proxy to connect over HTTPS (Cloudflare: SSL mode Full)")
 
 
 @dataclass(frozen=True)
@@ -81,23 +82,25 @@ class RedirectLoopSource:
 
 def _trouble(name: str, proxy: str, trusted: Sequence[str]) -> Trouble:
     if not proxy:
-        who, fix = (
-            "A proxy in front of ood",
-            "Configure it to connect over HTTPS, or turn off the redirect.",
+        who = "A proxy in front of ood"
+        remedies: tuple[Remedy, ...] = (
+            USE_HTTPS,
+            LossyRemedy(
+                "turn HTTPS off, which leaves direct visitors without encryption",
+                f"ood config -a {quote(name)} -s https off",
+            ),
         )
-        command = f"ood config -a {quote(name)} -s https off"
     else:
         is_known = is_in_networks(proxy, CLOUDFLARE)
         who = "Cloudflare" if is_known else f"A proxy or CDN at {proxy}"
         trust = "trust it" if is_known else "trust its addresses, but only if it is yours"
-        fix = f"Configure it to connect over HTTPS (Cloudflare: SSL mode Full), or {trust}."
         networks = ",".join((*trusted, "cloudflare" if is_known else proxy))
-        command = f"ood config -s trustedProxies {quote(networks)}"
+        remedies = Remedy(trust, f"ood config -s trustedProxies {quote(networks)}"), USE_HTTPS
     return Trouble(
         kind=KIND,
         subject=name,
         cause=f"Visitors of {name} are caught in a redirect loop. {who} passes their HTTPS "
-        f"requests on as plain HTTP, so ood redirects them to HTTPS again. {fix}",
-        remedies=(Remedy("", command),),
+        "requests on as plain HTTP, so ood redirects them to HTTPS again.",
+        remedies=remedies,
         apps=(name,),
     )

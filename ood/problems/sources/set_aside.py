@@ -56,19 +56,14 @@ def _trouble(name: str, app: App, files: Sequence[SetAsideFile]) -> Trouble:
     )
     movable = [file for file in files if file.target and file.name.isprintable()][:RESTORED_MAX]
     steps = [(*run, *step) for file in movable for step in _put_back(file)]
+    remedies = [Remedy("copy what you need from there, then mark it as reviewed", dismiss)]
     if steps:
-        cause += (
-            f" The command puts back {format_paths(file.name for file in movable)}, and keeps any "
-            f"version that it replaces in that directory. To go on without this data: {dismiss}"
-        )
         if app.running:  # a worker would overwrite it from memory
             steps = [("ood", "stop", name), *steps, ("ood", "start", name)]
-    else:
-        cause += " Copy what you need from there, then mark the directory as reviewed."
-    command = " && ".join(map(join, steps)) or dismiss
-    return Trouble(
-        kind=KIND, subject=name, apps=(name,), cause=cause, remedies=(Remedy("", command),)
-    )
+        names = format_paths(file.name for file in movable)
+        text = f"put back {names}, keeping any replaced version in that directory"
+        remedies.insert(0, Remedy(text, " && ".join(map(join, steps))))
+    return Trouble(kind=KIND, subject=name, apps=(name,), cause=cause, remedies=tuple(remedies))
 
 
 def _put_back(file: SetAsideFile) -> Iterator[tuple[str, ...]]:

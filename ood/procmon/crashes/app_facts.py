@@ -145,7 +145,7 @@ def _login_in_code(
         diagnose_fixed_login(facts, engine, port) or diagnose_refused_login(facts, engine, text)
         for engine, port in ports.items()
     )
-    return next(filter(None, found), None)
+    return next(((one.cause, one.remedies[0].text) for one in found if one), None)
 
 
 def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:

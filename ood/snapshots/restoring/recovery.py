@@ -20,8 +20,9 @@ from twisted.logger import Logger
 
 from ood.common.background import Background, run_shielded
 from ood.databases.core.env_references import is_within
-from ood.errors import ConflictError, OodError, Remedy
+from ood.errors import ConflictError, LossyRemedy, OodError, Remedy
 from ood.model.data.snapshots import rollback_command
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.snapshots.restore_journal import ABANDONED, CLEANING, COMMITTED, REPLACING, RestoreJournal
 from ood.snapshots.restoring.data_replacer import DataReplacer
 
@@ -49,9 +50,9 @@ class RestoreRecovery:
         self._clock = clock
         self._alert = alert
         self._background = Background()
-        self._faults: dict[str, str] = {}
+        self._faults: dict[str, Finding] = {}
         self._retrying: set[str] = set()
-        self._incomplete: dict[str, str] = {}
+        self._incomplete: dict[str, Finding] = {}
         self._completing: set[str] = set()
         self.locks: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
 
@@ -62,14 +63,14 @@ class RestoreRecovery:
     def stop(self) -> Deferred[None]:
         return self._background.stop()
 
-    def trouble(self, name: str) -> tuple[str, ...]:
-        return tuple(texts[name] for texts in (self._faults, self._incomplete) if name in texts)
+    def trouble(self, name: str) -> tuple[Finding, ...]:
+        return tuple(found[name] for found in (self._faults, self._incomplete) if name in found)
 
     def retry_later(self, name: str, error: Exception) -> str:
         """Go on in the background with a replacement that has failed; return its state in words."""
         self._record(name, error)
         self._begin(name, RETRY_SECONDS)
-        return self._faults.get(name, "")
+        return str(self._faults.get(name, ""))
 
     def _begin(self, name: str, delays: tuple[float, ...]) -> None:
         if name not in self._retrying:
@@ -112,7 +113,7 @@ class RestoreRecovery:
             try:
                 notes = await run_shielded(self._undos.complete(name, work))
             except (OodError, OSError) as error:
-                self._incomplete[name] = _incomplete(work, error)
+                self._incomplete[name] = _incomplete(name, work, error)
                 if name not in self._completing and not self._undos.interrupt.is_set():
                     self._completing.add(name)
                     # It outlives the command, and so its cluster locks and its progress display.
@@ -147,13 +148,14 @@ class RestoreRecovery:
             work = self._undos.pending.read(app)
             aside = map(os.path.realpath, work.directories if work else ())
             if app == name or any(is_within(path, top) for path in aside for top in tops):
-                reason = self._incomplete.get(app, "its last undo snapshot isn't complete yet")
+                fault = self._incomplete.get(app)
+                reason = fault.cause if fault else "its last undo snapshot isn't complete yet"
                 snapshot = Path(work.copy).name if work else "SNAPSHOT"
                 raise ConflictError(
                     f"{app}: {reason}",
                     (
                         "fix that, and repeat this command",
-                        Remedy(
+                        LossyRemedy(
                             "discard the replaced data permanently",
                             f"ood snapshots remove {quote(app)} {quote(snapshot)}",
                         ),
@@ -167,9 +169,9 @@ class RestoreRecovery:
             self._faults.pop(name, None)
             return
         step = "finish" if work.state == COMMITTED else "undo"
-        self._faults[name] = (
-            f"the app is paused because ood can't {step} the replacement of its data: {error}; to "
-            f"try again: ood start {quote(name)}"
+        self._faults[name] = app_fault(
+            f"the app is paused because ood can't {step} the replacement of its data: {error}",
+            Remedy("to try again", f"ood start {quote(name)}"),
         )
 
     async def _give_up(self, name: str) -> None:
@@ -186,7 +188,8 @@ class RestoreRecovery:
         :raises ConflictError: the app's data is still half replaced.
         """
         if not await self._attempt(name) and name in self._faults:
-            raise ConflictError(f"{name}: {self._faults[name]}")
+            fault = self._faults[name]
+            raise ConflictError(f"{name}: {fault.cause}", fault.remedies)
 
     def is_pending(self, name: str) -> bool:
         """Whether an app has a replacement that may keep it paused."""
@@ -199,16 +202,18 @@ class RestoreRecovery:
             self._journals.remove(name)
 
 
-def _incomplete(work: RestoreJournal, error: Exception) -> str:
-    return (
+def _incomplete(name: str, work: RestoreJournal, error: Exception) -> Finding:
+    return app_fault(
         f"the undo snapshot {Path(work.copy).name} is pending: {error}. The replaced data is set "
-        "aside, and ood tries again every hour and before each snapshot, backup or restore"
+        "aside, and ood tries again every hour and before each snapshot, backup or restore",
+        Remedy("to try now", f"ood snapshots take {quote(name)}"),
     )
 
 
-def _abandoned(name: str, work: RestoreJournal) -> str:
-    again = rollback_command(name, Path(work.copy).name) if work.copy else "repeat the command"
-    return (
+def _abandoned(name: str, work: RestoreJournal) -> Finding:
+    command = work.copy and rollback_command(name, Path(work.copy).name)
+    return app_fault(
         "the app is stopped and its database may be incomplete: a load failed, and the previous "
-        f"contents couldn't be restored; to try again: {again}"
+        "contents couldn't be restored",
+        Remedy("to try again", command) if command else Remedy("repeat the command"),
     )

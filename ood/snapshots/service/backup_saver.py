@@ -149,7 +149,7 @@ class BackupSaver(AppSnapshots):
     ) -> Sequence[DataGap]:
         async with self._locked(name):
             for fault in self.trouble(name) if self._recovery.is_pending(name) else ():
-                raise ConflictError(fault)
+                raise ConflictError(fault.cause, fault.remedies)
             if listing is not None and self._version(name) != version:
                 raise BackupInterruptedError  # or all of its files might have to be copied
             app = self._store.document.app(name)

@@ -27,6 +27,7 @@ from ood.interfaces import (
 from ood.interfaces.data import IDatabases
 from ood.model.data.snapshots import REPLACED, ReplacementResult, SnapshotOccasion
 from ood.model.document import App
+from ood.model.monitoring.findings import Finding
 from ood.snapshots.app_secrets import AppSecrets
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.interruption import Interruption
@@ -210,7 +211,7 @@ class SnapshotServiceBase(TaskService):
             name=self._snapshots.next_name(), reason=reason, kind=kind, apps=tuple(apps)
         )
 
-    def trouble(self, app: str) -> tuple[str, ...]:
+    def trouble(self, app: str) -> tuple[Finding, ...]:
         return self._recovery.trouble(app)
 
     def has_traces(self, app: str) -> bool:

@@ -88,5 +88,5 @@ class ClientCertificateTests(HttpsTestCase):
             found = await self.ask(request("/"), self.showing(CLIENT.fingerprint))
             self.assertIn(b" 421 Misdirected Request", found)
             (trouble,) = self.proxy.trouble("site")
-            self.assertIn("can't be used, so nobody has access", trouble)
+            self.assertIn("can't be used, so nobody has access", trouble.cause)
             await self.settle()
