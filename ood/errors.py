@@ -258,7 +258,9 @@ class DataLossRiskError(ConflictError):
     code = "unsafe"
 
     def __init__(self, message: str) -> None:
-        super().__init__(message, "to do it anyway, add --overwrite")
+        super().__init__(
+            message, LossyRemedy("to do it anyway, add --overwrite; that data may be lost")
+        )
 
 
 class SnapshotFailedError(ConflictError):

@@ -32,7 +32,7 @@ from ood.api.types import UI_PATH
 from ood.api.users import UserStore
 from ood.common.html_report import FILES, report_template
 from ood.common.leafresource import LeafResource
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 
 TYPES = {
     ".html": "text/html; charset=utf-8",
@@ -189,7 +189,7 @@ class AdminPage(LeafResource):
         if login is None and form:
             return _redirect(request, f"{UI_PATH}#refused")
         if login is None:
-            raise UnauthorizedError(refused, "create a new link: ood web")
+            raise UnauthorizedError(refused, Remedy("create a new link", "ood web"))
         if form:
             return self._redirect_with_session(request, login)
         set_cookie(request, login.cookie)

@@ -34,7 +34,7 @@ from ood.api.responses import (
 )
 from ood.api.sessions import LimitedCaller, Sessions
 from ood.api.types import LOOPBACK
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.model.monitoring.actions import API, Actor
 
 BODY_BYTES_MAX = 2 << 20
@@ -230,7 +230,10 @@ class AuthenticatingRoot(BranchResource):
         if len(hosts) != 1 or hosts[0].lower() not in allowed:
             raise ForbiddenError(
                 "the request's Host header does not name this API",
-                f"one of {', '.join(sorted(allowed))}; to serve it on a domain: ood help access",
+                Remedy(
+                    f"one of {', '.join(sorted(allowed))}; to serve it on a domain",
+                    "ood help access",
+                ),
             )
         scheme = "https" if request.isSecure() else "http"
         for origin in request.requestHeaders.getRawHeaders("origin", []):

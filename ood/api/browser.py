@@ -25,6 +25,7 @@ from ood.api.types import (
     PREFIX,
     USER_HEADER,
 )
+from ood.errors import Remedy
 from ood.model.monitoring.actions import API, CHANNELS, COMMAND, PAGE, Actor
 from ood.net.socketowners import connected_user
 
@@ -39,7 +40,7 @@ PUBLIC_COOKIE = "__Host-ood"
 """With this prefix, browsers let no other host set the cookie, not even a sibling subdomain."""
 LOGIN_LENGTH_MAX = 100
 """Longest name of a system user, with that of a machine."""
-READ_ONLY_HINT = "to change that: ood user add NAME --read-write --keep-password"
+
 
 _log = Logger(namespace="ood.api")
 
@@ -112,7 +113,8 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
     who = sessions.authenticate(cookie, key, public=is_public(request))
     if who is None:
         raise UnauthorizedError(
-            "the session has expired, or belongs to an earlier run of ood", "log in: ood web"
+            "the session has expired, or belongs to an earlier run of ood",
+            Remedy("log in", "ood web"),
         )
     request.who = who
     request.actor = Actor(PAGE, who.login if isinstance(who, SystemUser) else who.name)
@@ -175,7 +177,10 @@ def check_role(request: WebRequest, role: Role) -> None:
         raise insufficient_role_error(who)
     if who.read_only and role > Role.VIEWER:
         raise ForbiddenError(
-            f"{who.name} has read-only access, which doesn't allow this", READ_ONLY_HINT
+            f"{who.name} has read-only access, which doesn't allow this",
+            Remedy(
+                "to change that", f"ood user add {quote(who.name)} --read-write --keep-password"
+            ),
         )
 
 

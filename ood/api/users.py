@@ -6,6 +6,7 @@ import secrets
 from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
+from shlex import quote
 
 import msgspec
 from msgspec.structs import replace
@@ -21,7 +22,7 @@ from ood.api.second_factor import SecondFactor, UserInvitation
 from ood.api.sessions import Caller, LimitedCaller, digest_of
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
-from ood.errors import Fault, InvalidError, NotFoundError, StartupError
+from ood.errors import Fault, InvalidError, LossyRemedy, NotFoundError, Remedy, StartupError
 from ood.model.http.passwords import SALT_BYTES, make_hash, verify
 
 NAME_CHARACTERS_MAX = 64
@@ -122,7 +123,12 @@ class UserStore:
             except (OSError, msgspec.MsgspecError) as error:
                 raise StartupError(
                     f"can't read the web interface's users from {path}: {error}",
-                    "fix the file, or remove it and add the users again: ood user add NAME",
+                    (
+                        "fix the file",
+                        LossyRemedy(
+                            "or remove it, and with it all users", f"rm {quote(str(path))}"
+                        ),
+                    ),
                 ) from None
             self.stored = {name: _from_file(entry) for name, entry in entries.items()}
             self.peers.sync_soon()
@@ -200,7 +206,7 @@ class UserStore:
         :raises NotFoundError: there is no such user.
         """
         if name not in self.stored:
-            raise NotFoundError(f"there is no user {name}", "see: ood user list")
+            raise NotFoundError(f"there is no user {name}", Remedy("see", "ood user list"))
         self.replace_all({key: entry for key, entry in self.stored.items() if key != name})
 
     def replace_all(self, entries: Mapping[str, StoredUser]) -> None:

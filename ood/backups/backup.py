@@ -23,7 +23,7 @@ from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_erro
 from ood.backups.pieces import DEPLOYMENT_CHECK_SECONDS
 from ood.backups.restic import Restic
 from ood.backups.writer import BackupWriter, open_own_repository
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.model.data.backups import OFF, BackupInterruptedError
 
 ATTEMPTS_MAX = 3
@@ -40,11 +40,13 @@ async def create_backup(context: BackupContext, progress: StepReporter) -> None:
     :raises OodError: backups are off, or the backup failed or is incomplete.
     """
     if context.repository == OFF:
-        raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
+        raise BackupError(
+            "backups are off", Remedy("to turn them on", "ood backup --to REPOSITORY")
+        )
     if context.is_out():
         raise BackupError(
             "this server was removed from its cluster and has no apps to back up",
-            "to recover its apps and their data: sudo ood cluster leave --force",
+            Remedy("to recover its apps and their data", "sudo ood cluster leave --force"),
         )
     record = context.record
     now = record.record.unused_time(context.wall())
@@ -65,10 +67,11 @@ async def create_backup(context: BackupContext, progress: StepReporter) -> None:
             failures=record.record.failures + 1,
             error=error.message,
             hint=error.hint,
+            remedies=error.remedies,
             errors={name: (cause.message, cause.hint) for name, cause in errors.items()},
         )
         raise
-    record.change(begun=False, good=now, failures=0, error="", hint="", errors={})
+    record.change(begun=False, good=now, failures=0, error="", hint="", remedies=(), errors={})
 
 
 class _Backup:

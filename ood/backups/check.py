@@ -11,11 +11,12 @@ from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_erro
 from ood.backups.fetcher import BackupFetcher
 from ood.backups.restic import Restic
 from ood.common.progress import track_progress
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.model.data.backups import OFF, RestoreOrder
 from ood.model.schema.checks import read_document
 
 NOT_LOADED = "a database can't be loaded from its dump"
+SEE_WHY = Remedy("to see why", "ood backup check")
 SPACE_FACTOR = 3
 """Space that a test needs, relative to a dump: for the file, the tables and their indexes."""
 FILES_SHARE_MAX = 0.5
@@ -40,18 +41,25 @@ async def check_backups(context: BackupContext, progress: StepReporter) -> None:
         the app's data, unlike the recorded message, which read-only users see.
     """
     if context.repository == OFF:
-        raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
+        raise BackupError(
+            "backups are off", Remedy("to turn them on", "ood backup --to REPOSITORY")
+        )
     try:
         with translate_disk_errors():
             await _check_all(context, progress)
-    except _UnrestorableError as error:
-        hint = error.hint if error.public == error.message else "to see why: ood backup check"
-        context.record.change(fault=error.public, fault_hint=hint)
-        raise
     except OodError as error:
-        context.record.change(fault=error.message, fault_hint=error.hint)
+        shown = _without_data(error)
+        context.record.change(
+            fault=shown.message, fault_hint=shown.hint, fault_remedies=shown.remedies
+        )
         raise
-    context.record.change(checked=context.wall(), fault="", fault_hint="")
+    context.record.change(checked=context.wall(), fault="", fault_hint="", fault_remedies=())
+
+
+def _without_data(error: OodError) -> OodError:
+    if isinstance(error, _UnrestorableError) and error.public != error.message:
+        return BackupError(error.public, SEE_WHY)
+    return error
 
 
 async def check_unattended(context: BackupContext, progress: StepReporter) -> None:
@@ -62,7 +70,7 @@ async def check_unattended(context: BackupContext, progress: StepReporter) -> No
     try:
         await check_backups(context, progress)
     except _UnrestorableError as error:
-        raise BackupError(error.public, context.record.record.fault_hint) from None
+        raise _without_data(error) from None
 
 
 async def recheck_after_failure(context: BackupContext, progress: StepReporter) -> None:
@@ -97,7 +105,7 @@ async def _check_all(context: BackupContext, progress: StepReporter) -> None:
             await _check(context, restic, found.settings)
     errors = failures.errors
     faults = {
-        name: (f"its backup can't be restored: {_public(error)}", "to see why: ood backup check")
+        name: (f"its backup can't be restored: {_public(error)}", str(SEE_WHY))
         for name, error in errors.items()
     }
     context.record.change(faults=faults, only_read=tuple(only_read))
@@ -114,8 +122,9 @@ async def _check_all(context: BackupContext, progress: StepReporter) -> None:
             )
             return "; ".join((*lines, *texts))
 
-        hint = next((error.hint for error in errors.values()), "")
-        failure = _UnrestorableError(message(lambda error: error.message), hint)
+        failure = _UnrestorableError(message(lambda error: error.message))
+        if errors:
+            failure.with_advice_of(next(iter(errors.values())))
         failure.public = message(_public)
         raise failure
 

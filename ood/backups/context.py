@@ -24,6 +24,7 @@ from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
 from ood.common.reporting import log_on_error
 from ood.common.userfiles import remove_tree
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppArchives
 from ood.model.cluster.advice import move_command, restore_databases_command
@@ -172,7 +173,9 @@ class BackupContext:
         if repository != self.record.record.place:
             if self.record.record.good:  # that one is at the previous repository
                 self.record.change(good=None, since=self.wall())
-            self.record.change(place=repository, checked=None, fault="", fault_hint="")
+            self.record.change(
+                place=repository, checked=None, fault="", fault_hint="", fault_remedies=()
+            )
             self.record.change(saved={}, faults={}, only_read=(), append_only=False)
 
     def note_saved(self, snapshots: Sequence[ResticSnapshot], apps: Iterable[str]) -> None:
@@ -229,7 +232,7 @@ class BackupContext:
                 app=name,
                 text=f"its {TITLES.get(engine, engine)} database, which is on {self.member}, "
                 "where the app doesn't run",
-                hint=move_command(name, min(app.machines, default=self.member)),
+                remedies=(Remedy("", move_command(name, min(app.machines, default=self.member))),),
             )
             for name, app in self.apps.items()
             if app.backups and not self.runs_here(app)
@@ -254,8 +257,10 @@ class BackupContext:
                 app=app,
                 text=f"its {TITLES.get(engine, engine)} database, which is only in the backups of "
                 f"{machine}",
-                hint=f"{restore_databases_command(app, machine)}, with --from "
-                "REPOSITORY if they are kept elsewhere",
+                remedies=(
+                    Remedy("", restore_databases_command(app, machine)),
+                    Remedy("add --from REPOSITORY if they are kept elsewhere"),
+                ),
             )
             for engine, machine in sorted(machines.items())
             if all(dump.engine != engine for dump in dumps.databases)

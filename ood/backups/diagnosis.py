@@ -7,6 +7,7 @@ Debian 12 has version 0.14, which reports the reasons of errors only as text. De
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
@@ -21,11 +22,14 @@ from ood.backups.errors import (
     WrongKeyError,
 )
 from ood.backups.rest_server import NETRC_HINT
-from ood.errors import mask_credentials
-from ood.model.data.backups import is_remote_repository
+from ood.errors import Hint, Remedy, mask_credentials
+from ood.model.data.backups import is_remote_repository, ssh_destination
 from ood.system.command_result import CommandResult
 
-INSTALL = "install it: sudo apt install restic"
+INSTALL = Remedy("install it", "sudo apt install restic")
+SHOW_KEY = Remedy(
+    "to show the key, run this on the server that created the backups", "ood backup key"
+)
 NOISE = re.compile(r'\{"message_type":"status".*|\t\S+:\d+|[\w./-]+\.[\w.()*]+')
 """Lines that would displace the reason for a failure: progress reports, and Go's stack traces."""
 _RETRY = re.compile(r"(\w+\(.*?\)) returned error, retrying after \S+: (.*)")
@@ -44,34 +48,27 @@ _DAMAGED = re.compile(
     r"|(?:Load|ReadFull)\(<data/.*(?:no such file|does not exist|ReadFull: unexpected EOF)"
 )
 SILENT_HINT = "check that the backup server is running and reachable"
-HINTS: Mapping[str, str] = {
-    "Host key verification failed": (
-        "connect once as the user that ood runs as, to accept the host key: sudo ssh USER@HOST"
-    ),
-    "Permission denied (": (
-        "install this server's SSH key on the backup server: sudo ssh-copy-id USER@HOST"
-    ),
+HINTS: Mapping[str, Hint] = {
     "Permission denied": "specify a directory that ood can write to",
     "Access Key Id": "add the repository's access key to ~/.aws/credentials of ood's user",
     "no credentials found": "add the repository's access key to ~/.aws/credentials of ood's user",
     "request signature": "check the secret key in ~/.aws/credentials of ood's user",
     "Access Denied": "check the key in ~/.aws/credentials of ood's user, and its permissions",
     "401 Unauthorized": NETRC_HINT,
-    "rclone": "install and set up rclone: sudo apt install rclone && sudo rclone config",
+    "rclone": Remedy("install and set up rclone", "sudo apt install rclone && sudo rclone config"),
     "x509:": (
-        "give the backup server a valid certificate, or copy its CA's certificate to "
-        "/usr/local/share/ca-certificates and run: sudo update-ca-certificates"
+        "give the backup server a valid certificate",
+        Remedy(
+            "or trust its CA",
+            "sudo cp CA-FILE /usr/local/share/ca-certificates/backups.crt"
+            " && sudo update-ca-certificates",
+        ),
     ),
     "HTTP response to HTTPS client": "enable TLS on the backup server, or use http:// in its URL",
     "dial tcp": SILENT_HINT,
 }
 """Advice by text in restic's output, in any case."""
 
-BY_HAND = (
-    "check that the backup server accepts this server's SSH key: sudo ssh USER@HOST; to install "
-    "the key: sudo ssh-copy-id USER@HOST"
-)
-"""Advice for SSH failures: restic may exit before it shows ssh's message."""
 
 HELPERS = ("subprocess ssh: ", "rclone: ")
 """Prefixes of output from restic's subprocesses, which gives the real cause of an error."""
@@ -102,10 +99,9 @@ def diagnose_restic_failure(result: CommandResult, repository: str) -> BackupErr
     text = "\n".join(messages).replace(repository, "")  # its name says nothing about the cause
     reason = f"it {result.fault}" if result.timed_out else _reason(messages) or result.fault
     if "wrong password or no key found" in text:
-        hint = (
-            "to show the right key, run this on the server that created the backups: ood backup key"
+        return WrongKeyError(
+            f"this recovery key doesn't open the backups in {repository}", SHOW_KEY
         )
-        return WrongKeyError(f"this recovery key doesn't open the backups in {repository}", hint)
     if _MISSING.search(text):
         return NoRepositoryError(
             f"there are no backups in {repository}", "check the repository's path or URL"
@@ -132,14 +128,24 @@ def _other_error(repository: str, text: str, reason: str) -> BackupError:
     if _DAMAGED.search(text):
         return BackupError(
             f"data in {repository} is damaged, and new backups there would reuse it",
-            "keep this repository for its undamaged backups, and switch to a new one: ood backup "
-            "--to REPOSITORY",
+            Remedy(
+                "keep this repository for its undamaged backups, and switch to a new one",
+                "ood backup --to REPOSITORY",
+            ),
         )
-    for pattern, hint in HINTS.items():
+    hints = dict(HINTS)
+    by_hand: Hint = ""
+    if repository.startswith("sftp:"):
+        quoted = shlex.join(ssh_destination(repository))
+        connect = Remedy("connect once, and accept the host key", f"sudo ssh {quoted}")
+        install = Remedy("install this server's SSH key there", f"sudo ssh-copy-id {quoted}")
+        hints = {"Host key verification failed": connect, "Permission denied (": install, **hints}
+        # restic may exit before it shows ssh's message
+        by_hand = (Remedy("check the login", connect.command), install)
+    for pattern, hint in hints.items():
         if pattern.lower() in text.lower():
             return BackupError(f"can't use {repository}: {reason}", hint)
-    hint = BY_HAND if repository.startswith("sftp:") else ""
-    return BackupError(f"restic failed on {repository}: {reason}", hint)
+    return BackupError(f"restic failed on {repository}: {reason}", by_hand)
 
 
 def _messages(output: Iterable[str]) -> list[str]:

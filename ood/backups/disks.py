@@ -17,6 +17,7 @@ from ood.common import stall_detector
 from ood.common.atomic import unreserved_bytes
 from ood.common.background import Background, InThread
 from ood.common.clock import run_with_checks
+from ood.errors import Remedy
 
 CHECK_SECONDS = 0.25
 """Interval between free-space checks: a fast disk writes a few GB/s; the reserve is several GB."""
@@ -132,6 +133,6 @@ def _no_room(directory: Path, free: float) -> BackupSpaceError:
     return BackupSpaceError(
         f"the disk of {directory} has too little space: {size} free, not counting the reserve for "
         "apps",
-        "free some space there, or keep backups elsewhere: ood backup --to REPOSITORY",
+        Remedy("free some space there, or keep backups elsewhere", "ood backup --to REPOSITORY"),
         directory,
     )

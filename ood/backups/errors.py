@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ood.errors import OodError
+from ood.errors import Hint, OodError
 
 
 class BackupError(OodError):
@@ -55,6 +55,6 @@ class BackupSpaceError(IncompleteBackupError):
     code = "no_room"
     http_status = 507
 
-    def __init__(self, message: str, hint: str = "", directory: Path | None = None) -> None:
+    def __init__(self, message: str, hint: Hint = "", directory: Path | None = None) -> None:
         super().__init__(message, hint)
         self.directory = directory

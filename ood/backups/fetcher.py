@@ -14,6 +14,7 @@ from ood.backups.disks import DiskReserve
 from ood.backups.errors import BackupError
 from ood.backups.restic import Restic, escape_pattern
 from ood.common.progress import track_progress
+from ood.errors import Remedy
 from ood.model.deployment.renames import with_renamed_references
 from ood.model.document import Document
 from ood.model.schema.checks import parse_document
@@ -41,7 +42,7 @@ class BackupFetcher:
         if not self.snapshot.has_all_pieces:
             raise BackupError(
                 f"a restic snapshot with data of {self.snapshot.app} was removed from this backup",
-                "choose another one with --at; to list them: ood backup list",
+                Remedy("choose another one with --at; to list them", "ood backup list"),
             )
 
     @property

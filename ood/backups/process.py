@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import select
 import shlex
 import shutil
@@ -23,7 +22,7 @@ from ood.backups.errors import BackupError
 from ood.backups.rest_server import with_credentials
 from ood.common import stall_detector
 from ood.common.clock import run_with_checks
-from ood.model.data.backups import is_remote_repository
+from ood.model.data.backups import is_remote_repository, ssh_destination
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
 from ood.system.command_result import CommandResult
@@ -43,7 +42,6 @@ restoring files with their owners.
 SSH_CONFIG, SSH_HOSTS, SSH_KEY = "ssh_config", "ssh_hosts", "ssh_key"
 """The files of an SFTP login that was copied from another member."""
 _CAP_SETPCAP = 8
-_SFTP = re.compile(r"sftp:(?://)?(?:([^@/]+)@)?(\[[^]]+\]|[^:/]+)(?::([0-9]+)(?=/))?.*")
 _FILE_ERROR = '"message_type":"error"'
 _SOME_UNREADABLE = 3
 """restic's exit status for a backup that lacks some files."""
@@ -161,14 +159,10 @@ def base_environment() -> dict[str, str]:
 
 def ssh_command(repository: str, *options: str) -> tuple[str, ...]:
     """Return the command for SFTP, which exits when the server no longer responds."""
-    found = _SFTP.fullmatch(repository)
-    assert found is not None, "checked by REPOSITORY"
-    user, host, port = found.groups()
-    login = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
     alive = f"ServerAliveInterval={ALIVE_SECONDS}"
     connect = f"ConnectTimeout={CONNECT_SECONDS}"
     options += ("-o", "BatchMode=yes", "-o", alive, "-o", connect)
-    return ("ssh", *options, *login, host.strip("[]"), "-s", "sftp")
+    return ("ssh", *options, *ssh_destination(repository), "-s", "sftp")
 
 
 def _capability_prefix(capabilities: str) -> tuple[str, ...]:

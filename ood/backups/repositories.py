@@ -13,6 +13,7 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 
 from ood.backups.core.keys import KEY_BYTES, format_recovery_key, parse_recovery_key
+from ood.backups.diagnosis import SHOW_KEY
 from ood.backups.disks import DiskReserve, TimedDiskAccess
 from ood.backups.errors import KeyNeededError, NoRepositoryError, WrongKeyError
 from ood.backups.machine import MachineIdentity
@@ -21,7 +22,7 @@ from ood.backups.restic import Restic
 from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.background import InThread
 from ood.common.paths import BACKUPS_DIRECTORY, recovery_key_path
-from ood.errors import OodError
+from ood.errors import Hint, LossyRemedy, OodError, Remedy
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import is_remote_repository
 from ood.system.accounts import find_account
@@ -96,9 +97,15 @@ class Repositories:
         if not is_remote_repository(repository) and not await self._mounts.access(
             Path(repository), config.exists
         ):
-            hint = f"is its disk mounted? To start over there: ood backup --to {quote(repository)}"
+            hint: Hint = (
+                "is its disk mounted?",
+                LossyRemedy(
+                    "to start over there, without the earlier backups",
+                    f"ood backup --to {quote(repository)}",
+                ),
+            )
             if not (key or self.key(repository)):  # this server has never had backups there
-                hint = "check the path, or create the first backup: ood backup"
+                hint = Remedy("check the path, or create the first backup", "ood backup")
             raise NoRepositoryError(f"there are no backups in {repository}", hint)
         file = recovery_key_path(self._home, repository)
         if key and parse_recovery_key(key) != self.key(repository):
@@ -111,10 +118,7 @@ class Repositories:
             finally:
                 tried.unlink(missing_ok=True)
         elif not self.key(repository):
-            raise KeyNeededError(
-                f"the backups in {repository} need their recovery key",
-                "to show the key, run this on the server that created the backups: ood backup key",
-            )
+            raise KeyNeededError(f"the backups in {repository} need their recovery key", SHOW_KEY)
         return self._restic(repository, file)
 
     async def open_or_create(self, repository: str, key: str = "", *, before: str = "") -> Restic:
@@ -192,6 +196,6 @@ def _write(file: Path, key: str) -> None:
 
 def _unusable(path: Path, error: OSError) -> OodError:
     hint = write_error_remedy(
-        error, "specify a location that ood can write to: ood backup --to REPOSITORY"
+        error, Remedy("specify a location that ood can write to", "ood backup --to REPOSITORY")
     )
     return OodError(f"can't write {path}: {error.strerror}", hint)

@@ -193,7 +193,7 @@ class Restic:
             await self._run(command, CHOWN, seconds=WORK_SECONDS)
         except BackupSpaceError as error:
             text = f"there is no space left in {directory}"
-            raise BackupSpaceError(text, error.hint, directory) from None
+            raise BackupSpaceError(text, error.remedies, directory) from None
 
     async def read(self, snapshot: str) -> None:
         """Read all files of a snapshot, and verify their checksums, without writing them."""

@@ -23,7 +23,7 @@ from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
-from ood.errors import DataLossRiskError, Fault, InvalidError, OodError
+from ood.errors import DataLossRiskError, Fault, InvalidError, LossyRemedy, OodError
 from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.document import to_plain
@@ -268,7 +268,9 @@ class _Restore:
             missing = context.missing_databases(name, directory)
             if missing and not overwrite:
                 error = DataLossRiskError(f"this backup of {name} lacks {missing[0].text}")
-                error.set_remedies(missing[0].hint, "to restore only the files, add --overwrite")
+                error.set_remedies(
+                    *missing[0].remedies, LossyRemedy("to restore only the files, add --overwrite")
+                )
                 raise error
             missing += tuple(await context.files_elsewhere(name))
             self._results[name] = await context.data.load(

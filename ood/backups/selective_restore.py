@@ -46,7 +46,7 @@ async def restore_selection(
         async with context.temporary_directory("restore") as directory:
             await BackupFetcher(context, restic, saved, directory).fetch_dumps()
             for gap in context.missing_databases(name, directory):
-                raise BackupError(f"this backup of {name} lacks {gap.text}", gap.hint)
+                raise BackupError(f"this backup of {name} lacks {gap.text}", gap.remedies)
             return await context.data.load_databases(name, directory, overwrite=overwrite)
 
     async def files(path: str) -> ReplacementResult:

@@ -29,7 +29,7 @@ from ood.backups.sharing import RepositorySharing
 from ood.common.background import Background, InThread, TaskService, deferred
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, remedies_of
 from ood.events.action_log import ActionLog, describe_gaps
 from ood.events.bus import EventBus
 from ood.events.progress import reporting_tasks
@@ -243,11 +243,12 @@ class Backups(TaskService):
             self._context.repository,
             is_installed(),
         )
-        error, hint = (
-            (record.error, record.hint) if record.error else (record.fault, record.fault_hint)
-        )
+        error, hint, remedies = record.error, record.hint, record.remedies
+        if not error:
+            error, hint, remedies = record.fault, record.fault_hint, record.fault_remedies
         if not installed:
-            error, hint = "backups need restic, which is not installed", INSTALL
+            error = "backups need restic, which is not installed"
+            hint, remedies = str(INSTALL), (INSTALL,)
         following = self._schedule.next if installed else None
         is_new = record.place and repository not in {
             OFF,
@@ -271,6 +272,7 @@ class Backups(TaskService):
             next=_stamp(following),
             error=error,
             hint=hint,
+            remedies=remedies or remedies_of(hint),
             gaps=self._recorded_gaps(),
             apps=self._app_states(record, installed=installed) if has_apps else {},
             only_read=record.only_read,
@@ -291,6 +293,7 @@ class Backups(TaskService):
             tried=self._extras.last_attempt,
             error="; ".join(f"{name}: {error.message}" for name, error in failed.items()),
             hint=next(iter(failed.values())).hint,
+            remedies=next(iter(failed.values())).remedies,
             errors={name: (error.message, error.hint) for name, error in failed.items()},
         )
 

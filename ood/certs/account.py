@@ -19,6 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.certs.errors import AcmeError, CertificateError, error_from_problem
 from ood.certs.http import CaHttpClient, CaTransport
 from ood.certs.jose import AccountKey, unb64
+from ood.errors import Remedy
 from ood.model.document import Settings
 from ood.net.httpsclient import Response
 from ood.text.encoding import TextError, decode_line
@@ -346,8 +347,10 @@ def account_binding(settings: Settings) -> ExternalAccountBinding | None:
         secret = decode_line(path.read_bytes()[:SECRET_BYTES_MAX]).strip()
     except (OSError, TextError) as error:
         reason = getattr(error, "strerror", None) or error
-        hint = "fix that, then: ood cert renew NAME"
+        hint = Remedy("fix that, then", "ood cert renew NAME")
         raise CertificateError(f"acmeEabKeyFile {file} can't be read: {reason}", hint) from None
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
-        raise CertificateError(f"other users can read {file}", f"chmod 600 {quote(str(file))}")
+        raise CertificateError(
+            f"other users can read {file}", Remedy("", f"chmod 600 {quote(str(file))}")
+        )
     return ExternalAccountBinding(kid, secret)

@@ -146,7 +146,9 @@ class CertificateAdmin:
         :raises ConflictError: there is none.
         """
         if self._manager.acme is None:
-            advice = self._manager.acme_problem or "ood config --set acmeAgreeTos true"
+            advice = self._manager.acme_problem or Remedy(
+                "to accept the CA's terms", "ood config --set acmeAgreeTos true"
+            )
             raise ConflictError("no CA is configured", advice)
         return self._manager.acme
 

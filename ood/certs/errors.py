@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ood.errors import OodError
+from ood.errors import Hint, OodError
 
 MEANINGS: Mapping[str, str] = {
     "dns": "the CA can't resolve the name",
@@ -68,7 +68,7 @@ class AcmeError(OodError):
         self,
         kind: str,
         message: str,
-        hint: str = "",
+        hint: Hint = "",
         *,
         status: int = 0,
         retry_after: float | None = None,

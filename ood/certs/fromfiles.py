@@ -253,7 +253,7 @@ class FileCertificates:
             problem = f"{paths.key}: it is not the key of the certificate in {paths.cert}"
             raise CertificateError(problem) from None
         except CertificateError as error:
-            raise CertificateError(f"{paths.cert}: {error.message}", error.hint) from None
+            raise CertificateError(f"{paths.cert}: {error.message}", error.remedies) from None
         weak = find_weakness(certificate.chain_pem)
         if weak:
             raise CertificateError(f"{paths.cert}: {weak}", "browsers would refuse it")
@@ -314,7 +314,7 @@ def _parse_file(read: Callable[[bytes], T], path: str) -> T:
     try:
         return read(_content(path))
     except PasswordError as error:
-        hint = "specify a file with the password: ood cert add ... --password-file FILE"
+        hint = "put the password into a file, and add --password-file FILE"
         raise CertificateError(f"{path}: {error}", hint) from None
     except ValueError as error:
         raise CertificateError(f"{path}: {error}") from None

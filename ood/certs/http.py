@@ -19,6 +19,7 @@ import ood
 from ood.certs.errors import AcmeError
 from ood.certs.formats import read_certificates
 from ood.common.background import deferred, with_plain_cancellation, with_timeout
+from ood.errors import Remedy
 from ood.net.httpsclient import HttpsConnections, Response, dns_connector, tls_problem
 from ood.net.responses import TooLongError, unwrap_errors
 
@@ -108,6 +109,6 @@ def _roots(ca_file: Path | None) -> Any:
         roots = [ssl.Certificate.loadPEM(one) for one in found]
     except (OSError, ValueError) as error:
         reason = getattr(error, "strerror", None) or error
-        hint = "fix that, then: ood cert renew NAME"
+        hint = Remedy("fix that, then", "ood cert renew NAME")
         raise AcmeError("network", f"acmeCaFile {ca_file} can't be read: {reason}", hint) from None
     return ssl.trustRootFromCertificates(roots)  # type: ignore[no-untyped-call]

@@ -178,8 +178,9 @@ def _warn_of_project_config(output: Output, app: str, directory: Path) -> None:
     """Warn that a project's settings file, including any access rules, is ignored."""
     if os.path.lexists(directory / OWN_FILE):
         output.remark(
-            f"Warning: {OWN_FILE} is ignored, including any password in it, while the app runs in "
-            f"its own directory. To use it: ood deploy {quote(app)}"
+            f"Warning: {OWN_FILE} is ignored, including any password in it, while the app "
+            "runs in its own directory. To use it",
+            f"ood deploy {quote(app)}",
         )
 
 
@@ -301,12 +302,9 @@ def _show_next_steps(
         say("The app's dependencies are not installed. To install them in a release:")
         advise(f"  ood deploy {quote(app)}")
     if scheduled:
-        advise(
-            f"The schedule is active (ood status {quote(app)}). To run it now: "
-            f"ood start {quote(app)}"
-        )
+        advise("The schedule is active. To run it now", f"ood start {quote(app)}")
         return
-    advise(f"Next: ood start {quote(app)}")
+    advise("Next", f"ood start {quote(app)}")
 
 
 async def _init(session: CommandContext, name: str, values: Mapping[str, Any], found: str) -> bool:

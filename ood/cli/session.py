@@ -18,7 +18,7 @@ import click
 from ood.api.types import URL_VARIABLE
 from ood.cli.connection.access import find_access, resolve_home
 from ood.cli.console.output import Output
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 
 if TYPE_CHECKING:
     from ood.cli.connection.client import ApiClient
@@ -143,9 +143,9 @@ class Invocation:
         :raises LocalOnlyError: a remote machine was specified.
         """
         if self.host is not None:
-            hint = f"run it there: ssh {quote(self.host)} ood {command}"
+            hint = Remedy("run it there", f"ssh {quote(self.host)} ood {command}")
             if self.is_by_url:
-                hint = f"run it on the server, without {URL_VARIABLE}"
+                hint = Remedy(f"run it on the server, without {URL_VARIABLE}")
             raise LocalOnlyError(f"ood {command} only works on the server itself", hint)
 
     def run(self, work: BoundCommand) -> None:

@@ -11,6 +11,8 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from ood.errors import Hint
+
 PRIVATE_MODE = 0o600
 """Only ood's own user can read the file."""
 
@@ -28,7 +30,7 @@ def unreserved_bytes(disk: os.statvfs_result) -> float:
     return disk.f_bavail * disk.f_frsize - reserved
 
 
-def write_error_remedy(error: OSError, otherwise: str) -> str:
+def write_error_remedy(error: OSError, otherwise: Hint) -> Hint:
     """Return advice for a failed write: ``otherwise``, unless the disk is full."""
     return "free some disk space" if error.errno in FULL_ERRORS else otherwise
 

@@ -20,7 +20,7 @@ from zope.interface import implementer
 
 from ood.common.atomic import PRIVATE_MODE
 from ood.common.waiting import Waiters
-from ood.errors import StartupError
+from ood.errors import Remedy, StartupError
 
 SYSTEM_PATH = ":/usr/local/sbin:/usr/sbin:/sbin"
 """Directories of system programs, which may be missing in PATH."""
@@ -154,7 +154,9 @@ def start_daemon(
     """
     setsid = shutil.which("setsid")
     if setsid is None:
-        raise StartupError("setsid is not installed", "install it: apt install util-linux")
+        raise StartupError(
+            "setsid is not installed", Remedy("install it", "apt install util-linux")
+        )
     with open(os.devnull, "r+b") as nothing:
         written = nothing.fileno() if output is None else output
         transport = reactor.spawnProcess(

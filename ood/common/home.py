@@ -49,7 +49,7 @@ from ood.common.paths import (
     LOGS_DIRECTORY,
     RUN_DIRECTORY,
 )
-from ood.errors import StartupError
+from ood.errors import Hint, Remedy, StartupError
 
 
 class StateDirectory:
@@ -124,7 +124,7 @@ class StateDirectory:
             reason = f"can't use {directory}: {error.strerror}"
             raise StartupError(reason, self._remedy(directory, error)) from None
 
-    def _remedy(self, directory: Path, error: OSError) -> str:
+    def _remedy(self, directory: Path, error: OSError) -> Hint:
         """Return what to do if ``directory`` can't be used."""
         try:
             owner, home_owner = directory.stat().st_uid, self.path.stat().st_uid
@@ -133,7 +133,7 @@ class StateDirectory:
         if owner != home_owner == os.geteuid():  # as after a start by root, or for a restored copy
             path = quote(str(self.path))
             quoted = f"--reference={path} {path}"
-            return f"other users own files in it; as root: chown -R {quoted}"
+            return Remedy("other users own files in it; as root", f"chown -R {quoted}")
         return write_error_remedy(error, "specify a writable directory with --home or OOD_HOME")
 
     def _take_lock(self) -> None:

@@ -12,7 +12,7 @@ import msgspec
 from ood.common.locks import check_locks_held, hold_lock
 from ood.control.cluster import ClusterOperations, RemoteRequest
 from ood.control.dependencies import Dependencies, with_app_values
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.model.cluster.advice import move_command
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import DataGap
@@ -358,7 +358,7 @@ class Machines:
             DataGap(
                 app=name,
                 text=f"its files on {machine} ({', '.join(paths)}), which stay as they are",
-                hint=f"to run it on one server: {move_command(name, machine)}",
+                remedies=(Remedy("to run it on one server", move_command(name, machine)),),
             )
             for machine, paths in found.items()
         ]

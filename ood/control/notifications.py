@@ -17,6 +17,7 @@ from ood.errors import (
     MissingPackagesError,
     NotFoundError,
     OodError,
+    Remedy,
 )
 from ood.interfaces import NotificationResult
 from ood.model.document import Document
@@ -85,7 +86,9 @@ class NotificationChannels:
         def change(document: Document) -> Document:
             kept = [target for target in document.settings.notify if target.id != id_]
             if len(kept) == len(document.settings.notify):
-                raise NotFoundError(f"there is no notification channel {id_}", "see: ood notify")
+                raise NotFoundError(
+                    f"there is no notification channel {id_}", Remedy("see", "ood notify")
+                )
             return _with_targets(document, kept)
 
         await self._store.update(change)

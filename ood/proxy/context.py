@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.common.background import Background
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.interfaces import Backend, IBackendsByApp, ICertificates, IPushHooks
 from ood.model.apps.types import NODE
 from ood.model.document import Document
@@ -186,7 +186,7 @@ class ProxyContext:
         """
         if tries > limits.DISPATCH_TRIES_MAX:
             raise UnavailableError(
-                f"{app} is not accepting connections", f"see: ood status {quote(app)}"
+                f"{app} is not accepting connections", Remedy("see", f"ood status {quote(app)}")
             )
         await self.when_available(app)
 

@@ -34,6 +34,7 @@ from ood.detect.databases.drivers import DRIVERS
 from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.directory import DiskFiles
 from ood.detect.variables.facts import ENV_FILES
+from ood.errors import Remedy
 from ood.model.data.engines import MONGODB, SQL, TITLES
 from ood.model.data.persistent_files import PACKAGES, UNWATCHED
 from ood.model.data.snapshots import DataGap
@@ -152,7 +153,11 @@ def take_inventory(
     if CWD in trees and not userfiles.is_directory(app.cwd):
         gaps.append(DataGap(app=name, text=f"its directory {app.cwd} is missing or can't be read"))
     gaps += [
-        DataGap(app=name, text=f"the disk at {point} isn't mounted", hint=f"mount {quote(point)}")
+        DataGap(
+            app=name,
+            text=f"the disk at {point} isn't mounted",
+            remedies=(Remedy("", f"mount {quote(point)}"),),
+        )
         for tree in inside
         for point in missing_mounts(tree)
     ]
@@ -437,7 +442,9 @@ def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = 
     """
     title = TITLES.get(engine, engine)
     text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
-    hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"
     if engine in taken or (engine and engine not in TITLES):
-        hint = "back it up with its own tools"
-    return DataGap(app=name, text=text, hint=hint)
+        return DataGap(app=name, text=text, hint="back it up with its own tools")
+    command = f"ood database add {quote(name)} --url-file FILE"
+    return DataGap(
+        app=name, text=text, remedies=(Remedy("put its URL into a file, and run", command),)
+    )

@@ -16,7 +16,7 @@ from twisted.logger import Logger
 
 from ood.common import userfiles
 from ood.common.progress import ProgressMeter
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.model.data.persistent_files import STAGING
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.copying.tree_copier import Owner
@@ -72,8 +72,14 @@ def _foreign(path: str) -> ConflictError:
         return ConflictError(reason, "set the app's cwd to the directory itself")
     return ConflictError(
         f"{path} belongs to root, but another user can replace it",
-        f"make that user its owner: chown -R {quote(str(userfiles.owner_of(path)))} {quote(path)}",
+        Remedy("make that user its owner", chown_command(str(userfiles.owner_of(path)), path)),
     )
+
+
+def chown_command(user: str, real_path: str) -> str:
+    """Return a command that gives a directory to a user, unless its path has gained a symlink."""
+    quoted = quote(os.path.normpath(real_path))
+    return f'cd -P {quoted} && test "$PWD" = {quoted} && chown -R {quote(user)} .'
 
 
 class ReplaceableDirectory:

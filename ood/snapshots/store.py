@@ -27,7 +27,7 @@ from ood.common.atomic import FULL_ERRORS, replace_file, sync_directory, unreser
 from ood.common.background import Background, InThread, wait_shielded
 from ood.common.clock import next_timestamped_name, wall_time
 from ood.common.progress import track_progress
-from ood.errors import NotFoundError, OodError
+from ood.errors import NotFoundError, OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.snapshots import MANUAL, UPDATE, Snapshot, SnapshotOccasion
 from ood.model.document import App, to_plain
@@ -135,7 +135,7 @@ class SnapshotStore:
         :raises NotFoundError: there is none with that name.
         """
         if name not in {snapshot.name for snapshot in self.list_snapshots(app)}:
-            hint = f"to list its snapshots: ood snapshots {quote(app)}"
+            hint = Remedy("to list its snapshots", f"ood snapshots {quote(app)}")
             raise NotFoundError(f"{app} has no snapshot {name}", hint)
         return self.directory / app / name
 

@@ -84,8 +84,9 @@ class NodeRuntime:
         if found is None and self.has(SYSTEM):
             return str(self._installed(SYSTEM))
         if found is None:
-            hint = Remedy(
-                "install it (apt install nodejs), or have ood download one", "ood start APP"
+            hint = (
+                Remedy("have ood download one", "ood start APP"),
+                Remedy("or install it", "apt install nodejs"),
             )
             raise WorkerError(f"there is no node in {self._search}", hint)
         return found
@@ -101,7 +102,9 @@ class NodeRuntime:
             return (str(node), str(beside.resolve()))
         found = shutil.which("npm", path=f"{node.parent}:{self._search}")
         if found is None:
-            raise WorkerError(f"there is no npm next to {node}", "install it (apt install npm)")
+            raise WorkerError(
+                f"there is no npm next to {node}", Remedy("install it", "apt install npm")
+            )
         return (found,)
 
     @staticmethod

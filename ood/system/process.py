@@ -21,7 +21,7 @@ from ood.common.clock import Condition
 from ood.common.daemons import RunningProcess
 from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import acting_as
-from ood.errors import WorkerError
+from ood.errors import Remedy, WorkerError
 from ood.system import processes
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
@@ -283,7 +283,9 @@ def spawn(
     """
     setsid = shutil.which("setsid", path=f"{SYSTEM_PATH}:{os.environ.get('PATH', '')}")
     if setsid is None:
-        raise WorkerError("there is no program setsid", "install it (apt install util-linux)")
+        raise WorkerError(
+            "there is no program setsid", Remedy("install it", "apt install util-linux")
+        )
     account = command.account
     with open(os.devnull, "rb") as nothing:
         descriptors: dict[int, int | str] = {

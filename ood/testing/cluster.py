@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.interfaces import IClusterAdmin, IClusterFounder
 from ood.model.cluster.members import (
     ClusterBackup,
@@ -85,9 +85,11 @@ class MemoryCluster:
         """Remove a machine that doesn't answer."""
         found = {one.name: one for one in self.machines}.get(machine)
         if found is None:
-            return fail(NotFoundError(f"there is no cluster member {machine}", "see: ood cluster"))
+            return fail(
+                NotFoundError(f"there is no cluster member {machine}", Remedy("see", "ood cluster"))
+            )
         if found.answering:
-            return fail(ConflictError(f"{machine} runs", "on it, run: ood cluster leave"))
+            return fail(ConflictError(f"{machine} runs", Remedy("on it, run", "ood cluster leave")))
         self.machines = tuple(one for one in self.machines if one != found)
         return succeed(None)
 

@@ -7,13 +7,14 @@ command line.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from shlex import quote
 from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from zope.interface import implementer
 
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.interfaces import IController, NotificationResult
 from ood.model.conflicts import check_conflicts
 from ood.model.data.snapshots import ReplacementResult, Snapshot, rollback_command
@@ -184,7 +185,9 @@ class MemoryController:
             names = [one.name for one in self.releases(name)]
             wanted = release or next(iter(names[1:]), None)
             if wanted not in names:
-                raise NotFoundError(f"{name} has no release {wanted}", "see: ood releases")
+                raise NotFoundError(
+                    f"{name} has no release {wanted}", Remedy("see", f"ood releases {quote(name)}")
+                )
             return self._change(name, release=wanted)
 
         return self._carry_out(work, "rollback", name, copy or release or "")

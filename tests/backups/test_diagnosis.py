@@ -57,3 +57,8 @@ class DiagnosisTests(SynchronousTestCase):
         for login in ("ann:secret", "ann:1/secret"):
             refusal = self.assertRaises(ValueError, REPOSITORY.parse, f"rest:https://{login}@nas/a")
             self.assertNotIn("secret", str(refusal))
+
+    def test_remedy_for_a_refused_ssh_key_names_the_server(self) -> None:
+        refusal = "subprocess ssh: Permission denied (publickey)."
+        error = diagnose(refusal, repository="sftp://ann@nas.example:2222/ood")
+        self.assertEqual(error.remedies[0].command, "sudo ssh-copy-id -p 2222 ann@nas.example")

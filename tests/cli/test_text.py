@@ -90,6 +90,11 @@ class FoldingTests(SynchronousTestCase):
             wrap_sentence(f"until then: {command}", 40), ["until then:", f"    {command}"]
         )
 
+    def test_command_of_a_remedy_is_not_wrapped_whatever_its_program(self) -> None:
+        command = "ssh shop.example sudo systemctl start ood"
+        lines = wrap_sentence(f"start it there: {command}", 30, command=command)
+        self.assertEqual(lines, ["start it there:", f"    {command}"])
+
 
 class SpellingTests(SynchronousTestCase):
     def test_durations_show_their_two_largest_units(self) -> None:

@@ -105,7 +105,7 @@ class DirectoryTests(SiteDataCase):
         occasion = other.sites.occasion("the restore", apps=("files", "blog"))
         self.done(other.sites.load("files", self.top / "files", occasion=occasion))
         [gap] = self.done(other.sites.load("blog", self.top / "blog", occasion=occasion)).gaps
-        self.assertRegex(gap.hint, f"^chown -R .* {uploads}$")
+        self.assertRegex(gap.hint, rf"^cd -P {uploads} && .* && chown -R \S+ \.$")
 
     def test_roots_directory_inside_a_users_is_refused_with_the_remedy(self) -> None:
         if os.geteuid() != 0:
@@ -113,8 +113,7 @@ class DirectoryTests(SiteDataCase):
         os.chown(self.cwd.parent, 61_001, -1)
         os.chown(self.cwd, 0, 0)
         refusal = self.assertRaises(ConflictError, ReplaceableDirectory, str(self.cwd))
-        self.assertIn(f"chown -R 61001 {self.cwd}", refusal.hint)
-        os.chown(self.cwd, 61_001, -1)
+        subprocess.run(["sh", "-c", refusal.remedies[0].command], check=True)
         with ReplaceableDirectory(str(self.cwd)):
             pass
 

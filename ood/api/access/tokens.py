@@ -18,7 +18,7 @@ from ood.api.sessions import SECRET_BYTES, LimitedCaller, digest_of
 from ood.api.streams import abort_response
 from ood.common.atomic import replace_file
 from ood.common.clock import wall_time
-from ood.errors import ConflictError, NotFoundError, StartupError
+from ood.errors import ConflictError, LossyRemedy, NotFoundError, Remedy, StartupError
 
 PREFIX = "ood_"
 """Begins each token, so that people and secret scanners recognize it."""
@@ -72,7 +72,12 @@ class TokenStore:
             except (OSError, msgspec.MsgspecError) as error:
                 raise StartupError(
                     f"can't read the API tokens {path}: {error}",
-                    "fix the file, or remove it and add the tokens again; see: ood help token",
+                    (
+                        "fix the file",
+                        LossyRemedy(
+                            "or remove it, which revokes all tokens", f"rm {quote(str(path))}"
+                        ),
+                    ),
                 ) from None
 
     def add(self, name: str, grants: tuple[str, ...], read_only: bool, seconds: int | None) -> str:
@@ -81,10 +86,12 @@ class TokenStore:
         :raises ConflictError: the name is taken, or there are too many.
         """
         if name in self.stored:
-            hint = f"choose another name, or first: ood token revoke {quote(name)}"
-            raise ConflictError(f"the token {name} already exists", hint)
+            revoke = LossyRemedy("or lock out its users", f"ood token revoke {quote(name)}")
+            raise ConflictError(f"the token {name} already exists", ("choose another name", revoke))
         if len(self.stored) >= TOKENS_MAX:
-            raise ConflictError(f"there are already {TOKENS_MAX} tokens", "see: ood token list")
+            raise ConflictError(
+                f"there are already {TOKENS_MAX} tokens", Remedy("see", "ood token list")
+            )
         secret, now = PREFIX + secrets.token_urlsafe(SECRET_BYTES), self._now()
         token = StoredToken(
             digest=digest_of(secret),
@@ -102,7 +109,7 @@ class TokenStore:
         :raises NotFoundError: there is no such token.
         """
         if name not in self.stored:
-            raise NotFoundError(f"there is no token {name}", "see: ood token list")
+            raise NotFoundError(f"there is no token {name}", Remedy("see", "ood token list"))
         self.replace_all({other: token for other, token in self.stored.items() if other != name})
 
     def replace_all(self, tokens: Mapping[str, StoredToken]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from shlex import quote
 from typing import Any, TypeVar
 
 import msgspec
@@ -22,7 +23,7 @@ from ood.api.operation import (
 from ood.api.requests import json_body, parse_struct
 from ood.api.responses import WebRequest
 from ood.api.streams import ProgressStream
-from ood.errors import Fault, InvalidError, NotFoundError
+from ood.errors import Fault, InvalidError, NotFoundError, Remedy
 from ood.interfaces.backups import IBackups, IMoves
 from ood.interfaces.cluster import IMemberMoves
 from ood.model.data.backups import REPOSITORY, BackupRepository, RestoreOrder
@@ -236,7 +237,7 @@ class MoveHandlers(OperationGroup):
         """Move an app with its data inside the cluster; continues if the client disconnects."""
         moves, order = self.member_moves, parse_struct(json_body(request), MemberMoveOrder)
         if moves is None:
-            hint = "run it on that server: ood move APP USER@SERVER"
+            hint = Remedy("run it on that server", f"ood move {quote(app)} USER@SERVER")
             raise NotFoundError("this server is not in a cluster", hint)
         stream: ProgressStream[MemberMoveResult] = ProgressStream(request, detached=True)
         with self._open(stream.follower):

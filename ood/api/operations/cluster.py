@@ -10,7 +10,14 @@ from twisted.internet.defer import Deferred
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, operation
 from ood.api.requests import FLAG, QueryParameter, json_body, parse_struct, read_query
 from ood.api.responses import WebRequest
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, UnavailableError
+from ood.errors import (
+    ConflictError,
+    Fault,
+    InvalidError,
+    NotFoundError,
+    Remedy,
+    UnavailableError,
+)
 from ood.interfaces import IClusterAdmin, IClusterFounder, IFloatingAddresses
 from ood.model.cluster.members import (
     ClusterBackup,
@@ -71,7 +78,7 @@ class ClusterHandlers(OperationGroup):
                 "this server is not in a cluster",
                 (
                     Remedy("to create one", "ood cluster create"),
-                    Remedy("to join one", "ood cluster join"),
+                    Remedy("to join one", "ood cluster join HOST --token TOKEN"),
                 ),
             )
         return self._access.admin
@@ -80,7 +87,8 @@ class ClusterHandlers(OperationGroup):
     def _founder(self) -> IClusterFounder:
         if self._access.admin is not None:
             raise ConflictError(
-                "this server is already in a cluster", "to leave it first: ood cluster leave"
+                "this server is already in a cluster",
+                Remedy("to leave it first", "ood cluster leave"),
             )
         return self._access.founder()
 
@@ -158,7 +166,8 @@ class ClusterHandlers(OperationGroup):
         """Change whether this machine is in a cluster: one such change at a time."""
         if self._changing:
             raise ConflictError(
-                "this server is about to join or leave a cluster", "see: ood cluster status"
+                "this server is about to join or leave a cluster",
+                Remedy("see", "ood cluster status"),
             )
         self._changing = True
         try:
@@ -210,7 +219,7 @@ class FloatingIpHandlers(OperationGroup):
     def _floating(self) -> IFloatingAddresses:
         if self.addresses is None:
             raise NotFoundError(
-                "this server is not in a cluster", "to create one: ood cluster create"
+                "this server is not in a cluster", Remedy("to create one", "ood cluster create")
             )
         return self.addresses
 

@@ -15,7 +15,7 @@ from ood.api.lockout import check_lockout
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
 from ood.api.requests import RequestBody, json_body, json_type
 from ood.api.responses import WebRequest
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.interfaces import IController, IStore
 
 _APP = json_type(
@@ -166,7 +166,9 @@ class ServiceHandlers(OperationGroup):
         """Whether ood is running and accepts visitors' connections."""
         obstacle = self._controller.obstacle()
         if obstacle:
-            raise UnavailableError(obstacle, "see the log of ood: journalctl -u ood -n 30")
+            raise UnavailableError(
+                obstacle, Remedy("see the log of ood", "journalctl -u ood -n 30")
+            )
         return {"status": "ok"}
 
     @operation("GET /openapi.json", "OpenApi", role=Role.ANYBODY, prefix="", place=RunsOn.ANY)

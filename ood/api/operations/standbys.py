@@ -5,7 +5,7 @@ from __future__ import annotations
 from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation
 from ood.api.requests import RequestBody, json_type
 from ood.api.responses import WebRequest
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.interfaces.standbys import IStandbys
 
 NEW_STANDBY = RequestBody(
@@ -29,7 +29,7 @@ class StandbyHandlers(OperationGroup):
     def _standbys(self) -> IStandbys:
         if self.standbys is None:
             raise NotFoundError(
-                "this server is not in a cluster", "to create one: ood cluster create"
+                "this server is not in a cluster", Remedy("to create one", "ood cluster create")
             )
         return self.standbys
 

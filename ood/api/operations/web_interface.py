@@ -26,7 +26,7 @@ from ood.api.sessions import CODE_SECONDS, Caller, LimitedCaller, Sessions
 from ood.api.types import UI_PATH, UPLOAD_BYTES_MAX
 from ood.api.uploads import Uploads
 from ood.api.users import PASSWORD_BYTES, UserStore
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.model.values.kinds import ValueType
 from ood.model.values.names import APPS
 
@@ -153,7 +153,7 @@ class WebInterfaceHandlers(OperationGroup):
         """
         values, url = USER_ACCESS.read(request), self._web_url()
         if not url:
-            hint = "set one: ood config --set webDomain ood.example.com"
+            hint = Remedy("set one", "ood config --set webDomain DOMAIN")
             raise ConflictError("an invitation needs a public domain for the web interface", hint)
         await self._users.peers.sync()
         password = None if user in self._users else secrets.token_urlsafe()

@@ -12,6 +12,7 @@ from ood.api.authentication import AuthenticatingRoot, Mount, bearer_token, host
 from ood.api.browser import session_cookie_of, session_key_of
 from ood.api.responses import ForbiddenError, UnauthorizedError, WebRequest
 from ood.api.sessions import Sessions
+from ood.errors import Remedy
 
 
 class PublicRoot(AuthenticatingRoot):
@@ -63,5 +64,5 @@ class PublicRoot(AuthenticatingRoot):
         if not self._admit_named_token(request, bearer_token(request)):
             raise UnauthorizedError(
                 f"{self.domain} needs a login or a valid API token",
-                "the root token doesn't work here; see: ood help token",
+                Remedy("the root token doesn't work here; see", "ood help token"),
             )

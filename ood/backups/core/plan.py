@@ -8,6 +8,7 @@ from datetime import datetime, timedelta
 import msgspec
 
 from ood.backups.core.intervals import BackupCost
+from ood.errors import Remedy
 from ood.model.apps.former_names import Rename
 from ood.model.data.backups import FAILED, GOOD, LATE, NONE, OFF, WAITING
 from ood.model.data.snapshots import DataGap
@@ -67,8 +68,8 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar checked: when a restore test last succeeded.
     :ivar begun: whether a backup was started and hasn't ended.
     :ivar failures: failed attempts since the last good one, or since this night's first.
-    :ivar error: why the last backup failed; ``hint`` is the remedy.
-    :ivar fault: why the last restore test failed; ``fault_hint`` is the remedy.
+    :ivar error: why the last backup failed; ``hint`` has its details and ``remedies`` in one line.
+    :ivar fault: why the last restore test failed; likewise with a hint and remedies.
     :ivar notified: whether the user was notified of the problem.
     :ivar gaps: what the newest backup of each app lacks; the empty name is for the settings.
     :ivar deleted: apps that were deleted since the last backup.
@@ -90,8 +91,10 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     failures: int = 0
     error: str = ""
     hint: str = ""
+    remedies: tuple[Remedy, ...] = ()
     fault: str = ""
     fault_hint: str = ""
+    fault_remedies: tuple[Remedy, ...] = ()
     notified: bool = msgspec.field(default=False, name="told")
     gaps: Mapping[str, tuple[DataGap, ...]] = {}
     deleted: frozenset[str] = frozenset()

@@ -14,10 +14,10 @@ from ood.backups.core.restic_snapshots import (
     ResticSnapshot,
     group_by_machine,
 )
-from ood.errors import Choice, NotFoundError, QuestionError
+from ood.errors import Choice, NotFoundError, QuestionError, Remedy
 from ood.model.data.backups import RestoreOrder
 
-LIST_HINT = "to list the backups: ood backup list"
+LIST_HINT = Remedy("to list the backups", "ood backup list")
 
 
 @dataclass(frozen=True)

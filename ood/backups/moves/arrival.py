@@ -17,7 +17,7 @@ from ood.backups.moves.side import MoveContext, MoveRecord, MoveSide
 from ood.common.atomic import unreserved_bytes
 from ood.common.clock import PeriodicCall
 from ood.common.recordfile import RecordFile
-from ood.errors import ConflictError, UnavailableError
+from ood.errors import ConflictError, LossyRemedy, UnavailableError
 from ood.model.apps.types import JOB, PROXY
 from ood.model.data.moves import (
     ALIVE,
@@ -75,7 +75,10 @@ class MoveDestination(MoveSide):
         if present is not None and not _is_forwarding_stub(present, self.file.record):
             raise ConflictError(
                 f"the app {self.name} already exists on the destination server",
-                f"to replace it, delete it there: ood delete {quote(self.name)} --purge",
+                LossyRemedy(
+                    "to replace it, delete it there with all its data",
+                    f"ood delete {quote(self.name)} --purge",
+                ),
             )
 
     def _record(self, **values: object) -> None:

@@ -85,8 +85,10 @@ class MoveSource(MoveSide):
         for tie in _ties(self.context.store.document, self.name):
             raise ConflictError(
                 f"{tie}, so they can't be moved separately",
-                "move both with a backup: run ood backup here, then ood restore --from on the "
-                "destination server",
+                (
+                    Remedy("move both with a backup; first, on this server", "ood backup"),
+                    Remedy("then, on the destination server", "ood restore --from REPOSITORY"),
+                ),
             )
         await self._check_data_is_its_own()
 

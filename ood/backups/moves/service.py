@@ -14,7 +14,7 @@ from ood.backups.moves.arrival import MoveDestination, undo_arrival
 from ood.backups.moves.departure import MoveSource
 from ood.backups.moves.side import MoveContext, MoveSide
 from ood.common.background import Background, TaskService, run_shielded
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.interfaces.backups import IMoves
 from ood.model.data.moves import RECEIVE, MoveOrder, MoveState, MoveStep
 from ood.model.deployment.release import OnStep
@@ -66,7 +66,7 @@ class Moves(TaskService):
         if self._in_cluster():
             raise ConflictError(
                 "one of the servers is in a cluster, and apps can't be moved into or out of one",
-                f"inside a cluster, name a member: ood move {quote(name)} SERVER",
+                Remedy("inside a cluster, name a member", f"ood move {quote(name)} SERVER"),
             )
         if name in self._moves or name in self._interrupted:
             raise ConflictError(f"{name} is already being moved")

@@ -44,7 +44,7 @@ async def list_tokens(session: CommandContext) -> None:
         ]
         session.output.table(("token", "access", "expires"), rows)
     else:
-        session.output.advise("There are no tokens yet. To add one: ood token add NAME --app APP")
+        session.output.advise("There are no tokens yet. To add one", "ood token add NAME --app APP")
 
 
 @subcommand(
@@ -82,7 +82,7 @@ async def add(
         session.output.remark(
             f"The token {name} is a {describe_access(made)}; expires: {_expiry(made)}."
         )
-        session.output.remark("Copy it now: it won't be shown again. To use it, see: ood help ci")
+        session.output.remark("Copy it now: it won't be shown again. To use it, see", "ood help ci")
 
 
 @subcommand("revoke", "ood token revoke github")

@@ -50,7 +50,7 @@ async def list_users(session: CommandContext) -> None:
         rows = [[one["name"], describe_access(one), _second_factor(one)] for one in answer["users"]]
         session.output.table(("user", "access", "second factor"), rows)
     else:
-        session.output.advise("There are no users yet. To add one: ood user add NAME")
+        session.output.advise("There are no users yet. To add one", "ood user add NAME")
 
 
 def _second_factor(user: responses.User) -> str:
@@ -123,7 +123,7 @@ def add(
             )
             session.output.remark(f"  ssh -N -L {port:d}:{LOOPBACK}:{port:d} USER@SERVER")
             if needs_invitation:
-                session.output.remark(f"For the public domain: ood user invite {quote(name)}")
+                session.output.remark("For the public domain", f"ood user invite {quote(name)}")
 
     invocation.run(work)
 

@@ -29,5 +29,6 @@ async def warn_of_last_web_app(session: CommandContext) -> None:
     }:
         session.output.remark(
             f"{name} is now the only web app, so anybody can reach it under any host name. To "
-            f"restrict access: ood config -a {quote(name)} -s allow 127.0.0.1,::1"
+            "restrict access",
+            f"ood config -a {quote(name)} -s allow 127.0.0.1,::1",
         )

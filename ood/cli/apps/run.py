@@ -22,7 +22,7 @@ from ood.cli.root import command
 from ood.cli.session import ExitStatus, Invocation, LocalOnlyError
 from ood.common.paths import COMMANDS_SOCKET, short_socket_address
 from ood.common.system import SYSTEM_PATH
-from ood.errors import UnavailableError, WorkerError
+from ood.errors import Remedy, UnavailableError, WorkerError
 from ood.model.apps.run_protocol import INTERRUPT, SIGNALLED, RunRequest, RunResult
 
 PASSED = ("TERM", "COLORTERM", "NO_COLOR")
@@ -89,7 +89,7 @@ def _check_usable(invocation: Invocation, words: Sequence[str]) -> None:
     if invocation.host is not None:
         command = join(("ssh", "-t", invocation.host, join(("ood", *words))))
         reason = "an app's commands can only be run on the server itself"
-        raise LocalOnlyError(reason, f"run it there: {command}")
+        raise LocalOnlyError(reason, Remedy("run it there", command))
 
 
 def _run(
@@ -125,7 +125,7 @@ def _run(
         relay([*streams, RelayedStream(service.fileno(), -1, note)], outlasts_readers=True)
     if not answer:
         raise UnavailableError(
-            "the command was terminated because ood has stopped", "see: ood status"
+            "the command was terminated because ood has stopped", Remedy("see", "ood status")
         )
     end = msgspec.json.decode(answer, type=RunResult)  # noqa: TID251 - the service's answer
     if end.error and end.status:
@@ -154,7 +154,7 @@ def _connect(home: Path) -> socket.socket:
             raise not_running_error(home) from None
         reason = f"can't connect to {home / COMMANDS_SOCKET}: {error.strerror}"
         raise UnavailableError(
-            reason, "if an older version of ood is still running: sudo ood install"
+            reason, Remedy("if an older version of ood is still running", "sudo ood install")
         ) from None
     return service
 

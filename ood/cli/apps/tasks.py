@@ -13,7 +13,7 @@ from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
 from ood.cli.status.describe import task_sentence, tasks_of
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, WorkerError
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, WorkerError
 from ood.model.apps.program import SCHEDULE
 from ood.model.apps.tasks import derive_task_name
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
@@ -103,7 +103,7 @@ async def run_job(session: CommandContext, app: str, name: str) -> None:
     _report(session, status, CRON, name)
     if not session.output.json:
         session.output.advise(
-            f"To see its output: ood log {quote(app)} --grep {CRON}.{quote(name)}"
+            "To see its output", f"ood log {quote(app)} --grep {CRON}.{quote(name)}"
         )
 
 
@@ -158,7 +158,7 @@ async def _configured(
 
 async def _check_exists(session: CommandContext, app: str, kind: str, name: str) -> None:
     if name not in await _configured(session, app, kind):
-        hint = f"to list them: {join(('ood', kind, 'list', app))}"
+        hint = Remedy("to list them", join(("ood", kind, "list", app)))
         raise NotFoundError(f"{app} has no {TASK_NOUNS[kind]} {name}", hint)
 
 
@@ -195,7 +195,7 @@ async def _watch_start(session: CommandContext, app: str, name: str) -> response
             return status
         if task and any(process["restarts"] for process in task["workers"]):
             reason = f"the background worker {name} of {app} was added, but exits when it starts"
-            raise WorkerError(reason, f"see: ood why {quote(app)}")
+            raise WorkerError(reason, Remedy("see", f"ood why {quote(app)}"))
         await deferLater(clock, POLL_SECONDS)
 
 

@@ -14,7 +14,7 @@ from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import show_warnings
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, Remedy
 
 
 @command(
@@ -65,7 +65,7 @@ async def set_maintenance(
         session.output.value(status)
     elif on:
         end = f"ood maintenance {quote(app)} off"
-        session.output.advise(f"{app} is in maintenance mode; to turn it off: {end}")
+        session.output.advise(f"{app} is in maintenance mode; to turn it off", end)
         if body["hold"] != "0s":
             session.output.say(f"Requests are held for up to {body['hold']}.")
     else:
@@ -109,8 +109,11 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
     if secret is None and user in values["basicAuth"]:
         raise ConflictError(
             f"{user} can still log in to {app}, with the password in the project's settings",
-            "remove the user there and deploy again, or set a password of your own, which "
-            f"replaces the project's users: ood password {quote(app)} USER",
+            Remedy(
+                "remove the user there and deploy again, or set a password of your own, which "
+                "replaces the project's users",
+                f"ood password {quote(app)} USER",
+            ),
         )
     if secret is not None:
         show_warnings(session.output, values)

@@ -79,9 +79,9 @@ async def ask_for_terms(session: CommandContext) -> None:
     accepted = confirm("Have you read the terms of this CA, and do you accept them?")
     await session.client.ask(routes.change_settings(), {"acmeAgreeTos": accepted})
     if accepted:
-        session.output.advise("The certificate is being requested; see: ood cert list")
+        session.output.advise("The certificate is being requested; see", "ood cert list")
     else:
-        session.output.advise("You can do this later: ood config --set acmeAgreeTos true")
+        session.output.advise("You can do this later", "ood config --set acmeAgreeTos true")
 
 
 @subcommand("list", "ood cert list", "ood cert list --json")

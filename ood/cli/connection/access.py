@@ -116,9 +116,10 @@ class NotRunningError(UnavailableError):
 def not_running_error(home: Path) -> NotRunningError:
     """Return the error that says how to start the service."""
     start = f"twistd -n ood --home {quote(str(home))}"
+    hint = [Remedy("start it", start)]
     if home == SYSTEM_HOME:
-        start = f"sudo ood install, or in the foreground: {start}"
-    return NotRunningError(f"ood is not running (state directory: {home})", f"start it: {start}")
+        hint = [Remedy("start it", "sudo ood install"), Remedy("or in the foreground", start)]
+    return NotRunningError(f"ood is not running (state directory: {home})", hint)
 
 
 ANY_USER = -1
@@ -195,7 +196,7 @@ def _forbidden(home: Path, path: Path) -> NoAccessError:
     how = "sudo ood" if owner == "root" else f"sudo -u {quote(owner)} ood"
     if home != SYSTEM_HOME or owner != "root":
         how += f" --home {quote(str(home))}"
-    return NoAccessError(f"only {owner} can read {path}", f"run it as {owner}: {how}")
+    return NoAccessError(f"only {owner} can read {path}", Remedy(f"run it as {owner}", how))
 
 
 def _user_name(number: int) -> str:

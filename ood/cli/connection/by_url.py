@@ -17,7 +17,7 @@ from ood.api.types import LOOPBACK, TOKEN_VARIABLE, URL_VARIABLE
 from ood.cli.connection.access import ApiAccess, NoAccessError
 from ood.cli.connection.client import ApiClient
 from ood.common.clock import MonotonicClock
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 from ood.net.httpsclient import tls_problem
 from ood.net.responses import unwrap_errors
 
@@ -42,7 +42,7 @@ class UrlClient(ApiClient):
         if url.startswith("http:") and urlsplit(url).hostname not in {LOOPBACK, "localhost", "::1"}:
             raise NoAccessError(f"{url} would get the token unencrypted", "use https://")
         if not token:
-            hint = "create a token on the server: ood token add NAME --app APP"
+            hint = Remedy("create a token on the server", "ood token add NAME --app APP")
             raise NoAccessError(f"{URL_VARIABLE} is set, but {TOKEN_VARIABLE} is empty", hint)
         untyped: Any = Agent
         http = HTTPClient(untyped(reactor, connectTimeout=CONNECT_SECONDS))
@@ -67,4 +67,4 @@ class UrlClient(ApiClient):
 
     def _wrong_token(self) -> OodError:
         reason = f"{TOKEN_VARIABLE} is wrong, has expired or was revoked"
-        return NoAccessError(reason, "on the server, see: ood token list")
+        return NoAccessError(reason, Remedy("on the server, see", "ood token list"))

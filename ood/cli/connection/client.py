@@ -48,7 +48,7 @@ from ood.cli.connection.access import (
 )
 from ood.cli.connection.requests import ProgressRequest, Request
 from ood.common.clock import MonotonicClock
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 from ood.net.responses import receive_body, unwrap_errors
 
 if TYPE_CHECKING:
@@ -293,7 +293,8 @@ class ApiClient:
                     "ood didn't respond in time", "is it stopped, or is the server overloaded?"
                 ) from error
             raise UnavailableError(
-                "ood closed the connection", "it may have just stopped; to check: ood status"
+                "ood closed the connection",
+                Remedy("it may have just stopped; to check", "ood status"),
             ) from error
 
     def _read(self, status: int, content: bytes) -> object:

@@ -166,6 +166,11 @@ if TYPE_CHECKING:
         app: str
         text: str
         hint: str
+        remedies: NotRequired[list[Remedy]]
+
+    class Remedy(TypedDict):
+        text: str
+        command: str
 
     class Finding(TypedDict):
         kind: str
@@ -191,10 +196,6 @@ if TYPE_CHECKING:
         silencedUntil: str | None
         machine: str
         codes: NotRequired[list[str] | None]
-
-    class Remedy(TypedDict):
-        text: str
-        command: str
 
     class Remark(TypedDict):
         code: str
@@ -1211,6 +1212,7 @@ if TYPE_CHECKING:
         next: str | None
         error: str
         hint: str
+        remedies: NotRequired[list[Remedy]]
         gaps: NotRequired[list[Gap]]
         apps: NotRequired[dict[str, AppBackup]]
         onlyRead: NotRequired[list[str]]

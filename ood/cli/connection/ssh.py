@@ -19,7 +19,7 @@ from pathlib import Path
 from ood.api.types import LOOPBACK
 from ood.cli.connection.access import KERNEL_SOCKETS, ApiAccess, find_socket_owner
 from ood.common.paths import ADDRESS_FILE, SYSTEM_HOME, TOKEN_FILE
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 
 CONNECT_SECONDS = 15
 """Timeout of ssh's connection; the user may type a password after that."""
@@ -225,7 +225,8 @@ class SshTunnel:
                 )
         last = stderr.splitlines()[-1] if stderr else "ssh exited without a message"
         return SshError(
-            f"can't log in to {self.host}: {last}", f"try it: ssh {shlex.quote(self.host)}"
+            f"can't log in to {self.host}: {last}",
+            Remedy("try it", f"ssh {shlex.quote(self.host)}"),
         )
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
@@ -260,7 +261,7 @@ class SshTunnel:
             access = ApiAccess(Path(f"{self.host}:{where}"), int(address["port"]), token)
             owner, sockets = int(rest[2]), rest[3:]
         except (IndexError, ValueError, KeyError, TypeError):
-            hint = f"try it: ssh {shlex.quote(self.host)} ood status"
+            hint = Remedy("try it", f"ssh {shlex.quote(self.host)} ood status")
             raise SshError(f"can't find ood on {self.host}", hint) from None
         # As on this machine, another program on the port must not get the token.
         if sockets and find_socket_owner(sockets, access.port) not in {owner, 0}:
@@ -268,7 +269,7 @@ class SshTunnel:
         return access
 
     def _not_running(self, home: str) -> UnavailableError:
-        hint = f"start it there: ssh {shlex.quote(self.host)} sudo systemctl start ood"
+        hint = Remedy("start it there", f"ssh {shlex.quote(self.host)} sudo systemctl start ood")
         return UnavailableError(
             f"ood is not running on {self.host} (state directory: {home})", hint
         )
@@ -301,7 +302,8 @@ def open_tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
     ssh = shutil.which("ssh")
     if ssh is None:
         raise SshError(
-            "ssh is not installed on this computer", "install it (apt install openssh-client)"
+            "ssh is not installed on this computer",
+            Remedy("install it", "apt install openssh-client"),
         )
     with tempfile.TemporaryDirectory(prefix="ood-", dir=_socket_parent()) as directory:
         ssh_tunnel = SshTunnel(host, Path(directory), ssh)

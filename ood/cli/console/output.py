@@ -11,7 +11,7 @@ from shutil import get_terminal_size
 from typing import TextIO
 
 from ood.cli.console.text import HANG, escape_controls, one_line, with_sudo, wrap_sentence
-from ood.errors import OodError, advice_lines
+from ood.errors import OodError, Remedy, advice_lines
 
 _ANSI = {"red": "31", "yellow": "33", "dim": "2"}
 
@@ -21,17 +21,23 @@ def is_terminal(stream: TextIO) -> bool:
     return stream.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def sentence_lines(stream: TextIO, text: str, hang: int = HANG) -> list[str]:
+def sentence_lines(stream: TextIO, text: str, hang: int = HANG, command: str = "") -> list[str]:
     """Wrap ``text`` into lines if ``stream`` is a terminal; otherwise return a single line.
 
     :param hang: indentation of continuation lines.
+    :param command: the command with which the text ends.
     """
-    return wrap_sentence(text, get_terminal_size().columns, hang) if is_terminal(stream) else [text]
+    columns = get_terminal_size().columns
+    return wrap_sentence(text, columns, hang, command) if is_terminal(stream) else [text]
 
 
 def adapt_sudo(text: str) -> str:
     """Add or remove ``sudo`` in the commands that ``text`` suggests, to suit the current user."""
     return with_sudo(text, os.environ, os.geteuid())
+
+
+def _shown(text: str, command: str = "") -> str:
+    return escape_controls(adapt_sudo(str(Remedy(text, command))))
 
 
 @dataclass
@@ -60,16 +66,16 @@ class Output:
     def say(self, text: str = "") -> None:
         self.out.write(escape_controls(text) + "\n")
 
-    def advise(self, text: str) -> None:
+    def advise(self, text: str, command: str = "") -> None:
         """Write a line that suggests the next command."""
-        self.say(adapt_sudo(text))
+        self.say(_shown(text, command))
 
-    def sentence(self, text: str, *, hang: int = HANG) -> None:
-        """Write a sentence, wrapped on a terminal.
+    def sentence(self, text: str, command: str = "", *, hang: int = HANG) -> None:
+        """Write a sentence, wrapped on a terminal, and the command that it suggests.
 
         :param hang: indentation of continuation lines.
         """
-        for line in sentence_lines(self.out, escape_controls(adapt_sudo(text)), hang):
+        for line in sentence_lines(self.out, _shown(text, command), hang, _shown(command)):
             self.out.write(line + "\n")
 
     def value(self, value: object, *, indent: int | None = 2) -> None:
@@ -83,16 +89,23 @@ class Output:
             for line in lines:
                 self.say(line)
 
-    def remark(self, text: str) -> None:
+    def remark(self, text: str, command: str = "") -> None:
         """Write a line that isn't part of the results."""
-        self.err.write(escape_controls(adapt_sudo(text)) + "\n")
+        self.err.write(_shown(text, command) + "\n")
 
     def error(self, error: OodError, lead: str = "") -> None:
         """Write an error's cause after ``lead``, and a line for each detail and remedy."""
         details = [adapt_sudo(one_line(detail)) for detail in error.details]
-        remedies = [adapt_sudo(one_line(str(remedy))) for remedy in error.remedies]
-        for text in (one_line(lead + error.message), *advice_lines(details, remedies)):
-            self.err.writelines(f"{line}\n" for line in sentence_lines(self.err, text))
+        lines = [
+            (text, "") for text in (one_line(lead + error.message), *advice_lines(details, ()))
+        ]
+        for remedy in error.remedies:
+            (text,) = advice_lines((), [_shown(one_line(remedy.text), remedy.command)])
+            lines.append((text, _shown(remedy.command)))
+        for text, command in lines:
+            self.err.writelines(
+                f"{line}\n" for line in sentence_lines(self.err, text, HANG, command)
+            )
 
     def say_coloured(self, text: str, colour: str) -> None:
         """Write a line in colour, if colours are enabled."""

@@ -15,7 +15,7 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.client import ApiClient
 from ood.cli.console.output import Output, is_terminal
 from ood.cli.console.text import decimal_size, escape_controls, format_duration
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 
 T = TypeVar("T")
 
@@ -170,7 +170,9 @@ class StepDisplay(Generic[T]):
         if self.error is not None:
             raise self.error
         if self.result is None:
-            raise UnavailableError("ood exited before this was complete", "to check: ood status")
+            raise UnavailableError(
+                "ood exited before this was complete", Remedy("to check", "ood status")
+            )
         return self.result
 
     def _update(self) -> None:

@@ -15,7 +15,7 @@ from ood.cli.connection import responses
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output, is_terminal, sentence_lines
 from ood.cli.console.text import escape_controls
-from ood.errors import Fault, InvalidError, OodError
+from ood.errors import Fault, InvalidError, OodError, Remedy
 
 QUESTION = "question"
 """Code of an API error that asks the user a question."""
@@ -129,7 +129,7 @@ def require_confirmation(output: Output, question: str, command: str) -> None:
     :raises UnconfirmedError: there is no terminal to prompt on.
     """
     if not is_interactive(output):
-        raise UnconfirmedError("nothing was changed", f"confirm it with: {command} --yes")
+        raise UnconfirmedError("nothing was changed", Remedy("confirm it with", f"{command} --yes"))
     if not confirm(question):
         raise click.Abort
 

@@ -64,21 +64,24 @@ def with_sudo(text: str, env: Mapping[str, str], uid: int) -> str:
     return _OOD_COMMAND.sub(lambda match: f"{match[0]}sudo ", text) if uid == 0 else text
 
 
-def wrap_sentence(text: str, columns: int, hang: int = HANG) -> list[str]:
+def wrap_sentence(text: str, columns: int, hang: int = HANG, command: str = "") -> list[str]:
     """Wrap a sentence for a terminal.
 
     A command at its end gets a line of its own without wrapping, so that it can be copied.
 
     :param hang: indentation of continuation lines.
+    :param command: that command; without it, as in the notes of a result, its program tells it.
     """
     if len(text) <= columns:
         return [text]
-    head, *command = _COMMAND.split(text, maxsplit=1)
+    head, *tail = (
+        (text.removesuffix(command), command) if command else _COMMAND.split(text, maxsplit=1)
+    )
     indent = " " * hang
     lines = wrap(
         head, columns, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False
     )
-    return [*lines, *(indent + one for one in command)]
+    return [*lines, *(indent + one for one in tail)]
 
 
 def format_value(value: object) -> str:

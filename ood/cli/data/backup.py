@@ -24,7 +24,7 @@ from ood.cli.omissions import gap_lines, report_gaps
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.common.paths import recovery_key_path
-from ood.errors import Fault, InvalidError, OodError
+from ood.errors import Fault, InvalidError, OodError, Remedy
 
 PROGRAMS = {
     "": ("restic", "restic"),
@@ -77,7 +77,9 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         if session.output.json:
             session.output.value(status)
             return
-        session.output.advise("Backups are off. To turn them on again: ood backup --to REPOSITORY")
+        session.output.advise(
+            "Backups are off. To turn them on again", "ood backup --to REPOSITORY"
+        )
         return
     before = await session.client.ask(routes.get_backups())
     repository = absolute_source(to) or before["place"]
@@ -100,8 +102,9 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         session.output.sentence("Backups will run every night.")
     elif others := await _other_servers(session):
         session.output.sentence(
-            f"This server's apps and databases are saved in {repository}. Backups will run every "
-            f"night. For those on {', '.join(others)}, run ood backup there."
+            f"This server's apps and databases are saved in {repository}. Backups will run "
+            f"every night. For those on {', '.join(others)}, run there",
+            "ood backup",
         )
     else:
         session.output.sentence(
@@ -109,8 +112,8 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         )
     if status.get("appendOnly"):
         session.output.advise(
-            "The repository is append-only. To remove old backups, run this on the backup server: "
-            "sudo ood backup prune DIRECTORY --key-file FILE"
+            "The repository is append-only. To remove old backups, run this on the backup server",
+            "sudo ood backup prune DIRECTORY --key-file FILE",
         )
     elif repository.startswith("rest:"):
         session.output.advise(
@@ -118,8 +121,8 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         )
     if status["sameMachine"]:
         session.output.advise(
-            "The backup is on this server. For off-site backups: sudo ood backup --to "
-            "sftp://USER@HOST/PATH"
+            "The backup is on this server. For off-site backups",
+            "sudo ood backup --to sftp://USER@HOST/PATH",
         )
 
 
@@ -166,7 +169,7 @@ async def list_backups(
         session.output.value({"backups": found})
         return
     if not found:
-        session.output.advise("There are no backups yet. To create one: sudo ood backup")
+        session.output.advise("There are no backups yet. To create one", "sudo ood backup")
         return
     machines = len({saved["machine"] for saved in found}) > 1
     rows = [
@@ -184,7 +187,7 @@ async def list_backups(
     if newest := next((saved for saved in found if saved["sites"]), None):
         words = [newest["sites"][0]["name"], *(["--from", repository] if repository else [])]
         words += ["--at", newest["name"], *(["--machine", newest["machine"]] if machines else [])]
-        session.output.advise(f"To restore an app: sudo ood restore {shlex.join(words)}")
+        session.output.advise("To restore an app", f"sudo ood restore {shlex.join(words)}")
 
 
 @subcommand("check", "sudo ood backup check")
@@ -338,7 +341,7 @@ def _show_new_key(session: CommandContext, repository: str) -> None:
     try:
         key = _read_key(session, repository)
     except OodError:
-        session.output.advise("Keep the recovery key elsewhere. To show it: sudo ood backup key")
+        session.output.advise("Keep the recovery key elsewhere. To show it", "sudo ood backup key")
         return
     session.output.say(f"Recovery key: {key}")
     session.output.sentence(
@@ -357,9 +360,11 @@ def _read_key(session: CommandContext, repository: str) -> str:
             .strip()
         )
     except FileNotFoundError:
-        raise OodError("there is no recovery key yet", "to create a backup: ood backup") from None
+        raise OodError(
+            "there is no recovery key yet", Remedy("to create a backup", "ood backup")
+        ) from None
     except OSError as error:
-        hint = "only the user that ood runs as may see it: sudo ood backup key"
+        hint = Remedy("only the user that ood runs as may see it", "sudo ood backup key")
         raise OodError(f"can't read the recovery key: {error.strerror}", hint) from None
 
 
@@ -413,6 +418,6 @@ async def install_restic(session: CommandContext, repository: str) -> None:
 
             missing = OodError(
                 f"backups need {name}, which is not installed",
-                f"install it: sudo apt install {shlex.quote(name)}",
+                Remedy("install it", f"sudo apt install {shlex.quote(name)}"),
             )
             await install_package(session.output, DebianPackage(name, program), missing)

@@ -48,6 +48,6 @@ async def run_with_progress(
         with steps.progress:
             await session.client.follow(request, body, steps)
     except CancelledError:
-        session.output.remark("The operation continues in the background; see: ood status")
+        session.output.remark("The operation continues in the background; see", "ood status")
         raise
     return steps.finished()

@@ -42,7 +42,7 @@ from ood.detect.databases.advice import (
     unmet_suggestion,
 )
 from ood.detect.request import RUNNING, AnalysisRequest, StartScript
-from ood.errors import ConflictError, NotFoundError, OodError, SourcesChangedError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy, SourcesChangedError
 from ood.model.data.engines import TITLES
 from ood.model.logins import NONE
 from ood.net.listen import port_is_free
@@ -89,9 +89,9 @@ async def list_databases(session: CommandContext) -> None:
         session.output.table(("app", "engine", "database", "server", "note"), rows)
         for problem in (await ask_findings(session)).problems:
             if problem["kind"] == "database":
-                session.output.remark(f"{problem['cause']} Run: {problem['command']}")
+                session.output.remark(f"{problem['cause']} Run", problem["command"])
     else:
-        session.output.advise("No app has a database. To add one: ood database add APP postgres")
+        session.output.advise("No app has a database. To add one", "ood database add APP postgres")
 
 
 def _has_name(entry: responses.Database) -> bool:
@@ -143,7 +143,7 @@ def add(
         if session.output.json:
             session.output.value(added)
         elif not added.get("needsRelease"):
-            session.output.advise(f"To start using it: ood restart {quote(app)}")
+            session.output.advise("To start using it", f"ood restart {quote(app)}")
 
     invocation.run(work)
 
@@ -155,12 +155,14 @@ async def _create_tables(session: CommandContext, app: str) -> None:
         if error.code == SourcesChangedError.code:
             session.invocation.is_incomplete = True
             session.output.remark(
-                f"The database has no tables yet, because {error.message}. To deploy the current "
-                f"source code and create the tables: ood deploy {quote(app)}"
+                f"The database has no tables yet, because {error.message}. To deploy the "
+                "current source code and create the tables",
+                f"ood deploy {quote(app)}",
             )
             return
         session.output.remark(
-            f"The database was added, but has no tables yet. To try again: ood update {quote(app)}"
+            "The database was added, but has no tables yet. To try again",
+            f"ood update {quote(app)}",
         )
         raise
     status = steps.finished()["app"]
@@ -321,7 +323,7 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> respon
         raise ConflictError(f"{app} has several databases", f"specify one of them: {names}")
     if not found:
         which = f" in {engine}" if engine else ""
-        hint = f"to add one: ood database add {quote(app)} {quote(engine or 'postgres')}"
+        hint = Remedy("to add one", f"ood database add {quote(app)} {quote(engine or 'postgres')}")
         apps = (await session.client.ask(routes.list_apps()))["apps"]
         components = [
             component for one in apps if one["name"] == app for component in one.get("parts", ())
@@ -329,7 +331,7 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> respon
         for component in (
             entry["app"] for entry in answer["databases"] if entry["app"] in components
         ):
-            hint = f"its component {component} has one; repeat the command with that name"
+            hint = Remedy(f"its component {component} has one; repeat the command with that name")
         raise NotFoundError(f"{app} has no database{which}", hint)
     return found[0]
 

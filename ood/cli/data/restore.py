@@ -19,7 +19,7 @@ from ood.cli.packages import install_first_available
 from ood.cli.session import CommandContext
 from ood.cli.status.problems import ask_findings
 from ood.common.clock import wall_time
-from ood.errors import DataLossRiskError, OodError
+from ood.errors import DataLossRiskError, OodError, Remedy
 
 
 class RestoreRunner:
@@ -190,14 +190,12 @@ class RestoreRunner:
 
 def _raise_problems(result: responses.Restored) -> None:
     problems = [f"{name} could not be restored: {why}" for name, why in result["failed"].items()]
-    problems += (
-        f"{name} was restored, but {why} (see: ood why {shlex.quote(name)})"
-        for name, why in result["down"].items()
-    )
+    problems += (f"{name} was restored, but {why}" for name, why in result["down"].items())
     if problems:
         partly = result["failed"] and (result["sites"] or result["done"])
         hint = "if you repeat the command, it skips the apps that were restored" if partly else ""
-        raise OodError("; ".join(problems), hint)
+        see = (Remedy("see", f"ood why {shlex.quote(name)}") for name in result["down"])
+        raise OodError("; ".join(problems), (hint, *see))
 
 
 def _as_of(time: str) -> str:

@@ -21,7 +21,7 @@ from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
-from ood.errors import DataLossRiskError, NotFoundError
+from ood.errors import DataLossRiskError, NotFoundError, Remedy
 from ood.model.data.snapshots import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
 from ood.model.data.snapshots import rollback_command as command_for
 from ood.model.deployment.release import OWN_DIRECTORY
@@ -174,36 +174,39 @@ def _confirmed(
         output.remark("That snapshot is still in progress; the rollback waits for it.")
     if fuller := snapshot.get("fuller"):
         output.remark(
-            f"The snapshot from a later attempt is more complete: {command_for(app, fuller)}"
+            "The snapshot from a later attempt is more complete", command_for(app, fuller)
         )
     if snapshot.get("doubtful"):
         output.remark(
-            "An earlier failed update, which had no snapshot, may have changed that data. A backup "
-            "may have the data from before it: ood backup list"
+            "An earlier failed update, which had no snapshot, may have changed that data. A "
+            "backup may have the data from before it",
+            "ood backup list",
         )
     if failed := _failed_before(app, snapshots, snapshot, until={UPDATE, REPLACED}):
         output.remark(
-            f"The failed update at {snapshot_time(failed)} may have changed that data. For the "
-            f"data from before it: {command_for(app, failed['name'])}"
+            f"The failed update at {snapshot_time(failed)} may have changed that data. For "
+            "the data from before it",
+            command_for(app, failed["name"]),
         )
     elif snapshot.get("kind") == FAILED and (
         failed := _failed_before(app, snapshots, snapshot, until={UPDATE})
     ):
         output.remark(
             f"The update at {snapshot_time(failed)} also failed. Unless the data was repaired "
-            "since, restore the snapshot from before that update: "
-            f"{command_for(app, failed['name'])}"
+            "since, restore the snapshot from before that update",
+            command_for(app, failed["name"]),
         )
     if snapshot["previous"] and (failed := _failed_since(snapshots, snapshot)):
         output.remark(
-            f"A later update failed at {snapshot_time(failed)}; its workers may have changed data. "
-            f"For the data from before it: {command_for(app, failed['name'])}"
+            f"A later update failed at {snapshot_time(failed)}; its workers may have changed "
+            "data. For the data from before it",
+            command_for(app, failed["name"]),
         )
     if snapshot is not snapshots[0]:
-        output.remark(f"There are newer snapshots, too: ood snapshots {quote(app)}")
+        output.remark("There are newer snapshots, too", f"ood snapshots {quote(app)}")
     if not yes and not is_interactive(output):
         command_line = f"{command_for(app, snapshot['name'])} --yes"
-        raise UnconfirmedError(f"{app} was not changed", f"confirm it with: {command_line}")
+        raise UnconfirmedError(f"{app} was not changed", Remedy("confirm it with", command_line))
     if yes or confirm("Roll back?"):
         return True
     output.remark("Nothing was changed.")
@@ -277,7 +280,7 @@ def _chosen(
         )
     if not found:
         hint = (
-            f"to list its snapshots: ood snapshots {quote(app)}"
+            Remedy("to list its snapshots", f"ood snapshots {quote(app)}")
             if snapshots
             else "updates take one by default"
         )

@@ -16,7 +16,7 @@ from ood.cli.names import APP
 from ood.cli.omissions import report_gaps
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.model.data.snapshots import MANUAL, REPLACED, rollback_command
 
 snapshots = group(
@@ -66,7 +66,7 @@ async def take(session: CommandContext, app: str) -> None:
     if not output.json:
         if taken["excluded"]:
             output.sentence(f"Left out by backupExclude: {', '.join(taken['excluded'])}")
-        output.sentence(f"To restore it: {rollback_command(app, taken['name'])}")
+        output.sentence("To restore it", rollback_command(app, taken["name"]))
 
 
 @subcommand("remove", "ood snapshots remove example.com 20260105-140211-104729")
@@ -77,7 +77,7 @@ async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> 
     """Remove a snapshot permanently."""
     by_name = {snapshot["name"]: snapshot for snapshot in await ask_snapshots(session, app)}
     if name not in by_name:
-        raise NotFoundError(f"{app} has no snapshot {name}", f"to list them: {_listing(app)}")
+        raise NotFoundError(f"{app} has no snapshot {name}", Remedy("to list them", _listing(app)))
     output, snapshot = session.output, by_name[name]
     if not yes:
         output.remark(
@@ -105,12 +105,12 @@ async def _show(session: CommandContext, app: str) -> None:
     if output.json:
         output.value({"copies": found})
     elif not found:
-        output.sentence(f"{app} has no snapshots. To take one: ood snapshots take {quote(app)}")
+        output.sentence(f"{app} has no snapshots. To take one", f"ood snapshots take {quote(app)}")
     else:
         rows = [_row(app, snapshot) for snapshot in found]
         output.table(("snapshot", "time", "reason", "content", "size"), rows, {"size"})
         example = min(found, key=lambda one: (bool(one.get("failures")), not one["previous"]))
-        output.sentence(f"To restore one: {rollback_command(app, example['name'])}")
+        output.sentence("To restore one", rollback_command(app, example["name"]))
 
 
 def _row(app: str, snapshot: responses.Snapshot) -> list[str]:

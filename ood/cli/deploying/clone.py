@@ -58,6 +58,6 @@ async def clone_command(session: CommandContext, app: str, name: str, **options:
         output.say(f"  User      {cloned['user']}")
         output.say(f"  Password  {cloned['password']}")
         change = join(("ood", "password", name, cloned["user"]))
-        output.sentence(f"The password is shown only now. To change it: {change}")
+        output.sentence("The password is shown only now. To change it", change)
     if not options["refresh"]:
-        output.sentence(f"To remove the clone: ood delete {quote(name)} --purge")
+        output.sentence("To remove the clone with its data", f"ood delete {quote(name)} --purge")

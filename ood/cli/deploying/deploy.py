@@ -25,7 +25,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.settings.config import degrade_if_unready, show_app_trouble
 from ood.cli.status.describe import one_line_status
-from ood.errors import SnapshotFailedError, UnavailableError
+from ood.errors import Remedy, SnapshotFailedError, UnavailableError
 from ood.model.deployment.clones import RehearsalResult, UnisolatedError
 from ood.model.deployment.release import (
     MIGRATING,
@@ -195,19 +195,19 @@ async def _attempt(
     except CancelledError:
         if steps.step in UNCANCELLABLE_STEPS:
             session.output.remark(
-                f"The deployment will finish anyway; see: ood releases {quote(app)}"
+                "The deployment will finish anyway; see", f"ood releases {quote(app)}"
             )
         elif request.path.endswith("/deploy"):
             session.output.remark("Cancelled; the current release stays in use")
             if steps.migrated:
                 session.output.remark(
-                    "The release command may have changed the app's data. To look for a "
-                    f"snapshot: ood snapshots {quote(app)}"
+                    "The release command may have changed the app's data. To look for a snapshot",
+                    f"ood snapshots {quote(app)}",
                 )
         raise
     if steps.error is None and steps.result is None:
         raise UnavailableError(
-            "ood exited before the deployment was complete", "to check: ood status"
+            "ood exited before the deployment was complete", Remedy("to check", "ood status")
         )
 
 
@@ -325,7 +325,7 @@ async def deploy_on_push(session: CommandContext, app: str) -> None:
     branch = hook["branch"] or "the default branch"
     output.sentence(f"From now on, pushes to {branch} deploy {app}.", hang=0)
     show_webhook(session, hook, "push")
-    output.sentence(f"To turn it off: ood config -a {quote(app)} --unset onPush")
+    output.sentence("To turn it off", f"ood config -a {quote(app)} --unset onPush")
 
 
 def show_webhook(session: CommandContext, hook: responses.PushHook, events: str) -> None:
@@ -389,7 +389,7 @@ async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> N
     output.sentence(f"The update works on a clone of {app}:")
     for line in msgspec.convert(steps.finished(), RehearsalResult).lines():
         output.sentence(f"  {line}")
-    output.sentence(f"{app} was not updated. To update it: ood update {quote(app)}")
+    output.sentence(f"{app} was not updated. To update it", f"ood update {quote(app)}")
 
 
 def _show_releases(session: CommandContext, releases: Sequence[responses.Release]) -> None:
@@ -425,4 +425,4 @@ async def releases_command(session: CommandContext, app: str) -> None:
     elif answer["releases"]:
         _show_releases(session, answer["releases"])
     else:
-        session.output.advise(f"{app} has no releases. To create one: ood deploy {quote(app)}")
+        session.output.advise(f"{app} has no releases. To create one", f"ood deploy {quote(app)}")

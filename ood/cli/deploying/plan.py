@@ -123,7 +123,9 @@ async def _show_next(session: CommandContext, app: str, order: Mapping[str, Any]
         await _show_current(session, app)
         return
     if not has_release:
-        output.remark(f"{app} runs in its own directory. This plan is for: ood deploy {quote(app)}")
+        output.remark(
+            f"{app} runs in its own directory. This plan is for", f"ood deploy {quote(app)}"
+        )
     _show(output, app, dry_run_plans(result))
 
 
@@ -131,7 +133,7 @@ async def _show_current(session: CommandContext, app: str) -> None:
     status = await session.client.ask(routes.get_app(app))
     if not status["release"] and not session.output.json:
         session.output.sentence(
-            f"{app} has no release, so only its settings apply: ood config -a {quote(app)}"
+            f"{app} has no release, so only its settings apply", f"ood config -a {quote(app)}"
         )
         return
     plans = {

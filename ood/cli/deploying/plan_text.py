@@ -91,4 +91,4 @@ def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bo
         output.say(f"Not applied{suffix}:")
         show_suggestions(output, changes.suggestions)
     if changes.omitted:
-        output.advise(f"{INDENT}{changes.omitted} more: ood plan {quote(changes.part or app)}")
+        output.advise(f"{INDENT}{changes.omitted} more", f"ood plan {quote(changes.part or app)}")

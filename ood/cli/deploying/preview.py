@@ -41,9 +41,9 @@ async def list_previews(session: CommandContext, app: str) -> None:
     if output.json:
         output.value({"previews": found, **_login(config)})
     elif not config.get("previewBranches"):
-        output.advise(f"Previews are off. To enable them: ood preview enable {quote(app)}")
+        output.advise("Previews are off. To enable them", f"ood preview enable {quote(app)}")
     elif not found:
-        output.sentence(f"There are no previews. If one is missing, see: ood log {quote(app)}")
+        output.sentence("There are no previews. If one is missing, see", f"ood log {quote(app)}")
     else:
         output.table(("branch", "address", "state", "expires"), [*map(_row, found)])
         _show_login(session, config)
@@ -118,7 +118,7 @@ async def enable(session: CommandContext, app: str, *, forge_token: bool, **opti
     )
     _show_login(session, config)
     show_webhook(session, hook, "push and delete")
-    output.sentence("Previews need a wildcard DNS record; see: ood help previews")
+    output.sentence("Previews need a wildcard DNS record; see", "ood help previews")
 
 
 async def _change(session: CommandContext, app: str, changes: dict[str, Any]) -> responses.App:

@@ -79,6 +79,6 @@ def check_upstreams(facts: MachineFacts) -> Iterator[CheckResult]:
             )
             fix = (
                 "specify its CA with caFile=PATH instead of verify=false: "
-                f"ood config -a {quote(name)} -s upstreams ..."
+                f"ood config -a {quote(name)} -s upstreams UPSTREAMS"
             )
             yield CheckResult(WARN, "upstream", text, fix)

@@ -271,7 +271,8 @@ async def _ask(session: CommandContext, request: Request[T], body: object = None
     try:
         return await session.client.ask(request, body)
     except ApiError as error:
-        error.hint = error.hint or _hint(error.message)
+        if not error.hint:
+            error.set_remedies(_hint(error.message))
         raise
 
 

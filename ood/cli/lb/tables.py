@@ -42,7 +42,7 @@ def show_service_table(
         output.value(services)
     elif not services:
         output.advise(
-            "There are no services yet. To add one: ood lb add-service -O ADDRESS -R PORT"
+            "There are no services yet. To add one", "ood lb add-service -O ADDRESS -R PORT"
         )
     else:
         columns = TERMINAL_COLUMNS if output.terminal else COLUMNS

@@ -25,7 +25,7 @@ from ood.cli.omissions import NOT_MOVED, gap_lines, report_gaps
 from ood.cli.packages import install_over_ssh
 from ood.cli.session import CommandContext
 from ood.common.clock import PeriodicCall
-from ood.errors import DataLossRiskError, NotFoundError, OodError, UnavailableError
+from ood.errors import DataLossRiskError, NotFoundError, OodError, Remedy, UnavailableError
 from ood.model.data.moves import (
     ABANDON,
     ALIVE,
@@ -179,9 +179,8 @@ class MoveParticipant:
                 "then try again"
             )
         if packages:
-            error.hint = (
-                f"install it there: ssh {quote(self._host)} sudo apt install {quote(packages[0])}"
-            )
+            command = f"ssh {quote(self._host)} sudo apt install {quote(packages[0])}"
+            error.set_remedies(Remedy("install it there", command))
         return error
 
     def leave(self) -> None:
@@ -324,8 +323,10 @@ class _MoveCoordinator:
                 raise
             raise UncertainCutoverError(
                 f"{error.message} while {self._app} was switching servers",
-                f"check where the app runs: ood status {quote(self._app)}; if it still runs here, "
-                "delete it there",
+                (
+                    Remedy("check where the app runs", f"ood status {quote(self._app)}"),
+                    "if it still runs here, delete it there",
+                ),
             ) from None
 
     async def _gain_trust(self, address: str) -> list[str]:
@@ -427,13 +428,15 @@ async def _show_result(
         output.sentence(f"On {host}: {note}")
     for part in status["parts"]:
         output.sentence(
-            f"Its component {part} is still on this server, and would be deleted with {app}. To "
-            f"move it as well: ood move {quote(part)} {quote(host)}"
+            f"Its component {part} is still on this server, and would be deleted with {app}. "
+            "To move it as well",
+            f"ood move {quote(part)} {quote(host)}",
         )
     if status["upstreams"]:
         output.sentence(
-            f"This server forwards visitors there. Point the app's DNS records to {peer.address}, "
-            f"and once no more visitors arrive here, run: ood delete {quote(app)} --purge"
+            "This server forwards visitors there. Point the app's DNS records to "
+            f"{peer.address}, and once no more visitors arrive here, delete the old copy",
+            f"ood delete {quote(app)} --purge",
         )
     output.advise(
         f"To run the app here again, losing data written on the new server: {result['undo']}"

@@ -24,6 +24,6 @@ async def move_to_member(
     for note in result["notes"]:
         output.sentence(f"On {machine}: {note}")
     for part in (await session.client.ask(routes.get_app(app)))["parts"]:
-        output.sentence(f"To move its component {part} as well: {move_command(part, machine)}")
+        output.sentence(f"To move its component {part} as well", move_command(part, machine))
     if result["sources"]:
-        output.advise(f"To back up the app in its new place, run on {machine}: sudo ood backup")
+        output.advise(f"To back up the app in its new place, run on {machine}", "sudo ood backup")

@@ -11,12 +11,12 @@ from ood.cli.connection import routes
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.model.document import App
 from ood.model.http.rules import Redirect
 from ood.model.values.networks import is_in_networks
 
-GUIDE = "see: ood help behind-nginx"
+GUIDE = Remedy("see", "ood help behind-nginx")
 SERVER_BLOCK = """\
 server {{
     listen 80;
@@ -74,11 +74,12 @@ async def _print_server_block(session: CommandContext, name: str) -> None:
     names = [host for host in app.hosts(name) if host != f"{name}.localhost"]
     if not names:
         raise ConflictError(
-            f"{name} has no domain", f"add one: ood config -a {quote(name)} -s domains example.com"
+            f"{name} has no domain",
+            Remedy("add one", f"ood config -a {quote(name)} -s domains DOMAIN"),
         )
     block = SERVER_BLOCK.format(names=" ".join(names), port=settings["httpPort"])
     session.output.result({"serverBlock": block}, *block.splitlines())
     if config["https"] == "auto" and not session.output.json:
         session.output.remark(
-            f"Once nginx has the app's certificate: ood config -a {quote(name)} -s https only"
+            "Once nginx has the app's certificate", f"ood config -a {quote(name)} -s https only"
         )

@@ -14,7 +14,7 @@ from ood.cli.console.text import pluralize, shorten_middle
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, DegradedError
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.model.apps.types import PROGRAMS
 from ood.model.security.vulnerabilities import AuditReport, Vulnerability, malware_advice
 
@@ -89,7 +89,8 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
     for name in typed:
         if name.lower() not in known:
             raise NotFoundError(
-                f"{app} has no vulnerability {name}", f"to list them: ood audit {quote(app)}"
+                f"{app} has no vulnerability {name}",
+                Remedy("to list them", f"ood audit {quote(app)}"),
             )
     names = [known[name.lower()] for name in typed]
     before = (await session.client.ask(routes.get_app_config(app))).get("acknowledged", ())
@@ -99,8 +100,8 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
         session.output.value({"acknowledged": after, "changed": answer["changed"]})
     else:
         session.output.sentence(
-            f"{app}: acknowledged {', '.join(names)}. To report all vulnerabilities again: "
-            f"ood config -a {quote(app)} --unset acknowledged"
+            f"{app}: acknowledged {', '.join(names)}. To report all vulnerabilities again",
+            f"ood config -a {quote(app)} --unset acknowledged",
         )
 
 
@@ -136,7 +137,7 @@ def _show(output: Output, report: AuditReport) -> None:
         output.sentence(f"Not counted (development dependencies only): {', '.join(tools)}.")
     if report.fixes:
         names = ", ".join(dict.fromkeys(fix.package for fix in report.fixes))
-        output.sentence(f"To update {names}: ood update {quote(app)} --security")
+        output.sentence(f"To update {names}", f"ood update {quote(app)} --security")
     if any(vulnerability.malware for vulnerability in found):
         output.sentence(f"Once the malware is gone, {malware_advice(app)}.")
 

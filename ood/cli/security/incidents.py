@@ -12,7 +12,7 @@ from ood.cli.console.prompts import require_confirmation
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 
 
 class NotRotatedError(OodError):
@@ -69,4 +69,4 @@ async def rotate_secrets_command(
             output.sentence(note)
         output.sentence("Passwords and keys set by you or in the app's own files are unchanged.")
     if answer["failed"]:
-        raise NotRotatedError("; ".join(answer["failed"]), f"fix the cause, then run: {again}")
+        raise NotRotatedError("; ".join(answer["failed"]), Remedy("fix the cause, then run", again))

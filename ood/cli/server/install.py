@@ -49,7 +49,7 @@ from ood.cli.systemd import (
 from ood.common.atomic import replace_file
 from ood.common.paths import DOCUMENT_FILE, NODES_DIRECTORY, SYSTEM_HOME, VERSIONS_DIRECTORY
 from ood.common.system import PROXY_USER, SYSTEM_PATH
-from ood.errors import OodError, StartupError, StoreError
+from ood.errors import OodError, Remedy, StartupError, StoreError
 from ood.model.deployment.public_url import USUAL_PORTS
 from ood.model.document import Document
 from ood.model.values.node_versions import SYSTEM
@@ -162,7 +162,7 @@ class Machine:
         command = ["systemctl", *arguments]
         done = _run(*command)
         if done.returncode != 0:
-            hint = f"see: journalctl -u {UNIT_NAME} -n 30"
+            hint = Remedy("see", f"journalctl -u {UNIT_NAME} -n 30")
             if arguments[0] in STARTING and (reason := _last_reason()):
                 raise StartupError(f"the service doesn't start: {reason}", hint)
             why = done.stderr.strip() or f"status {done.returncode}"
@@ -212,11 +212,13 @@ def _check(machine: Machine, command: str, home: Path) -> None:
     if not machine.has_systemd():
         raise NoSystemdError(
             "this server has no systemd, so ood can't be installed as a service",
-            f"have your init system or container run: {_find_twistd()} -n --pidfile= ood "
-            f"--home {quote(str(home))}",
+            Remedy(
+                "have your init system or container run",
+                f"{quote(str(_find_twistd()))} -n --pidfile= ood --home {quote(str(home))}",
+            ),
         )
     if machine.user != 0:
-        raise StartupError("only root can install a service", f"run: sudo {command}")
+        raise StartupError("only root can install a service", Remedy("run", f"sudo {command}"))
 
 
 def _check_document(home: Path) -> Document:
@@ -250,12 +252,16 @@ def _check_ports(output: Output, home: Path, document: Document, machine: Machin
             continue
         if unit.installed and unit.active != "active":
             machine.systemctl("disable", "--now", UNIT_NAME)
-        hint = f"stop that program, or use another port: ood config --set {quote(key)} PORT"
+        hint = Remedy(
+            "stop that program, or use another port", f"ood config --set {quote(key)} PORT"
+        )
         if port in USUAL_PORTS and not output.json:
             dump = machine.nginx_dump() if taken[port].name == "nginx" else ""
             for line in port_conflict_advice(document.settings, home, taken, dump):
                 output.remark(line)
-            hint = "stop that program, or choose one of the above; see: ood help behind-nginx"
+            hint = Remedy(
+                "stop that program, or choose one of the above; see", "ood help behind-nginx"
+            )
         raise StartupError(f"port {port} ({key}) is in use by {taken[port]}", hint)
 
 

@@ -63,7 +63,7 @@ async def _refresh(invocation: Invocation) -> None:
                 output.remark(f"ood: can't restart {app['name']}: {error}")
     if names := ", ".join(_outdated_programs()):
         output.remark(f"ood: still using old libraries: {names}")
-        output.remark("To restart everything, with a short pause: sudo systemctl restart ood")
+        output.remark("To restart everything, with a short pause", "sudo systemctl restart ood")
 
 
 def main(home: str) -> None:

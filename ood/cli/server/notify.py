@@ -20,7 +20,7 @@ from ood.cli.console.prompts import ask_secret, interruptible_prompt, is_interac
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX, NO_TLS, TLS_MODES, is_loopback
 from ood.model.monitoring.notify import mask_url
 from ood.text.encoding import decode_leniently
@@ -58,7 +58,7 @@ async def list_targets(session: CommandContext, test: bool) -> None:
         settings = await session.client.ask(routes.get_settings())
         session.output.value({"targets": settings["notify"], "status": targets})
     elif not targets:
-        session.output.advise(f"{NOBODY} To add one: {TO_ADD}")
+        session.output.advise(f"{NOBODY} To add one", TO_ADD)
     else:
         session.output.table(("id", "channel", "via", "events", "apps"), list(map(_row, targets)))
         for target in targets:
@@ -83,10 +83,14 @@ async def _test(session: CommandContext) -> None:
     session.output.result({"results": results}, *lines)
     failed = [result for result in results if result["error"]]
     if not results:
-        raise OodError("no notification channels are configured", f"add one: {TO_ADD}")
+        raise OodError(
+            "no notification channels are configured", Remedy("add one", "ood notify add EMAIL")
+        )
     if failed:
         what = f"{len(failed)} of {len(results)} test messages failed"
-        raise OodError(what, "to correct a channel, add it again: ood help notify add")
+        raise OodError(
+            what, Remedy("to correct a channel, add it again; see", "ood help notify add")
+        )
 
 
 @subcommand(
@@ -221,7 +225,9 @@ async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
             values = _ask_server(values)
         else:
             again = f"ood notify add {shlex.quote(values['email'])}"
-            hint = f"specify a mail server: {again} --smtp HOST --user NAME --password-file FILE"
+            hint = Remedy(
+                "specify a mail server", f"{again} --smtp HOST --user NAME --password-file FILE"
+            )
             raise OodError(error.message, hint) from None
         added = await _post(session, values)
     if output.json:
@@ -267,9 +273,9 @@ async def remove(session: CommandContext, target: str) -> None:
         if shown in {other["id"], other["target"], other["target"].partition(" ")[0]}
     }
     if not found:
-        raise NotFoundError(f"{shown} is not a notification channel", "see: ood notify")
+        raise NotFoundError(f"{shown} is not a notification channel", Remedy("see", "ood notify"))
     if len(found) > 1:
-        hint = f"remove one by its ID ({', '.join(found)}); see: ood notify"
+        hint = Remedy(f"remove one by its ID ({', '.join(found)}); see", "ood notify")
         raise ConflictError(f"{len(found)} channels have this address", hint)
     ((id_, name),) = found.items()
     await session.client.ask(routes.remove_notify_target(id_))

@@ -321,8 +321,8 @@ async def _show_service_effects(session: CommandContext, changes: Mapping[str, s
         from ood.cli.certs.commands import ask_for_terms
 
         await ask_for_terms(session)
-        session.output.remark("To check its certificate: ood cert list")
-        session.output.remark("To invite a developer: ood user invite NAME --app APP")
+        session.output.remark("To check its certificate", "ood cert list")
+        session.output.remark("To invite a developer", "ood user invite NAME --app APP")
 
 
 def show_warnings(

@@ -13,7 +13,7 @@ from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import set_config
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.text.dotenv import format_dotenv
 
 
@@ -57,7 +57,7 @@ async def _variables(session: CommandContext, app: str, *needed: str) -> Mapping
     env = (await session.client.ask(routes.get_app_config(app)))["env"]
     for name in needed:
         if name not in env:
-            hint = f"to list them: ood env {quote(app)}"
+            hint = Remedy("to list them", f"ood env {quote(app)}")
             raise NotFoundError(f"{app} has no variable {name}", hint)
     return env
 

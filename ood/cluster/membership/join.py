@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta
 from ipaddress import ip_address
-from shlex import quote
 from typing import Any
 
 import msgspec
@@ -26,7 +25,7 @@ from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import DATE_ERRORS, client_connection, mutual_tls_context
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.signing import certificate_builder
-from ood.errors import ConflictError, UnavailableError
+from ood.errors import ConflictError, Remedy, UnavailableError
 from ood.model.cluster.members import MEMBERS_PORT, Machine
 from ood.model.values.hostnames import parse_host
 
@@ -211,7 +210,7 @@ async def request_admission(
         join_request = JoinRequest(machine, pin)
         answer = await client.ask(host, "POST", JOIN_PATH, join_request, JOIN_SECONDS)
     except ConnectionBrokenError as error:
-        hint = f"see whether {machine.name} has joined: ood cluster on {quote(host)}"
+        hint = Remedy(f"on {host}, see whether {machine.name} has joined", "ood cluster")
         raise UnavailableError(error.message, hint) from None
     finally:
         await client.close()

@@ -25,7 +25,7 @@ from ood.control.settings.provenance import complete_order
 from ood.control.settings.users import NEW
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API, DIRECTORY
-from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError
+from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError, Remedy
 from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.types import PROXY
 from ood.model.deployment.release import DeployOrder
@@ -234,7 +234,7 @@ class AppCreator:
             if engine not in {"", ASK, NONE, *present}:
                 reason = f"the app {name} already exists, without a {engine} database"
                 command = shlex.join(("ood", "database", "add", name, engine))
-                raise ConflictError(reason, f"to add one: {command}")
+                raise ConflictError(reason, Remedy("to add one", command))
 
     def _planned(self, name: str, order: DeployOrder, values: Mapping[str, Any]) -> App:
         """Return the app as far as it is known before its release.
@@ -318,5 +318,5 @@ def _check_same_source(name: str, app: App, order: DeployOrder, values: Mapping[
         source = f"from {app.source}" if app.source else "without a source"
         command = shlex.join(("ood", "deploy", name, order.source or "SOURCE"))
         reason = f"the app {name} already exists, {source}"
-        raise ConflictError(reason, f"to deploy a new release: {command}")
+        raise ConflictError(reason, Remedy("to deploy a new release", command))
     check_same_settings(name, app, values)

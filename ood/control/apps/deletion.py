@@ -12,7 +12,7 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_unreferenced
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, LossyRemedy, OodError, Remedy
 from ood.model.apps.types import PROXY
 
 
@@ -65,9 +65,13 @@ class AppDeleter:
             raise ConflictError(
                 f"{name} has moved, but its component {component} and its data are "
                 "still on this server",
-                f"move it (ood move {quote(component)} USER@SERVER), keep it here (ood config -a "
-                f"{quote(component)} --unset partOf), or remove it "
-                f"(ood delete {quote(component)} --purge)",
+                (
+                    Remedy("move it", f"ood move {quote(component)} USER@SERVER"),
+                    Remedy("keep it here", f"ood config -a {quote(component)} --unset partOf"),
+                    LossyRemedy(
+                        "remove it with its data", f"ood delete {quote(component)} --purge"
+                    ),
+                ),
             )
 
     async def _check_directories_unshared(self, names: Sequence[str]) -> None:
@@ -77,8 +81,13 @@ class AppDeleter:
                 directory = self._store.document.app(other).cwd
                 raise ConflictError(
                     f"the files of {name} include {directory}, the directory of {other}",
-                    f"move that directory elsewhere (ood config -a {quote(other)} -s cwd "
-                    f"DIRECTORY), delete {other} first, or leave out --purge",
+                    (
+                        "leave out --purge",
+                        Remedy(
+                            "or move that directory elsewhere, then",
+                            f"ood config -a {quote(other)} -s cwd DIRECTORY",
+                        ),
+                    ),
                 )
             for point in snapshots.mounts(name):
                 raise ConflictError(

@@ -147,7 +147,7 @@ class NewAppTarget:
         pinned = self._machines.pinned(final) if why else final
         if pinned != final:
             hint = f"to run it on all servers: ood config -a {shlex.quote(name)} --unset machines"
-            progress.note(f"runs on this server only: {why} ({hint})")
+            progress.note(f"runs on this server only: {why}; {hint}")
             final = pinned
         if left := [machine for machine in earlier if machine not in final.machines]:
             progress.note(f"the files of the deleted app {name} remain on {', '.join(left)}")

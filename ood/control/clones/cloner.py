@@ -29,7 +29,7 @@ from ood.control.settings.provenance import complete_order
 from ood.databases.core.env_references import SYSTEM_DIRECTORIES
 from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.deploy.releases.files import ReleaseFiles
-from ood.errors import ConflictError, DataLossRiskError
+from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins, plan
 from ood.model.data.backups import BackupInterruptedError
@@ -214,12 +214,15 @@ class Cloner:
             reason = f"the app {name} exists, and is not a clone of {original}"
             raise ConflictError(reason, "choose another name")
         if not exists:
-            hint = f"to copy the data again: ood clone {quote(original)} {quote(name)} --refresh"
-            raise ConflictError(f"the clone {name} already exists", hint)
+            command = f"ood clone {quote(original)} {quote(name)} --refresh"
+            refresh = LossyRemedy("to replace its data with a new copy", command)
+            raise ConflictError(f"the clone {name} already exists", refresh)
         for login in (login for login in self.databases.of(name) if login.external):
             raise ConflictError(
                 f"{name} uses the database {login.database} on {login.host}, which isn't its own",
-                f"detach it first: ood database remove {quote(name)} {quote(login.engine)}",
+                Remedy(
+                    "detach it first", f"ood database remove {quote(name)} {quote(login.engine)}"
+                ),
             )
 
 

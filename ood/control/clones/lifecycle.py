@@ -19,7 +19,14 @@ from ood.control.clones.settings import CloneBlueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.settings.checks import check_unreferenced
-from ood.errors import ConflictError, OodError, SourcesChangedError, WorkerError
+from ood.errors import (
+    ConflictError,
+    LossyRemedy,
+    OodError,
+    Remedy,
+    SourcesChangedError,
+    WorkerError,
+)
 from ood.model.deployment.clones import CloneOrder, check_isolated
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder
 from ood.model.document import App
@@ -105,7 +112,10 @@ class CloneLifecycle:
                 raise ConflictError(
                     f"{order.name} was cloned with secrets, and a refresh keeps its environment "
                     "variables",
-                    f"remove it, and clone again: ood delete {quote(order.name)} --purge",
+                    LossyRemedy(
+                        "remove it with its data, and clone again",
+                        f"ood delete {quote(order.name)} --purge",
+                    ),
                 )
             order = replace(order, secrets=apps[order.name].cloned_secrets)
             for name in names.values():
@@ -146,7 +156,7 @@ class CloneLifecycle:
         if document.app(original).release is None:
             raise ConflictError(
                 f"{original} has no release to clone",
-                f"to create one from its directory: ood deploy {quote(original)}"
+                Remedy("to create one from its directory", f"ood deploy {quote(original)}")
                 if document.app(original).cwd
                 else "clone the app to which it forwards",
             )
@@ -161,7 +171,7 @@ class CloneLifecycle:
         if len(databases.engines(name)) > len(databases.of(name)):
             raise ConflictError(
                 f"{name} can't be cloned here, because it has a database on another server",
-                "to see where it is: ood database list",
+                Remedy("to see where it is", "ood database list"),
             )
 
     async def _check_new(self, names: Mapping[str, str], order: CloneOrder) -> None:

@@ -42,6 +42,7 @@ from ood.errors import (
     DataLossRiskError,
     DataReplacedError,
     InvalidError,
+    LossyRemedy,
     NotFoundError,
     OodError,
 )
@@ -271,7 +272,7 @@ class Deployments:
                         again = join(("ood", "rollback", component, wanted or "", "--overwrite"))
                         raise ConflictError(
                             f"{name} was rolled back, but {component} wasn't: {error.message}",
-                            f"to do it anyway: {again}",
+                            LossyRemedy("to do it anyway, and risk losing that data", again),
                         ) from None
             return [*notes, *self._opened(old_document, name, *components)]
 

@@ -9,6 +9,7 @@ from ood.errors import (
     ConflictError,
     NoReleaseError,
     NotFoundError,
+    Remedy,
 )
 from ood.model.deployment.release import (
     OWN_DIRECTORY,
@@ -52,23 +53,23 @@ def _before(name: str, current: str | None, names: list[str], *, has_directory: 
         )
     found = next((release for release in names if release < current), None)
     if found is None:
-        own_directory = ""
+        hint = [release_hint(name, names)]
         if has_directory:
-            own_directory = f"; for the app's own directory: ood rollback {quote(name)} cwd"
-        hint = f"{release_hint(name, names)}{own_directory}"
+            hint.append(Remedy("for the app's own directory", f"ood rollback {quote(name)} cwd"))
         raise NoReleaseError(f"{name} has no release before {current}", hint)
     return found
 
 
-def release_hint(name: str, names: list[str]) -> str:
+def release_hint(name: str, names: list[str]) -> Remedy:
     """Return an error hint that lists an app's releases, or says how to create one.
 
     :param name: the app.
     :param names: its releases.
     """
     if not names:
-        return f"create one with: ood deploy {quote(name)}"
-    return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"
+        return Remedy("create one with", f"ood deploy {quote(name)}")
+    command = f"ood rollback {quote(name)} RELEASE"
+    return Remedy(f"releases: {', '.join(names)}; to choose one", command)
 
 
 def matching_component_release(

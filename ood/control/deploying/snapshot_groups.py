@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.model.data.snapshots import Snapshot, SnapshotOccasion
 from ood.snapshots.core.retention import default_rollback_snapshot, more_complete_snapshot
 
@@ -47,7 +47,7 @@ def apps_in_snapshot(deps: Dependencies, app: str, name: str) -> list[tuple[str,
     """
     by_app = _by_name(deps, app).get(name)
     if by_app is None:
-        hint = f"to list its snapshots: ood snapshots {quote(app)}"
+        hint = Remedy("to list its snapshots", f"ood snapshots {quote(app)}")
         raise NotFoundError(f"{app} has no snapshot {name}", hint)
     return [(owner, snapshot.name) for owner, snapshot in by_app.items()]
 

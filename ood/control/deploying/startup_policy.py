@@ -32,7 +32,7 @@ from ood.snapshots.core.losses import A_TENTH, HALF
 from ood.snapshots.loss_detection.detector import LossWatch
 from ood.snapshots.loss_detection.startup import (
     may_erase_at_start,
-    recovery_hint,
+    recovery_remedies,
 )
 
 
@@ -163,7 +163,7 @@ class StartupSnapshotPolicy:
                 await conclude_snapshot(self._deps, name, snapshot, warn, is_needed=is_needed)
             if watch.losses:
                 advice = (
-                    recovery_hint(name, rollback_command(name, snapshot.name))
+                    str(recovery_remedies(name, rollback_command(name, snapshot.name))[0])
                     if snapshot
                     else NO_SNAPSHOT
                 )

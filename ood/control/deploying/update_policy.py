@@ -22,7 +22,7 @@ from ood.control.deploying.snapshot_groups import (
     take_snapshot,
 )
 from ood.control.records.interruptions import RecordProgress
-from ood.errors import OodError, Remedy, SnapshotFailedError
+from ood.errors import LossyRemedy, OodError, Remedy, SnapshotFailedError
 from ood.model.data.snapshots import (
     FAILED,
     UNSTARTED,
@@ -149,7 +149,10 @@ class UpdateSnapshotPolicy:
             raise SnapshotFailedError(
                 f"the update of {self._parent} stopped before its migration, because its snapshot "
                 f"failed: {reasons[0]}",
-                "fix that and repeat the command, or add --no-snapshot to migrate without one",
+                (
+                    "fix that and repeat the command",
+                    LossyRemedy("or add --no-snapshot to migrate without a way to undo it"),
+                ),
             )
         if reasons and not self._has_migrated:
             self._note("warning: the migration runs without a complete snapshot")

@@ -133,7 +133,7 @@ class SecurityUpdates:
         found = await self.audit(name, now=True)
         if found.fault:
             reason = f"the vulnerability scan of {name} failed, so {outcome}: {found.fault}"
-            raise UnavailableError(reason, f"to scan again: ood audit {quote(name)}")
+            raise UnavailableError(reason, Remedy("to scan again", f"ood audit {quote(name)}"))
         return found
 
     # -- without a command

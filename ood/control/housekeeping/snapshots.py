@@ -15,7 +15,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
 from ood.control.machines import Machines
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.interfaces.storage import ISnapshotCommands
 from ood.model.apps.types import PROXY
 from ood.model.data.snapshots import MANUAL, DataGap, Snapshot, SnapshotOccasion
@@ -55,7 +55,7 @@ class SnapshotCommands:
             DataGap(
                 app=component,
                 text="it runs on another server",
-                hint=f"ood snapshots take {quote(component)}",
+                remedies=(Remedy("", f"ood snapshots take {quote(component)}"),),
             )
             for component in components
             if component not in apps

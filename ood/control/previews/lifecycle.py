@@ -183,7 +183,7 @@ class PreviewLifecycle:
         if size > (limit := self._document.app(name).preview_size):
             raise PreviewLimitError(
                 f"it needs {size >> 20} MiB of disk space, but the limit is {limit >> 20} MiB",
-                f"to allow more: ood config -a {quote(name)} -s previewSize SIZE",
+                Remedy("to allow more", f"ood config -a {quote(name)} -s previewSize SIZE"),
             )
 
     async def _remove(self, name: str, branch: str, reason: str) -> None:

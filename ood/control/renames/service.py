@@ -117,7 +117,7 @@ class RenameService(TaskService):
             raise ConflictError(
                 f"{old} can't be renamed in a cluster: the members can't all rename their files "
                 "and databases in one step",
-                "you can change its domain without renaming it; see: ood help domains",
+                Remedy("you can change its domain without renaming it; see", "ood help domains"),
             )
         if redirect and not (app.serves_http and "." in old and "." in new):
             reason = (
@@ -177,7 +177,7 @@ class RenameService(TaskService):
         if failure is not None:
             reason = f"{old} is now called {new}, but doesn't start: {failure.message}"
             raise WorkerError(
-                reason, f"to undo it: {join(('ood', 'rename', new, old))}", failure.log
+                reason, Remedy("to undo it", join(("ood", "rename", new, old))), failure.log
             )
 
     async def _finish(self, work: UnfinishedRename) -> WorkerError | None:

@@ -16,7 +16,7 @@ import msgspec
 from ood.common import userfiles
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.detect.runtime.scaling import nextjs_fault, scaling_limits
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy
+from ood.errors import ConflictError, Fault, InvalidError, LossyRemedy, NotFoundError, Remedy
 from ood.model.apps.types import JOB, PROXY, STATIC
 from ood.model.document import App, Document
 from ood.model.http.rules import AI_CRAWLERS, index_names
@@ -48,14 +48,21 @@ def check_unreferenced(document: Document, name: str) -> None:
         if app.preview_branches and app.preview_from == name != other:
             raise ConflictError(
                 f"the previews of {other} are cloned from {name}",
-                f"first choose another app (ood preview enable {quote(other)} --from APP), or "
-                f"remove them (ood preview disable {quote(other)})",
+                (
+                    Remedy(
+                        "first choose another app",
+                        f"ood preview enable {quote(other)} --from OTHER-APP",
+                    ),
+                    LossyRemedy(
+                        "or remove them with their data", f"ood preview disable {quote(other)}"
+                    ),
+                ),
             )
         for path, route in app.routes.items():
             if route.app == name and other != name:
                 reason = f"{other} routes {path} to {name}"
                 quoted = shlex.quote(f"routes.{path}")
-                hint = f"first run: ood config -a {shlex.quote(other)} --unset {quoted}"
+                hint = Remedy("first run", f"ood config -a {shlex.quote(other)} --unset {quoted}")
                 raise ConflictError(reason, hint)
 
 
@@ -63,9 +70,11 @@ def check_job_can_run(name: str, app: App, job: str) -> None:
     """Check that a cron job exists, and that its app is running with its tasks enabled."""
     quoted = quote(name)
     if job not in app.cron_jobs:
-        raise NotFoundError(f"{name} has no cron job {job}", f"to list them: ood cron {quoted}")
+        raise NotFoundError(
+            f"{name} has no cron job {job}", Remedy("to list them", f"ood cron {quoted}")
+        )
     if not app.run_tasks:
-        hint = f"to turn them on: ood config -a {quoted} -s runTasks true"
+        hint = Remedy("to turn them on", f"ood config -a {quoted} -s runTasks true")
         raise ConflictError(f"the cron jobs and background workers of {name} are off", hint)
     if not app.running:
         raise ConflictError(f"{name} is stopped", Remedy("to start it", f"ood start {quoted}"))
@@ -212,9 +221,10 @@ def check_can_scale(name: str, after: App, store_evidence: str) -> None:
     if not store_evidence:
         return
     reason = f"{store_evidence}, so several workers would lose each other's changes"
-    hint = (
-        f"to start more anyway: ood config -a {quote(name)} -s overlap true && "
-        f"ood scale {quote(name)} {quote(str(after.instances))}"
+    hint = LossyRemedy(
+        "to start more anyway, and risk losing changes",
+        f"ood config -a {quote(name)} -s overlap true && "
+        f"ood scale {quote(name)} {quote(str(after.instances))}",
     )
     raise ConflictError(f"{name} stays at one worker: {reason}", hint)
 

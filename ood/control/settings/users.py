@@ -12,7 +12,7 @@ import msgspec
 
 from ood.common import userfiles
 from ood.common.userfiles import directory_owner, user_exists
-from ood.errors import Fault, InvalidError
+from ood.errors import Fault, InvalidError, Remedy
 from ood.interfaces import IAppData
 from ood.model.document import App, Document
 
@@ -55,7 +55,7 @@ def _check_accessible(name: str, directory: Path) -> None:
         if not one.stat().st_mode & stat.S_IXOTH:
             problem = f"is inaccessible to the app's own user: {one} is closed to other users"
             command = shlex.join(("ood", "init", name, str(directory)))
-            raise InvalidError([Fault("cwd", problem)], f"to run a copy: {command}")
+            raise InvalidError([Fault("cwd", problem)], Remedy("to run a copy", command))
 
 
 def with_default_users(

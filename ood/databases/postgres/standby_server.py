@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.databases.engine_registry import PATRONI_FILE
 from ood.databases.postgres.clone_server import PostgresCloneServer
 from ood.databases.server_process import DATA
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 
 PGDATA = f"{DATA}/pgdata"
 """Patroni replaces the data directory, so its user must own the parent, which has the socket."""
@@ -46,5 +46,7 @@ class PostgresStandbyServer(PostgresCloneServer):
         if not self._is_replicated:
             return await super().reach(port)
         if not await self._responds():
-            raise UnavailableError("the app's PostgreSQL is not running", "see: ood standby")
+            raise UnavailableError(
+                "the app's PostgreSQL is not running", Remedy("see", "ood standby")
+            )
         return self.port

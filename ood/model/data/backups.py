@@ -7,7 +7,7 @@ from typing import Any, Literal
 
 import msgspec
 
-from ood.errors import UnavailableError, mask_credentials
+from ood.errors import Remedy, UnavailableError, mask_credentials
 from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.values.kinds import STRING, ValueType, as_text, show_value
 
@@ -22,6 +22,7 @@ COUNT_MAX = 1000
 
 _NAME = r"(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
 _HOST = rf"(?:\w[\w.-]*@)?{_NAME}"
+_SFTP = re.compile(r"sftp:(?://)?(?:([^@/]+)@)?(\[[^]]+\]|[^:/]+)(?::([0-9]+)(?=/))?.*")
 _REPOSITORY = re.compile(
     rf"/.+|sftp://{_HOST}(?::[0-9]+)?/\S+|sftp:{_HOST}:\S+|s3:[^\s@]+|rclone:\w[\w .-]*:\S*"
     rf"|(?a:rest:https?://{_NAME}(?::[0-9]+)?(?:/[\w./~+-]*)?)"
@@ -43,7 +44,7 @@ class BackupInterruptedError(UnavailableError):
 
     def __init__(self) -> None:
         text = "its backup was interrupted by an update or another command"
-        super().__init__(text, "to try again: sudo ood backup")
+        super().__init__(text, Remedy("to try again", "sudo ood backup"))
 
 
 class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -83,7 +84,8 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar checked: time of the last successful test.
     :ivar next: start of the next backup.
     :ivar error: why the last backup or its test failed.
-    :ivar hint: what to do about that; may be empty.
+    :ivar hint: its details and remedies in one line; may be empty.
+    :ivar remedies: what to do about that error.
     :ivar gaps: what the newest backups don't contain, although it is needed.
     :ivar apps: the apps that this machine saves, by name.
     :ivar only_read: apps whose backup the last test had no room to restore, and has only read.
@@ -103,6 +105,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     next: str | None = None
     error: str = ""
     hint: str = ""
+    remedies: tuple[Remedy, ...] = ()
     gaps: tuple[DataGap, ...] = ()
     apps: dict[str, AppBackup] = {}
     only_read: tuple[str, ...] = ()
@@ -257,6 +260,14 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 def is_remote_repository(repository: str) -> bool:
     """Whether a backup repository is on another machine."""
     return not repository.startswith("/")
+
+
+def ssh_destination(repository: str) -> tuple[str, ...]:
+    """Return the arguments with which ssh and ssh-copy-id reach an SFTP repository's server."""
+    found = _SFTP.fullmatch(repository)
+    assert found is not None, "checked by REPOSITORY"
+    user, host, port = found.groups()
+    return (*(("-p", port) if port else ()), "@".join(filter(None, (user, host.strip("[]")))))
 
 
 def _parse_repository(value: Any) -> str:

@@ -6,6 +6,9 @@ from collections.abc import Iterable
 from shlex import quote
 
 import msgspec
+from msgspec.structs import force_setattr
+
+from ood.errors import Remedy, remedies_of
 
 
 class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -13,12 +16,18 @@ class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar app: the app; empty for the service's own settings.
     :ivar text: what is missing, as a sentence without the app's name.
-    :ivar hint: the command that helps; may be empty.
+    :ivar hint: the remedies in one line, which is all that earlier versions have; may be empty.
+    :ivar remedies: what to do about it. Either of the two is derived from the other.
     """
 
     app: str
     text: str
     hint: str = ""
+    remedies: tuple[Remedy, ...] = ()
+
+    def __post_init__(self) -> None:
+        force_setattr(self, "remedies", remedies_of(self.remedies or self.hint))
+        force_setattr(self, "hint", self.hint or "; ".join(map(str, self.remedies)))
 
 
 class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

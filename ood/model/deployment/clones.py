@@ -8,18 +8,18 @@ from typing import Any
 
 import msgspec
 
-from ood.errors import ConflictError, Remedy, WorkerError
+from ood.errors import ConflictError, LossyRemedy, Remedy, WorkerError
 from ood.model.security.sandbox import NO_MOUNTS
 from ood.model.status import AppStatus
 
 PASSWORD_BYTES = 12
 """Random bytes in a clone's password, which are 16 characters."""
-RESTART = "after an upgrade, run systemctl restart ood, which restarts all apps"
-ANYWAY = Remedy("to do it anyway, add --unisolated")
+RESTART = Remedy("after an upgrade, restart ood with all apps", "systemctl restart ood")
+ANYWAY = LossyRemedy("to do it anyway, add --unisolated and accept that risk")
 PRODUCTION_IS_CLOSED = (
     "a clone is refused production's databases, so the app must take its database's address and "
     "credentials from environment variables such as DATABASE_URL, not from its files, and that "
-    "database must be in ood database list"
+    "database must have been added to ood"
 )
 
 

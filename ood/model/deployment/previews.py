@@ -11,7 +11,7 @@ from shlex import quote
 
 import msgspec
 
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.model.deployment.forges import is_repository
 from ood.model.deployment.pushes import BRANCH, Push, may_be_git
 from ood.model.document import App, Document
@@ -84,9 +84,9 @@ def preview_original(document: Document, name: str) -> str:
     if app.preview_of or app.part_of or not app.serves_http:
         raise ConflictError(f"{name} is not a standalone web app, so it can't have previews")
     if app.source is None or not may_be_git(app.source, app.ref):
-        hint = f"set one with: ood config -a {quote(name)} -s source GIT-URL"
+        hint = Remedy("set one with", f"ood config -a {quote(name)} -s source GIT-URL")
         raise ConflictError(f"previews need a git repository, and {name} has none", hint)
     if document.app(original).source != app.source:
-        hint = f"choose one of its clones: ood preview enable {quote(name)} --from APP"
+        hint = Remedy("choose one of its clones", f"ood preview enable {quote(name)} --from CLONE")
         raise ConflictError(f"{original} doesn't come from the repository of {name}", hint)
     return original

@@ -266,5 +266,5 @@ def _remedy(server: _Server) -> Remedy:
 
 
 def _shell(server: _Server) -> Remedy:
-    command = f"ood database shell {quote(server.apps[0])} --engine {quote(server.login.engine)}"
+    command = f"ood database shell {quote(server.apps[0])} {quote(server.login.engine)}"
     return Remedy("correct that on the database server, then test the login", command)

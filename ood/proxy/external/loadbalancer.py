@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
 from ood.common.waiting import Waiters, WaitingRequests
-from ood.errors import UnavailableError, WorkerError
+from ood.errors import Remedy, UnavailableError, WorkerError
 from ood.interfaces import Backend, BackendConnection, IBackends, OnRefused
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document
@@ -122,10 +122,11 @@ class LoadBalancer:
 
     def _unavailable(self) -> UnavailableError:
         if not self.app.running:
-            hint = f"start it: ood start {quote(self.name)}"
+            hint = Remedy("start it", f"ood start {quote(self.name)}")
             return UnavailableError(f"{self.name} is stopped", hint, 0)
         return UnavailableError(
-            f"no upstream server of {self.name} responds", f"see: ood status {quote(self.name)}"
+            f"no upstream server of {self.name} responds",
+            Remedy("see", f"ood status {quote(self.name)}"),
         )
 
     # Called by the controller.
@@ -162,7 +163,9 @@ class LoadBalancer:
 
     def _error(self) -> WorkerError:
         message = "; ".join(self.problems()) or "it has no upstreams"
-        return WorkerError(f"{self.name}: {message}", f"ood status {quote(self.name)}")
+        return WorkerError(
+            f"{self.name}: {message}", Remedy("see", f"ood status {quote(self.name)}")
+        )
 
     def problems(self) -> tuple[str, ...]:
         found = []

@@ -15,7 +15,7 @@ from twisted.internet.task import deferLater
 from zope.interface import implementer
 
 from ood.common.waiting import AVAILABLE_SECONDS, UnavailableReason, WaitingRequests
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.interfaces import Backend, BackendConnection, IBackends, IBackendsByApp, OnRefused
 from ood.net.connect import connect_local, is_listening
 from ood.net.fdchannel import FdChannel
@@ -283,7 +283,7 @@ class WorkerPool:
         return self._waiting.wait() if self._obstacle is None else fail(self._unavailable())
 
     def _unavailable(self) -> UnavailableError:
-        hint, obstacle = f"see: ood status {quote(self.name)}", self._obstacle
+        hint, obstacle = Remedy("see", f"ood status {quote(self.name)}"), self._obstacle
         if obstacle is None:
             return UnavailableError(f"{self.name} has no responding worker", hint)
         return UnavailableError(obstacle.reason, hint, obstacle.retry_seconds)

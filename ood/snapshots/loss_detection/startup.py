@@ -8,6 +8,7 @@ from shlex import quote
 from twisted.internet.task import deferLater
 
 from ood.detect.schema.facts import StartupFacts
+from ood.errors import Remedy
 from ood.model.data.snapshots import DataGap
 from ood.model.document import App
 from ood.snapshots.core.losses import A_TENTH
@@ -39,12 +40,13 @@ class StartupLossWatch:
 
     async def result(self) -> tuple[list[str], list[DataGap]]:
         """Return notes, and a gap for a loss that was seen."""
-        hint = recovery_hint(self._name)
         if self._watch.has_rows:
             await deferLater(self._saver.clock, SEEDING_SECONDS)
             if losses := [*(await self._watch.changes(A_TENTH)).losses("the app's startup")]:
                 text = "; ".join(losses)
-                return [], [DataGap(app=self._name, text=text, hint=hint)]
+                return [], [
+                    DataGap(app=self._name, text=text, remedies=recovery_remedies(self._name))
+                ]
         return [*self._watch.faults.values()], []
 
 
@@ -56,7 +58,7 @@ def may_erase_at_start(app: App, startup: StartupFacts) -> bool:
     return startup.may_erase if app.snapshot_at_start is None else app.snapshot_at_start
 
 
-def recovery_hint(app: str, restore: str = "") -> str:
+def recovery_remedies(app: str, restore: str = "") -> tuple[Remedy, ...]:
     """Explain how to restore the data of an app whose release erases it at startup.
 
     :param restore: the command that restores the data; by default the user's last one.
@@ -64,5 +66,7 @@ def recovery_hint(app: str, restore: str = "") -> str:
     stop, rest = f"ood stop {quote(app)}", f"ood update {quote(app)} && ood start {quote(app)}"
     lead = "if that isn't intended, first fix its source code or environment variables"
     if restore:
-        return f"{lead}. Then, to restore the earlier data: {stop} && {restore} && {rest}"
-    return f"{lead}. Then run {stop}, repeat this command, and run: {rest}"
+        return (
+            Remedy(f"{lead}. Then, to restore the earlier data", f"{stop} && {restore} && {rest}"),
+        )
+    return Remedy(f"{lead}. Then run", stop), Remedy("repeat this command, and run", rest)

@@ -12,7 +12,14 @@ from ood.common.progress import track_progress
 from ood.databases.clients import IPrivilegeCheckEngine, NotLoadableError, server_identity
 from ood.databases.core.env_references import LOCAL_HOSTS
 from ood.databases.logins import includes_database, is_same_database
-from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError, Remedy
+from ood.errors import (
+    ConflictError,
+    LossyRemedy,
+    MissingPackagesError,
+    NotFoundError,
+    OodError,
+    Remedy,
+)
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
 from ood.model.data.snapshots import DataGap, split_remarks
 from ood.model.document import App
@@ -118,7 +125,7 @@ class DatabaseLoads:
                 raise ConflictError(
                     f"on the destination server, {self.name} still has {_described(login)}, which "
                     "is no longer used and would be overwritten",
-                    f"detach it there: {command}",
+                    Remedy("detach it there", command),
                 )
             if external is not None:
                 self.notes.append(
@@ -149,7 +156,7 @@ class DatabaseLoads:
             command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
             raise ConflictError(
                 f"{_described(login)} doesn't answer: {error.message}",
-                f"if it is gone for good, run {command}, and repeat this command",
+                LossyRemedy("if it is gone for good, give it up, then try again", command),
             ) from None
 
     async def _add_external(self, login: Login, dump: Path) -> bool:
@@ -372,8 +379,12 @@ class DatabaseLoads:
             app=self.name,
             text=f"the keys for {title} on {login.host}, port {login.port}: ood can't load a dump "
             "into an external server",
-            hint=f"to switch to a server that ood manages: ood database remove {quoted}, then ood "
-            f"database add {quoted}",
+            remedies=(
+                Remedy(
+                    "to switch to an empty server that ood manages, before you restore again",
+                    f"ood database remove {quoted} && ood database add {quoted}",
+                ),
+            ),
         )
 
     # -- steps that need only the journal

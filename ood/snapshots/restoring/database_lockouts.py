@@ -9,6 +9,7 @@ from collections.abc import Collection
 from shlex import quote
 
 from ood.databases.core.env_references import uses_database
+from ood.errors import Remedy
 from ood.model.data.snapshots import DataGap
 from ood.snapshots.inventory import has_login, read_app_variables
 from ood.snapshots.restoring.database_loads import DatabaseLoads
@@ -51,7 +52,9 @@ async def find_locked_out_apps(
         DataGap(
             app=app,
             text=f"its access to the database of {owner}, which has a new password",
-            hint=f"give the app the new URL; to show it: ood run {quote(owner)} -- env",
+            remedies=(
+                Remedy("give the app the new URL; to show it", f"ood run {quote(owner)} -- env"),
+            ),
         )
         for app, owner in sorted(locked_out)
     ]

@@ -10,7 +10,7 @@ from shlex import quote
 
 from ood.common import userfiles
 from ood.databases.core.env_references import is_within
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.backups import is_remote_repository
 from ood.model.data.persistent_files import STAGING
@@ -110,14 +110,19 @@ class DirectoryOwnership:
         if is_within(os.path.realpath(self._home), real):
             raise ConflictError(
                 f"{path}, the directory of {name}, contains ood's own files, and can't be replaced",
-                f"to take files from a backup: ood restore {quote(name)} --files DIRECTORY",
+                Remedy(
+                    "to take files from a backup", f"ood restore {quote(name)} --files DIRECTORY"
+                ),
             )
         if _is_read_only(real):
             raise ConflictError(
                 f"{path}, the directory of {name}, is read-only for ood",
-                "the ood service can't write to /usr or /etc. Create the directory, add the line "
-                f"ReadWritePaths={quote(real)} under [Service] with sudo systemctl edit ood, and "
-                "run sudo systemctl restart ood",
+                Remedy(
+                    "the ood service can't write to /usr or /etc. In the editor, add the line "
+                    f"ReadWritePaths={quote(real)} under [Service]",
+                    f"sudo mkdir -p {quote(real)} && sudo systemctl edit ood"
+                    " && sudo systemctl restart ood",
+                ),
             )
         neighbours = self.neighbours(name, path)
         others = [other for other in neighbours if other not in replaced]

@@ -21,7 +21,7 @@ from ood.common.userfiles import remove_tree
 from ood.databases.core.env_references import is_within, portable_url_options, url_variables
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.tarball import digest_of, platform
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.access.changes import opened_access_warnings
 from ood.model.apps.types import PROXY
@@ -39,6 +39,7 @@ from ood.persistent_files.records import WrittenPathsFile
 from ood.persistent_files.release_tree import PASSAGE_MODE
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
+from ood.snapshots.replaceable_directory import chown_command
 from ood.snapshots.restoring.database_loads import DatabaseLoads
 from ood.snapshots.saved_app import (
     FOUND,
@@ -447,7 +448,7 @@ def unwritable_directory_gaps(
                 yield DataGap(
                     app=name,
                     text=f"write permission for {path}, which another app serves",
-                    hint=f"chown -R {quote(str(app.user))} {quote(path)}",
+                    remedies=(Remedy("", chown_command(str(app.user), path)),),
                 )
 
 

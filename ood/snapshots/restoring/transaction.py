@@ -25,7 +25,7 @@ from ood.common.progress import track_progress
 from ood.databases.clients import InterruptedLoadError
 from ood.databases.core.env_references import is_within
 from ood.databases.logins import includes_database
-from ood.errors import DataLossRiskError, OodError, UnavailableError
+from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
@@ -450,7 +450,7 @@ class RestoreTransaction:
             if not is_loaded and target.saved is None:
                 target.work = before
                 (gap,) = target.loads.gaps()
-                raise OodError(f"couldn't load {gap.text}", gap.hint)
+                raise OodError(f"couldn't load {gap.text}", gap.remedies)
             if login.engine in before.created and await target.loads.is_empty(login):
                 target.record(
                     self._journals, overwritten=before.overwritten
@@ -497,7 +497,7 @@ class RestoreTransaction:
         if any(faults.values()):
             text = "; ".join(f"{name}: {fault}" for name, fault in faults.items() if fault)
             undo = self._result().undo
-            raise UnavailableError(text, undo and f"afterwards, to undo it: {undo}", 0)
+            raise UnavailableError(text, undo and Remedy("afterwards, to undo it", undo), 0)
 
     async def _switch(self, target: RestoreTarget, work: RestoreJournal) -> None:
         with track_progress("switching the data"):

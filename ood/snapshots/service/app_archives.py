@@ -12,7 +12,7 @@ from zope.interface import implementer
 
 from ood.common.atomic import unreserved_bytes
 from ood.common.reporting import append_error_to
-from ood.errors import ConflictError, DataLossRiskError, NotFoundError
+from ood.errors import ConflictError, DataLossRiskError, NotFoundError, Remedy
 from ood.interfaces.data import IAppArchives, IStagingEngine
 from ood.model.apps.types import PROXY
 from ood.model.data.snapshots import AdaptationRemark, DataGap, ReplacementResult, SnapshotOccasion
@@ -188,7 +188,7 @@ class AppArchives(PathRestorer):
             DataGap(
                 app=name,
                 text=f"the current SQLite database {path}, which is now only in the snapshot",
-                hint=result.undo,
+                remedies=(Remedy("to undo the restore", result.undo),),
             )
             for path in selective.sqlite_paths(replaced)
         )

@@ -11,7 +11,7 @@ from zope.interface import implementer
 
 from ood.common.atomic import write_error_remedy
 from ood.common.background import run_shielded
-from ood.errors import ConflictError, OodError, UnavailableError
+from ood.errors import ConflictError, OodError, Remedy, UnavailableError
 from ood.interfaces.data import IAppSnapshots
 from ood.model.apps.types import PROXY
 from ood.model.data.snapshots import ReplacementResult, Snapshot, SnapshotOccasion, rollback_command
@@ -137,7 +137,9 @@ class AppSnapshots(SnapshotTaker):
         async with self._locked(name):
             self._recovery.require_complete(name)
             if self._replacer.journals.read(name) is not None:
-                raise ConflictError(f"a restore of {name} is unfinished", "see: ood problems")
+                raise ConflictError(
+                    f"a restore of {name} is unfinished", Remedy("see", "ood problems")
+                )
             yield
 
     async def suspend(self, name: str) -> None:

@@ -24,7 +24,7 @@ from ood.common.background import wait_shielded
 from ood.common.checksums import directory_checksum
 from ood.common.progress import track_progress
 from ood.deploy.releases.tarball import platform
-from ood.errors import ConflictError, OodError, PartlySavedError
+from ood.errors import ConflictError, LossyRemedy, OodError, PartlySavedError
 from ood.interfaces.backups import IPieceUploader
 from ood.interfaces.data import IFingerprintingEngine
 from ood.model.data.backups import BackupInterruptedError
@@ -178,7 +178,13 @@ class BackupSaver(AppSnapshots):
             raise PartlySavedError(
                 f"its directory {app.cwd} is missing or can't be read, so only its databases "
                 "and its data directory are saved",
-                f"put the directory back, or run: ood restore {quote(name)}",
+                (
+                    "put the directory back",
+                    LossyRemedy(
+                        "or restore the app, without the changes since its backup",
+                        f"ood restore {quote(name)}",
+                    ),
+                ),
             )
         return saved_app.gaps
 

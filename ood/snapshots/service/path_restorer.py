@@ -98,7 +98,7 @@ class PathRestorer(BackupSaver):
                 await self._in_thread(swap.discard, prepared)
         except OSError as error:
             hint = write_error_remedy(
-                error, f"to copy it yourself: ood restore {quote(name)} --files DIR"
+                error, Remedy("to copy it yourself", f"ood restore {quote(name)} --files DIR")
             )
             raise ConflictError(
                 f"{name} can't write {place.real}: {error.strerror}", hint

@@ -280,7 +280,7 @@ class SnapshotTaker(SnapshotServiceBase):
 def _gap(name: str, is_fatal: bool, error: OodError) -> DataGap:
     if is_fatal:
         raise error
-    return DataGap(app=name, text=error.message, hint=error.hint)
+    return DataGap(app=name, text=error.message, hint=error.hint, remedies=error.remedies)
 
 
 def _dump_gap(name: str, is_fatal: bool, login: Login, error: OodError) -> DataGap:

@@ -18,7 +18,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.background import InThread
 from ood.common.clock import Condition
 from ood.common.system import OUTSIDE_UNIT, SYSTEM_ENVIRONMENT, SYSTEM_PATH
-from ood.errors import WorkerError
+from ood.errors import Hint, Remedy, WorkerError
 from ood.system import processes
 from ood.system.accounts import find_account
 from ood.system.command import ResolvedCommand
@@ -161,7 +161,7 @@ class SystemUsers:
             command = usernames.remove_group_command(name, busybox=_is_busybox())
             await self._do(command, f"can't remove the group {name}")
 
-    async def _do(self, command: tuple[str, ...], fault: str, hint: str = "") -> None:
+    async def _do(self, command: tuple[str, ...], fault: str, hint: Hint = "") -> None:
         argv = command if os.access("/etc", os.W_OK) else (*OUTSIDE_UNIT, *command)
         program = shutil.which(argv[0], path=SYSTEM_PATH)
         if program is None:
@@ -180,8 +180,8 @@ def _acquire(lock: int) -> bool:
     return True
 
 
-def _hint(app: str) -> str:
-    return f"use an existing user: ood init {quote(app)} SOURCE --user USER"
+def _hint(app: str) -> Remedy:
+    return Remedy("use an existing user", f"ood init {quote(app)} SOURCE --user USER")
 
 
 def _is_busybox() -> bool:

@@ -14,6 +14,7 @@ from ood.databases.mariadb.core.lexer import (
     incomplete_dump_error,
 )
 from ood.databases.mariadb.core.statements import DdlStatement, parse_ddl, parse_insert
+from ood.errors import Remedy
 
 NAMES_SHOWN = 20
 ENDINGS = {
@@ -193,7 +194,9 @@ class _Validator:
         if not (self._creates or self._completed):
             raise DumpError(
                 "the dump creates no table, so loading it would leave the database empty",
-                "to run statements in the existing database: ood database shell",
+                Remedy(
+                    "to run statements in the existing database", "ood database shell APP < FILE"
+                ),
             )
         return DumpSummary({*self._used, *self._mentioned}, self._longest)
 

@@ -26,6 +26,7 @@ from ood.databases.postgres.core.statements import (
     name_after,
     parse_owner_change,
 )
+from ood.errors import Remedy
 
 SYSTEM_DATABASES = frozenset({"", "postgres", "template1"})
 """Databases that every dump of pg_dumpall has; the empty name stands for the part before the first.
@@ -209,7 +210,7 @@ class DumpOutline:
             if database.has_rows:
                 raise DumpError(
                     "the dump has rows but no tables, as with pg_dump --data-only",
-                    "to add rows, pipe SQL into ood database shell",
+                    Remedy("to add rows", "ood database shell APP < FILE"),
                 ).with_details("a load replaces everything")
             if not self._pg_dumps:
                 raise DumpError("the dump is empty: it has no statement that creates anything")
