@@ -3,22 +3,14 @@
 from __future__ import annotations
 
 import configparser
-import contextlib
-import io
 import os
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-import click
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.commands import all_commands
-from ood.cli.console.output import Output
-from ood.cli.help import OodGroup
-from ood.cli.session import Invocation
-from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+from tests.support.command_syntax import command_fault
 from tests.support.pages import (
     MANUAL,
     PAGES,
@@ -38,7 +30,6 @@ _PATH = re.compile(rf"(?<![\w./:=-])(?:{'|'.join(SOURCES)})/[\w./*-]*")
 _RELATIVE_PATH = re.compile(r"\w[\w/.-]*(?:\.py|\.cjs|/)")
 _DOTTED_NAME = re.compile(r"(?<![\w./-])(?:ood|tests)(?:\.\w+)+")
 _VARIABLE = re.compile(r"\bOOD_[A-Z_]+")
-_PLACEHOLDER = re.compile(r"[A-Z]+")
 PROCESS_TITLES = (["edge"], ["helper"])
 NOT_PYTHON = {"ood.json", "ood.pem", "ood.flight", "ood.example.com"}
 
@@ -73,36 +64,6 @@ def is_defined(dotted_name: str) -> bool:
         return True
     module = path / f"{names.pop(0)}.py"
     return module.exists() and all(re.search(rf"\b{name}\b", module.read_text()) for name in names)
-
-
-def parse(arguments: list[str]) -> click.Context | None:
-    """Parse a command line as ``ood`` does; None if it only mentions a command or an option.
-
-    :raises click.UsageError: a command or an option is unknown, or there are too many arguments.
-    """
-    if arguments in PROCESS_TITLES:
-        return None
-    invocation = Invocation(Output(io.StringIO(), io.StringIO()), None)
-    command: click.Command = all_commands()
-    parent = None
-    with contextlib.suppress(click.BadParameter, click.BadOptionUsage, click.exceptions.Exit):
-        while isinstance(command, OodGroup):
-            context = click.Context(command, parent, obj=invocation)
-            _, arguments, _ = command.make_parser(context).parse_args(arguments)
-            if not arguments or _PLACEHOLDER.fullmatch(arguments[0]):
-                return None
-            _, command, arguments = command.resolve_command(context, arguments)
-            parent = context
-        return command.make_context(command.name, arguments, parent)
-    return None
-
-
-def config_examples() -> Iterator[tuple[Path, dict[str, Any]]]:
-    """Yield the parameters of each ``ood config``, with its page."""
-    for page in PAGES:
-        for arguments in ood_commands(page):
-            if arguments[0] == "config" and (context := parse(arguments)):
-                yield page, context.params
 
 
 class ReferenceTests(SynchronousTestCase):
@@ -158,33 +119,13 @@ class ReferenceTests(SynchronousTestCase):
         ]
         self.assertEqual(unused, [])
 
-    def test_commands_and_options_exist(self) -> None:
-        refused = []
-        for page in PAGES:
-            for arguments in ood_commands(page):
-                try:
-                    parse(arguments)
-                except click.UsageError as error:
-                    refused.append(f"{page.name}: {arguments}: {error.format_message()}")
-        self.assertEqual(refused, [])
-
-    def test_examples_of_ood_config_have_valid_keys_and_values(self) -> None:
-        refused = []
-        examples = list(config_examples())
-        self.assertTrue(examples)
-        for page, given in examples:
-            keys = APP_KEYS if given["app"] else SETTINGS_KEYS
-            changes = {**dict(given["changes"]), **dict.fromkeys((*given["unset"], given["get"]))}
-            for key, value in changes.items():
-                if not key or _PLACEHOLDER.fullmatch(key):
-                    continue
-                name, _, entry = key.partition(".")
-                try:
-                    kind = keys[name].kind
-                    if value is not None:
-                        kind.parse({entry: value} if entry else value)
-                except (KeyError, ValueError) as error:
-                    refused.append(f"{page.name}: {key} {value}: {error!r}")
+    def test_commands_options_and_settings_exist(self) -> None:
+        refused = [
+            f"{page.name}: {arguments}: {fault}"
+            for page in PAGES
+            for arguments in ood_commands(page)
+            if arguments not in PROCESS_TITLES and (fault := command_fault(arguments))
+        ]
         self.assertEqual(refused, [])
 
 

@@ -1,17 +1,23 @@
-"""Suggested commands are safe to paste into a shell, whatever names a repository uses."""
+"""Suggested commands are data, valid, and safe to paste, whatever names a repository uses."""
 
 from __future__ import annotations
 
 import ast
+import gc
 import re
+import shlex
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
+from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood
 from ood.cli.sections import SECTIONS
 from ood.errors import Choice, QuestionError
+from tests.support.command_syntax import command_fault
+from tests.support.source_texts import UNKNOWN, WORD, Scope, scopes
 
 SOURCES = Path(ood.__file__).parent
 NAMES = "|".join(name for section in SECTIONS.values() for name in section)
@@ -22,6 +28,49 @@ QUOTED = frozenset({"command", "quoted"})
 """Variables with these names hold text that is already quoted."""
 CONFIGURATION = {SOURCES / "cli/systemd.py", SOURCES / "cluster/address/configuration.py"}
 """Modules that write other programs' config files, which have their own quoting rules."""
+
+
+STEP = re.compile(r"(?:^|&& |\| |; )(?:sudo )?ood ((?:'[^']*'|.)+?)(?= [&|<>]|; |$)")
+"""An ``ood`` command in a line for the shell."""
+ENDING = re.compile(rf": ((?:sudo )?ood (?:{NAMES}) (?:(?![.,:;] )[^()\n])*)$")
+"""The command that ends a note."""
+TAKES_COMMAND = re.compile(r"(?:Remedy|advise|output\.(?:sentence|remark))$")
+
+
+@cache
+def source_nodes(kind: type[ast.expr]) -> list[tuple[str, Scope, Any]]:
+    """Return the expressions of a kind, with their places, in the modules that suggest commands."""
+    return [
+        (f"{path.relative_to(SOURCES)}:{node.lineno}", scope, node)
+        for path in _advising_modules()
+        for scope in scopes(path)
+        for node in scope.nodes
+        if isinstance(node, kind)
+    ]
+
+
+@cache
+def _advising_modules() -> list[Path]:
+    advises = re.compile(rf'{COMMAND.pattern}|Remedy|"ood"|_command\(|apt install|ctl ').search
+    paths = sorted({*SOURCES.rglob("*.py")} - CONFIGURATION)
+    return [path for path in paths if advises(path.read_text())]
+
+
+def suggested_commands() -> Iterator[tuple[str, str]]:
+    """Yield the commands of remedies and next steps, and those that end notes, with places."""
+    for where, scope, call in source_nodes(ast.Call):
+        if len(call.args) == 2 and TAKES_COMMAND.search(ast.unparse(call.func)):
+            yield from ((where, text) for text in scope.texts(call.args[1]))
+    for where, scope, note in source_nodes(ast.JoinedStr):
+        yield from ((where, found[1]) for found in map(ENDING.search, scope.texts(note)) if found)
+
+
+def step_fault(step: str) -> str:
+    """Return why ``ood`` refuses these arguments, as far as the source shows them."""
+    known, unknown, _ = re.sub(r"\{\w+\}", WORD, step).partition(UNKNOWN)
+    if unknown:
+        return command_fault(known.split(" ")[:-1])
+    return command_fault(shlex.split(known), is_whole=True)
 
 
 def unquoted(text: ast.JoinedStr) -> Iterator[ast.expr]:
@@ -44,17 +93,38 @@ def _is_safe(part: ast.FormattedValue) -> bool:
 
 
 class HintTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        gc.disable()  # it would scan the syntax trees again and again
+        self.addCleanup(gc.enable)
+
     def test_every_part_of_a_command_is_quoted(self) -> None:
         """Every part of a command goes through shlex.quote."""
-        found = []
-        for path in {*SOURCES.rglob("*.py")} - CONFIGURATION:
-            text = path.read_text()
-            nodes = ast.walk(ast.parse(text)) if COMMAND.search(text) else ()
-            for node in nodes:
-                if isinstance(node, ast.JoinedStr):
-                    where = f"{path.relative_to(SOURCES)}:{node.lineno}"
-                    found += [f"{where}: {ast.unparse(part)}" for part in unquoted(node)]
+        found = [
+            f"{where}: {ast.unparse(part)}"
+            for where, _, text in source_nodes(ast.JoinedStr)
+            for part in unquoted(text)
+        ]
         self.assertEqual(found, [])
+
+    def test_command_line_accepts_every_suggested_command(self) -> None:
+        steps = {step: where for where, text in suggested_commands() for step in STEP.findall(text)}
+        self.assertIn(f"config -a {WORD} -s runTasks true", steps)
+        refused = [
+            f"{steps[step]}: {step}: {fault}" for step in steps if (fault := step_fault(step))
+        ]
+        self.assertEqual(refused, [])
+
+    def test_wrong_commands_are_noticed(self) -> None:
+        for step in (
+            "restrat APP",
+            "rename APP",
+            "update APP --frish",
+            "config -s memoryLimit 1G",
+            "config -a APP -s httpPort 80",
+            "config -a APP -s overlap perhaps",
+            "init APP SOURCE --set httpPort 80",
+        ):
+            self.assertTrue(step_fault(step), step)
 
     def test_web_interface_knows_every_command(self) -> None:
         script = (SOURCES / "api/admin/js/role-text.js").read_text()
