@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import filterfalse
 
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
@@ -72,7 +73,8 @@ class Findings:
         """Yield a line for each cause of advice, and for each unlisted fault of ``apps``."""
         faults: dict[str, list[str]] = {}
         for app in apps:
-            for text in self.unlisted(app):
+            https = app["certificate"]["trouble"] if app["certificate"] else ()
+            for text in (*self.unlisted(app), *filterfalse(self.mentions, https)):
                 faults.setdefault(text, []).append(app["name"])
         yield from (_after_names(names, text) for text, names in faults.items())
         yield from (with_remedies(text, remedies_in(note)) for text, note in self.notes())
