@@ -6,6 +6,8 @@ import errno
 import io
 import json
 import os
+import re
+import shlex
 import sys
 from collections.abc import Sequence
 
@@ -19,11 +21,14 @@ from ood.cli.root import COMPLETION_VARIABLE
 from ood.cli.session import DEGRADED, CommandInterruptedError, ExitStatus, Invocation
 from ood.common.bootstrap import use_utf8
 from ood.errors import OodError, Remedy, mask_credentials
+from ood.model.remedies import REPEAT_INIT
 
 DONE, FAILED, USAGE, INTERRUPTED = 0, 1, 2, 130
 """Exit statuses; the last one as in shells after SIGINT."""
 WRITE_ERRORS = frozenset((errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EBADF))
 """Output errors that aren't ood's fault."""
+
+_MAY_BE_SECRET = re.compile(r"(?i)--env|-e$|env\.|-*(?:args|\w*(?:auth|password|token))")
 
 ood = all_commands()
 
@@ -87,6 +92,7 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
     except ExitStatus as ended:
         return ended.status
     except OodError as error:
+        _complete_init(error, arguments)
         _report(output, error)
         return FAILED
     except OSError as error:
@@ -98,6 +104,23 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
         _report_bug(output, error)
         return FAILED
     return DEGRADED if invocation.is_incomplete else DONE
+
+
+def _complete_init(error: OodError, arguments: Sequence[str]) -> None:
+    """Put this ``ood init`` into the remedies that repeat it, unless it may contain a secret."""
+    command = shlex.join(("ood", *arguments))
+    is_secret = command != mask_credentials(command) or any(map(_MAY_BE_SECRET.match, arguments))
+    if "init" not in arguments or not any(REPEAT_INIT in each.command for each in error.remedies):
+        return
+    if is_secret:
+        error.with_details("NAME SOURCE stands for all the arguments that you gave")
+    else:
+        error.set_remedies(
+            *(
+                Remedy(each.text, each.command.replace(REPEAT_INIT, command))
+                for each in error.remedies
+            )
+        )
 
 
 def _check_text(arguments: Sequence[str]) -> None:

@@ -111,6 +111,7 @@ class ControlSubsystem:
                 deploying=versions.deploying,
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,
+                amend_remedies=runtime.monitor.amend_remedies,
                 inspect_storage=runtime.monitor.inspect_storage,
                 overlap_objection=runtime.monitor.overlap_objection,
                 commands=runtime.commands,

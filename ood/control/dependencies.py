@@ -36,6 +36,7 @@ from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
 from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
+from ood.model.remedies import RemedyChange
 from ood.model.security.findings import SecurityFinding
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.status import AppCertificate
@@ -69,6 +70,7 @@ class Dependencies:
     :ivar snapshots: takes and restores snapshots.
     :ivar commands: the one-off commands and shells that are running as apps.
     :ivar store_evidence: returns why several workers of an app would lose data.
+    :ivar amend_remedies: changes those of an app's refused workers since an RFC 3339 time.
     :ivar inspect_storage: brings ``overlap_objection`` up to date with an app's files.
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar audits: scans apps for vulnerable packages.
@@ -111,6 +113,7 @@ class Dependencies:
     commands: IRunningCommands
     run_job: Callable[[str, str], Awaitable[None]]
     store_evidence: Callable[[str], str]
+    amend_remedies: Callable[[str, str, RemedyChange], None]
     inspect_storage: Callable[[str], Awaitable[None]]
     overlap_objection: Callable[[str, App], str]
     audits: IAudits

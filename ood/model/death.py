@@ -28,7 +28,7 @@ class OutOfMemory(msgspec.Struct, frozen=True):
     """An explanation of why a process was killed for its memory use, with advice."""
 
     text: str
-    advice: str
+    remedy: Remedy
 
 
 class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -106,6 +106,7 @@ class SandboxDenial(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar target: the path, the port with its app, or the limit on processes.
     :ivar explanation: the same for people.
     :ivar advice: the setting that would allow it.
+    :ivar remedies: the same with its command apart; empty in records of older versions.
     """
 
     time: str
@@ -113,6 +114,7 @@ class SandboxDenial(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     target: str
     explanation: str
     advice: str
+    remedies: tuple[Remedy, ...] = ()
 
 
 class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.clock import Condition, wall_time
 from ood.common.waiting import UnavailableReason, Waiters
-from ood.errors import OodError, Remedy, WorkerError
+from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
 from ood.model.death import DeathReport, SandboxDenial
 from ood.model.document import App, Document
@@ -22,10 +22,10 @@ from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
-from ood.procmon.core.advice import AS_WORKER, MORE_TIME, advise_on_site
-from ood.procmon.core.causes import NO_PORT
+from ood.procmon.core.causes import NO_PORT, CrashCause
 from ood.procmon.core.ending import Ending
-from ood.procmon.crashes.history import CrashHistory, explain_death
+from ood.procmon.crashes.history import CrashHistory, explain_death, see_why
+from ood.procmon.crashes.last_good import LastGoodSettings
 from ood.procmon.crashes.record import CrashFacts, WorkerDeath, describe_seconds, signal_name
 from ood.procmon.crashes.refusals import SandboxRefusals
 from ood.procmon.datafiles import DataFileDetector
@@ -101,7 +101,8 @@ class BaseApp(ABC):
         self.pool = EndpointPool(self._obstacle, self._notify_proxy)
         self.connect = self.pool.connect
         self.servers = SharedServers(self.privileged)
-        self.crashes = CrashHistory(name, self._file("deaths"))
+        self.crashes = CrashHistory(self._file("deaths"))
+        self.last_good = LastGoodSettings(name, context.clock, needs_new_workers)
         self.refusals = SandboxRefusals(
             name, self._file("refusals"), context.sandboxer, context.clock, self._report_refusal
         )
@@ -233,7 +234,9 @@ class BaseApp(ABC):
 
     def record_death(self, death: WorkerDeath) -> DeathReport:
         """Record a death and report it; return the report."""
-        report = self.crashes.append(death, self.settings.release or "")
+        report = self.crashes.append(death, self._explain(death))
+        if death.evidence.settings is not None and report.cause != "killed":
+            self.last_good.died(death.evidence.settings)
         self.publish(
             "death",
             f"worker {death.instance} of {self.name} {death.reason}",
@@ -247,6 +250,11 @@ class BaseApp(ABC):
         if report.cause in SUDDEN_CAUSES and report.pid is not None:
             self._trace_requests()
         return report
+
+    def _explain(self, death: WorkerDeath) -> CrashCause:
+        failed = death.evidence.settings
+        way_back = None if failed is None else self.last_good.way_back(failed)
+        return explain_death(self.name, death, self.settings.release or "", way_back)
 
     def _trace_requests(self) -> None:
         """Record each request before the app sees it, so that the next sudden death is explained.
@@ -274,9 +282,11 @@ class BaseApp(ABC):
 
     def start_failure(self, instance: int, error: OodError) -> WorkerDeath:
         """Return the record of a worker that could not be started."""
-        facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
+        facts = CrashFacts(
+            release=self.settings.release or "", cwd=self.settings.cwd, settings=self.settings
+        )
         error.name_app(self.name)
-        reason = f"could not be started: {error}"
+        reason = f"could not be started: {error.message}"
         return WorkerDeath(
             wall_time(),
             instance,
@@ -285,16 +295,14 @@ class BaseApp(ABC):
             0.0,
             evidence=facts,
             ending=Ending.NOT_SPAWNED,
-            spawn_failure=(error.message, error.remedies),
+            spawn_remedies=error.remedies,
         )
 
     def error_for(self, death: WorkerDeath, *, was_online: bool) -> WorkerError:
         """Return the error to show to the user whose command waited for the worker."""
-        if death.spawn_failure is not None:
-            reason, advice = death.spawn_failure
-            return WorkerError(f"{self.name} could not be started: {reason}", advice)
+        cause = self._explain(death)
         if death.pid is None:
-            return WorkerError(f"{self.name} {death.reason}")
+            return WorkerError(f"{self.name} {death.reason}", cause.remedies)
         worker = self.task or f"worker {death.instance}"
         message = f"{self.name}: {worker} (process {death.pid}) {death.reason}"
         if death.ending is Ending.EXITED:
@@ -302,24 +310,10 @@ class BaseApp(ABC):
             unseen = was_online or not self.settings.serves_http
             before = "" if unseen else ", before it responded"
             message += f" after {describe_seconds(death.uptime_seconds)}{before}"
-            if detail := explain_death(self.name, death).detail:
-                message += f": {detail}"
+        if cause.detail and cause.kind != NO_PORT:
+            message += f": {cause.detail}"
         # Only its own log lines: those of other workers or earlier releases would mislead.
-        remedies = [Remedy("see", f"ood why {quote(self.name)}")]
-        if death.ending is Ending.SITE_NOT_LISTENING:
-            remedy = advise_on_site(death.other_ports)
-            remedies.append(Remedy(remedy.text, remedy.command.format(app=self.name)))
-        if death.code is None and death.signal is None and death.ending is Ending.NOT_LISTENING:
-            cause = explain_death(self.name, death)
-            if cause.kind != NO_PORT:
-                message += f": {cause.detail}"
-            elif not death.other_ports and death.evidence.app_facts.serves:
-                command = MORE_TIME.format(app=self.name)
-                remedies.insert(0, Remedy("if it is just slow to start", command))
-            elif not death.other_ports:
-                command = AS_WORKER.format(app=self.name)
-                remedies.insert(0, Remedy("if it doesn't need a port", command))
-        return WorkerError(message, remedies, death.evidence.log)
+        return WorkerError(message, (*cause.remedies, see_why(self.name)), death.evidence.log)
 
     # -- the preload module
 

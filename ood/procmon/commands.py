@@ -183,7 +183,9 @@ class _Session:
             await self._until(lambda: root.exited)
             status = SIGNALLED + root.signal if root.signal else root.code or 0
             why = (consumer.killed or consumer.killed_by_kernel()) if status else None
-            error, hint = (f"the command was killed: {why.text}", why.advice) if why else ("", "")
+            error, hint = (
+                (f"the command was killed: {why.text}", str(why.remedy)) if why else ("", "")
+            )
             self.outcome = self.outcome or RunResult(status=status, error=error, hint=hint)
         finally:
             app.context.memory.consumers.discard(consumer)

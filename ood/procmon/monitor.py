@@ -23,6 +23,7 @@ from ood.errors import ConflictError, OodError, StartupError
 from ood.interfaces import IProxy, ReservedRequests
 from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.document import App, Document
+from ood.model.remedies import RemedyChange
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.hosts import HostsByApp
@@ -222,6 +223,11 @@ class ProcessMonitor(Service):
     def store_evidence(self, name: str) -> str:
         """Return why several workers of an app would lose data; empty if nothing shows that."""
         return self.apps[name].store_evidence() if name in self.apps else ""
+
+    def amend_remedies(self, name: str, since: str, change: RemedyChange) -> None:
+        """Change the remedies for the deaths in a switch of releases that has failed."""
+        if (app := self.apps.get(name)) is not None:
+            app.crashes.amend_remedies(since, app.settings.release or "", change)
 
     async def inspect_storage(self, name: str) -> None:
         """Bring :meth:`overlap_objection` up to date with an app's files."""

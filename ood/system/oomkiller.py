@@ -11,13 +11,14 @@ import signal
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from ood.common.clock import PeriodicCall
+from ood.errors import Remedy
 from ood.model.death import OutOfMemory
+from ood.model.remedies import setting_remedy
 from ood.system import machine, processes
 from ood.system.processtree import ProcessTree
 
@@ -31,7 +32,7 @@ LEAK_BYTES_PER_SECOND = 256 << 20
 """The next check comes before a leak of this speed reaches the reserve."""
 EXIT_SECONDS = 10.0
 """Longest wait for killed processes to release their memory, before others are killed."""
-ADD_MEMORY = "add memory or swap, see: ood help memory"
+ADD_MEMORY = Remedy("add memory or swap, see", "ood help memory")
 
 
 @dataclass(eq=False)
@@ -161,15 +162,11 @@ def _over_reserve(victim: MemoryConsumer, size: int) -> OutOfMemory:
     text = f"it used {size >> 20} MB when the server ran out of memory (memoryReserve)"
     if victim.is_build:
         return OutOfMemory(text, ADD_MEMORY)
-    return OutOfMemory(
-        text, f"if its memory use keeps growing, the app has a leak; otherwise {ADD_MEMORY}"
-    )
+    advice = f"if its memory use keeps growing, the app has a leak; otherwise {ADD_MEMORY.text}"
+    return OutOfMemory(text, Remedy(advice, ADD_MEMORY.command))
 
 
 def _over_limit(app: str, limit: int) -> OutOfMemory:
-    quoted, megabytes = quote(app), limit >> 20
-    return OutOfMemory(
-        f"it reached its memoryLimit of {megabytes}M",
-        f"if it needs more: ood config -a {quoted} -s memoryLimit {2 * megabytes:d}M"
-        f" && ood restart {quoted}",
-    )
+    megabytes = limit >> 20
+    remedy = setting_remedy("if it needs more", app, "memoryLimit", f"{2 * megabytes}M")
+    return OutOfMemory(f"it reached its memoryLimit of {megabytes}M", remedy)

@@ -79,7 +79,7 @@ class CommandErrorsTests(SynchronousTestCase):
         """When an addon doesn't compile, the hint suggests the previous Node version."""
         error = "npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'"
         for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
-            self.assertIn(f"with: --node {older}", str(heard([error, line]).explain().hint))
+            self.assertIn(f"SOURCE -s node {older}", str(heard([error, line]).explain().hint))
 
     def test_error_of_a_compiler_is_found_above_pages_of_warnings(self) -> None:
         error = "./src/a.lzz:38:7: error: no match for 'v8::Object::SetAccessor'"
@@ -99,7 +99,7 @@ class CommandErrorsTests(SynchronousTestCase):
             self.assertIn(
                 "ood config -a shop -s node '>=22'", str(heard(lines).explain("shop").hint)
             )
-            self.assertIn("with: --node '>=22'", str(heard(lines).explain().hint))
+            self.assertIn("SOURCE -s node '>=22'", str(heard(lines).explain().hint))
 
     def test_variable_that_resembles_a_placeholder_is_kept(self) -> None:
         why = heard(["Error: UPLOAD_FOLDER is not set"]).explain("shop")
@@ -113,7 +113,7 @@ class CommandErrorsTests(SynchronousTestCase):
         ):
             why = heard(lines).explain()
             self.assertTrue(why.cause.endswith("that is not set: NPM_TOKEN"), why)
-            self.assertIn("--env NPM_TOKEN=VALUE", str(why.hint))
+            self.assertIn("SOURCE -s env.NPM_TOKEN VALUE", str(why.hint))
         why = heard(["Missing env"]).explain()
         self.assertTrue(why.cause.endswith("that is not set"), why)
         self.assertIn("_authToken", str(heard(["npm error code E401"]).explain().hint))

@@ -71,7 +71,37 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(found.kind, "variable")
         self.assertIn("not set: SMTP_HOST", found.text)
         self.assertIn("-s env.SMTP_PORT VALUE", found.advice)
-        self.assertEqual(cause(code=1, log=log).kind, "exit")  # it has been set since
+        is_set = AppFacts(variables=frozenset({"SMTP_HOST"}))
+        self.assertEqual(cause(code=1, log=log, app_facts=is_set).kind, "exit")
+
+    def test_variables_are_found_however_an_app_asks_for_them(self) -> None:
+        for output in (
+            "Please set PAY_KEY and MAIL_FROM",
+            "Error: Missing required env: PAY_KEY, MAIL_FROM",
+            "PAY_KEY must be set\nMAIL_FROM must be set",
+            "FATAL: PAY_KEY is empty\nFATAL: MAIL_FROM is empty",
+            "====\n Missing environment variables:\n    PAY_KEY: undefined\n    MAIL_FROM: Sender",
+            "Invalid environment variables: {\n  PAY_KEY: [ 'Required' ],\n  MAIL_FROM: []\n}\n"
+            "Error: Invalid environment variables",
+            'ZodError: [\n  {"path": [\n    "PAY_KEY"\n  ], "message": "Required"},\n  "MAIL_FROM"',
+            "x Invalid input: expected string, received undefined\n  at PAY_KEY\n"
+            "x Invalid input: expected string, received undefined\n  at MAIL_FROM",
+            "warning: SENTRY_DSN is not set\nMissing settings:\n- PAY_KEY\n- MAIL_FROM",
+        ):
+            lines = output.splitlines()
+            found = cause(code=1, err=lines, log=lines)
+            self.assertEqual(found.subject, "PAY_KEY, MAIL_FROM", output)
+            self.assertIn("env.PAY_KEY VALUE -s env.MAIL_FROM VALUE", found.remedies[0].command)
+
+    def test_constant_or_optional_variable_is_not_the_cause(self) -> None:
+        for output in (
+            "ReferenceError: MAX_SIZE is not defined",
+            "TypeError: Cannot read properties of undefined (reading 'MAX_SIZE')",
+            "SENTRY_DSN is not set\nTypeError: no price",
+            "SENTRY_DSN is not set, skipping reports\nbye",
+            "Error: ER_NO_DEFAULT: a value is missing",
+        ):
+            self.assertEqual(cause(code=1, err=output.splitlines()).remedies, (), output)
 
     def test_variable_that_a_schema_names_in_quotes_is_the_cause(self) -> None:
         found = cause(code=1, err=('Error: Config validation error: "JWT_TIME" is required',))
@@ -186,16 +216,9 @@ class CauseTests(SynchronousTestCase):
         told = cause(code=1, err=["Error: SQLITE_ERROR: Cannot add a UNIQUE column"])
         self.assertTrue(told.advice.startswith("correct that query"), told)
 
-    def test_failed_release_advises_a_redeploy(self) -> None:
-        """For a failed release the advice is to redeploy, since a restart would run the old one."""
-        unset = ["DATABASE_URL is not set"]
-        self.assertIn("VALUE && ood restart shop", cause(code=1, err=unset).advice)
-        told = cause(code=1, err=unset, refused=True).advice
-        self.assertTrue(told.endswith("VALUE; then repeat the deployment"), told)
-
     def test_line_endings_of_a_release_are_changed_in_its_sources(self) -> None:
         site = AppFacts(released=True, windows_file="/srv/shop/releases/1/start.sh")
-        told = cause(code=127, app_facts=site, refused=True).advice
+        told = cause(code=127, app_facts=site).advice
         self.assertIn("start.sh with Unix line endings (LF) in the source code", told)
         self.assertNotIn("/releases/", told)
 
@@ -264,7 +287,7 @@ class CauseTests(SynchronousTestCase):
             if error.kind != "refused"
             for site in sites
         ]
-        for text in (*texts, *(status.advice for status in STATUSES.values())):
+        for text in (*texts, *(str(status.advice) for status in STATUSES.values())):
             self.assertNotRegex(text, r"\b(APP|(?<!CREATE )USER|NAME|PATH)\b|\.\.\.|[:&] np[mx] ")
 
     def test_syntax_error_is_reported_with_its_location(self) -> None:
@@ -304,7 +327,7 @@ class CauseTests(SynchronousTestCase):
 
     def test_app_with_a_database_is_not_advised_to_create_one(self) -> None:
         err = ("Error: connect ECONNREFUSED 127.0.0.1:5432",)
-        own = AppFacts(database_ports=frozenset({"5432"}))
+        own = AppFacts(database_ports={"postgres": "5432"})
         self.assertIn("ood database add", cause(code=1, err=err).advice)
         self.assertNotIn("ood database add", cause(code=1, err=err, app_facts=own).advice)
 
@@ -313,8 +336,8 @@ class CauseTests(SynchronousTestCase):
         site = AppFacts(unset=("MONGO_URI", "SECRET"))
         refused = "No database: ConnectionError [SqlError]: connect ECONNREFUSED 127.0.0.1:3306"
         for code, line, kind, advice in (
-            (1, refused, "refused", "this is probably MySQL"),
-            (0, refused, "refused", "this is probably MySQL"),
+            (1, refused, "refused", "the port of MySQL"),
+            (0, refused, "refused", "the port of MySQL"),
             (0, "No start: Error: Connection is closed.", "refused", "start"),
             (0, "MongooseError: got undefined", "ended", "env.SECRET VALUE && ood restart shop"),
             (1, "fatal", "exit", "not set: MONGO_URI, SECRET."),
@@ -355,7 +378,9 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(explain_exit(silent).kind, "silent")
         silent = ExitFacts("a", "/", Ending.NOT_LISTENING, app_facts=AppFacts())
         worker = replace(silent, app_facts=AppFacts(silent=True))
-        self.assertTrue(explain_exit(silent).advice.endswith("listenTimeout 2m && ood restart a"))
+        self.assertTrue(
+            explain_exit(silent).remedies[0].command.endswith("listenTimeout 2m && ood restart a")
+        )
         self.assertTrue(explain_exit(worker).advice.endswith("type worker && ood restart a"))
         moved = ExitFacts("a", "/", Ending.NOT_LISTENING, (3999, 4000))
         self.assertEqual(

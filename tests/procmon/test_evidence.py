@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.facts import Facts
 from ood.model.document import App
-from ood.procmon.core.causes import ExitFacts, explain_exit
+from ood.procmon.core.causes import CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import EMPTY_REPORT
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.join import ProcessStats
@@ -189,7 +189,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
     """The crash history on disk."""
 
     def kept(self) -> CrashHistory:
-        return CrashHistory("shop", self.directory / "deaths" / "shop.json")
+        return CrashHistory(self.directory / "deaths" / "shop.json")
 
     def death(self, number: int = 0) -> WorkerDeath:
         now = datetime(2026, 1, 2, 3, 4, number, tzinfo=timezone.utc)
@@ -204,7 +204,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
         """The most recent deaths survive a restart and are listed newest first."""
         deaths = self.kept()
         for number in range(DEATHS_KEPT + 5):
-            deaths.append(self.death(number))
+            deaths.append(self.death(number), CrashCause("exit"))
         listed = self.kept().listed().deaths
         self.assertEqual([one.instance for one in listed], list(range(24, 4, -1)))
         self.assertEqual((listed[0].uptime_ms, listed[0].time), (2500, "2026-01-02T03:04:24.000Z"))
@@ -212,17 +212,17 @@ class CrashHistoryTests(CrashEvidenceTestCase):
 
     def test_damaged_file_reads_as_empty_and_is_replaced(self) -> None:
         """A damaged file reads as empty and is replaced at the next death."""
-        self.kept().append(self.death())
+        self.kept().append(self.death(), CrashCause("exit"))
         path = self.directory / "deaths" / "shop.json"
         for damage in (b"", b"[{}]", b"\xff", b"[" * 5000):
             path.write_bytes(damage)
             deaths = self.kept()
             self.assertEqual(deaths.listed().deaths, ())
-            deaths.append(self.death(3))
+            deaths.append(self.death(3), CrashCause("exit"))
             self.assertEqual(len(self.kept().listed().deaths), 1)
 
     def test_deaths_are_kept_in_memory_if_the_file_cannot_be_written(self) -> None:
         (self.directory / "deaths").write_text("in the way")
         deaths = self.kept()
-        deaths.append(self.death())
+        deaths.append(self.death(), CrashCause("exit"))
         self.assertEqual(len(deaths.listed().deaths), 1)

@@ -69,12 +69,12 @@ class InTurnTests(RollTestCase):
         self.successResultOf(done)
         self.assertEqual(self.found, ["app"])
 
-    def test_error_names_the_setting_if_no_trial_can_tell(self) -> None:
+    def test_overlap_is_not_blamed_without_evidence(self) -> None:
         self.start()
         done = self.node_app.rolling_restart()
         self.machine.nodes[-1].protocol.errReceived(b"Error: connect ECONNREFUSED 127.0.0.1:5432\n")
         self.machine.nodes[-1].exit(1)
-        self.assertIn("-s overlap false", self.failureResultOf(done, WorkerError).value.hint)
+        self.assertNotIn("overlap", self.failureResultOf(done, WorkerError).value.hint)
         self.assertEqual((self.states(), self.found), (["online"], []))
 
     def test_it_was_not_that(self) -> None:

@@ -62,7 +62,7 @@ class SocketTests(PrivateTmpTestCase):
             self.assertEqual(clone.tries("run", *command), site.tries("run", *command))
         self.assertIn("is sandboxed", self.finding(clone)["text"].replace("partly ", ""))
         clone.tries("write", "/srv/file")
-        self.assertIn("allowWrite /srv", clone.advice("write"))
+        self.assertIn("allowWrite /srv/file", clone.advice("write"))
 
 
 class WithoutMountsTests(PrivateTmpTestCase):

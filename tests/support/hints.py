@@ -18,7 +18,7 @@ MODULES = (
     "deploy/core/commanderrors.py",
 )
 COMMAND = re.compile(
-    r"(?<![\w|])ood (?:[a-z]+ ){1,2}(?:\{|-a )|<[\w.]+ [A-Z]+>$"
+    r"(?<![\w|])ood (?:[a-z]+ ){1,2}(?:\{|-a )|<[\w.]+ [A-Z]+>$|apt install "
     r"|(?:^|[:(] ?|&& |\})(?:npm|npx|yarn|pnpm|node|sudo|apt|cd|chown|chmod|install|mkdir|rm|sed"
     r"|getent|ss|sysctl|systemctl|ulimit) (?!-v )(?:-|\{|[a-z]+ [-{]|install |run |ci\b|\w+\.\w)"
 )

@@ -453,6 +453,7 @@ if TYPE_CHECKING:
         target: str
         explanation: str
         advice: str
+        remedies: NotRequired[list[Remedy]]
         machine: NotRequired[str]
 
     class History(TypedDict):

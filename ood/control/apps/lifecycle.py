@@ -9,7 +9,6 @@ from functools import partial
 from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
 from ood.control.cluster import RemoteRequest
-from ood.control.databases.checks import missing_databases
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
@@ -17,7 +16,6 @@ from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines, keeps_node_version
 from ood.control.outcome import SwitchMode, check_after_switch, not_ready
 from ood.control.verification.background_workers import background_worker_warnings
-from ood.control.verification.start_failures import start_command_hint, suggest_databases
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE
 from ood.model.monitoring.findings import Finding
@@ -57,9 +55,6 @@ class AppLifecycle:
         except WorkerError as error:
             causes, _ = await self._readiness.check_with_components(name)
             error.with_details(*_unreported_cause(causes, error), *map(str, warnings))
-            for app in (name, *self._store.document.components(name)):
-                needs = await missing_databases(self._deps, app)
-                suggest_databases(error, app, [need.engine for need in needs])
             raise
         return await self._readiness.after_start(status, *warnings)
 
@@ -80,10 +75,7 @@ class AppLifecycle:
         async with nullcontext() if online else loss_detection:
             await self._deps.snapshots.resumed(name)  # a restore may have begun meanwhile
             await self._deps.change_app(name, running=True)
-            with start_command_hint(
-                name, self._deps.releases.plan(name, self._store.document.app(name))
-            ):
-                await self._machines.settled(name, again=again, now=now)
+            await self._machines.settled(name, again=again, now=now)
             app, first_start = self._store.document.app(name), self._deps.first_start
             if not online and app.type == NODE:
                 running, placed = (

@@ -22,6 +22,7 @@ from ood.control.deploying.existing_app import ExistingAppTarget
 from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.pipeline import Pipeline, dry_run
 from ood.control.deploying.progress import DeploymentProgress, component_reporter
+from ood.control.deploying.retries import retried_by
 from ood.control.deploying.rollback_target import (
     choose_rollback_release,
     matching_component_release,
@@ -50,7 +51,9 @@ from ood.model.access.changes import opened_access_warnings
 from ood.model.apps.site_port import with_port_entry
 from ood.model.conflicts import former_name_fault
 from ood.model.data.snapshots import DataGap, ReplacementResult
+from ood.model.deployment.command_line import deployment_command
 from ood.model.deployment.release import (
+    OWN_DIRECTORY,
     DeployOrder,
     NothingNewError,
     OnStep,
@@ -118,6 +121,7 @@ class Deployments:
         :return: the duration in seconds of each stage that may have run a migration.
         """
         before: dict[str, str | None] = {}
+        retry = deployment_command(name, self._app(name), order)
         if self._interruptions.has_migrated(name):
             order = msgspec.structs.replace(order, if_new=order.if_new and order.security)
         component_order = DeployOrder(source=order.source, ref=order.ref, if_new=order.if_new)
@@ -144,9 +148,13 @@ class Deployments:
                 for component in components:
                     before[component] = self._app(component).release
                     await self._deploy(
-                        component, component_order, component_reporter(component, report), policy
+                        component,
+                        component_order,
+                        component_reporter(component, report),
+                        policy,
+                        retry,
                     )
-                await self._deploy(name, order, report, policy)
+                await self._deploy(name, order, report, policy, retry)
             except BaseException:
                 self.failed_migrations.update(apps if policy.may_have_migrated else ())
                 await run_shielded(self._after_failure(before, policy, note))
@@ -312,11 +320,18 @@ class Deployments:
     # -- one app
 
     async def _deploy(
-        self, name: str, order: DeployOrder, report: OnStep, policy: UpdateSnapshotPolicy
+        self,
+        name: str,
+        order: DeployOrder,
+        report: OnStep,
+        policy: UpdateSnapshotPolicy,
+        retry: str,
     ) -> None:
         """Create and activate a release.
 
         It can be cancelled until the new workers are started.
+
+        :param retry: the command that repeats the whole deployment.
         """
         progress = DeploymentProgress(report, self._clock)
         app = self._app(name)
@@ -327,7 +342,10 @@ class Deployments:
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
-        with publishing_outcome(self._deps, name, "deploy", "deployment"):
+        with (
+            publishing_outcome(self._deps, name, "deploy", "deployment"),
+            retried_by(self._deps, name, retry, "restart", "deploy", "update"),
+        ):
             await self._deps.snapshots.resumed(name)
             await self._ensure_user(name)
             await self._machines.apply_user(name)
@@ -372,7 +390,11 @@ class Deployments:
         await self._deps.snapshots.resumed(name)
         names = [record.name for record in self.listed(name)]
         wanted = choose_rollback_release(name, self._app(name), names, release)
-        with publishing_outcome(self._deps, name, "rollback", "rollback", automatic=automatic):
+        retry = join(("ood", "rollback", name, wanted or OWN_DIRECTORY))
+        with (
+            publishing_outcome(self._deps, name, "rollback", "rollback", automatic=automatic),
+            retried_by(self._deps, name, retry, "restart"),
+        ):
             await self._machines.apply_user(name)
             record = None if wanted is None else self.release_record(name, wanted)
 

@@ -23,7 +23,7 @@ from ood.control.deploying.verdicts import check_not_rolled_back
 from ood.control.machines import Machines
 from ood.control.outcome import home_page_fails, required_verification
 from ood.control.settings.provenance import configure_for_release, describe_release_settings
-from ood.control.verification.start_failures import start_command_hint, suggest_databases
+from ood.control.verification.start_failures import start_command_hint
 from ood.errors import (
     WorkerError,
 )
@@ -185,10 +185,8 @@ class ExistingAppTarget:
 
     async def _start(self, release: Release, verification: Verification) -> None:
         try:
-            with start_command_hint(self.name, release.plan):
-                await self.switcher.switch_with_data(self.name, release, self.order, verification)
-        except WorkerError as error:
-            suggest_databases(error, self.name, release.missing_databases)
+            await self.switcher.switch_with_data(self.name, release, self.order, verification)
+        except WorkerError:
             if verification is Verification.REQUIRE and await home_page_fails(self.deps, self.name):
                 self.progress.note("warning: the home page of the current release fails now, too")
             raise

@@ -6,7 +6,6 @@ import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from shlex import join, quote
 
 import msgspec
 from msgspec.structs import replace
@@ -14,13 +13,12 @@ from twisted.application.service import Service
 
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import LockLostError
-from ood.common.paths import UPLOADS_DIRECTORY
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.errors import OodError, Remedy, mask_credentials
+from ood.errors import OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.snapshots import FAILED, REPLACED, Snapshot, rollback_command
+from ood.model.deployment.command_line import deployment_command
 from ood.model.deployment.release import DeployOrder
-from ood.model.document import App
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.snapshots.core.retention import snapshot_before_failures
 
@@ -109,7 +107,7 @@ class InterruptedDeployments(Service):
             self._active[name] = replace(self._active[name], **values)
             self._save()
 
-        command = _command(name, self._store.document.app(name), order)
+        command = deployment_command(name, self._store.document.app(name), order)
         begun = UnfinishedDeployment(
             to_rfc3339(wall_time()), command, self._release(name), order.security
         )
@@ -186,17 +184,6 @@ class InterruptedDeployments(Service):
             and snapshot.reason != BEFORE_START
             for snapshot in replaced
         )
-
-
-def _command(name: str, app: App, order: DeployOrder) -> str:
-    if order.security:
-        return f"ood update {quote(name)} --security"
-    source = order.source or ""
-    if source == app.source or source != mask_credentials(source) or UPLOADS_DIRECTORY in source:
-        source = ""
-    ref = ("--ref", order.ref) if order.ref and order.ref != app.ref else ()
-    words = (*filter(None, (source,)), *ref)
-    return join(("ood", "deploy", name, *words)) if words else f"ood update {quote(name)}"
 
 
 def _trouble(name: str, unfinished: UnfinishedDeployment, back: str) -> Trouble:

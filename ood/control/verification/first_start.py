@@ -27,6 +27,7 @@ from ood.model.remarks import HOME_PAGE_LOOPS
 from ood.procmon.core.causes import CrashCause, explain_error_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.app_facts import collect_app_facts
+from ood.procmon.crashes.history import early_death_error, see_why
 from ood.procmon.verification.home_page import (
     PAGE_SECONDS,
     check_home_page,
@@ -242,10 +243,9 @@ class FirstStartCheck:
 
     def _raise_death(self, name: str, app: IApp) -> None:
         last = next(iter(app.deaths().deaths), None)
-        reason = "died" if last is None else last.reason
-        log = () if last is None else last.log
-        message = f"{name}: its worker {reason} soon after it started"
-        raise WorkerError(message, Remedy("see", f"ood why {quote(name)}"), log)
+        if last is None:
+            raise WorkerError(f"{name}: its worker died soon after it started", see_why(name))
+        raise early_death_error(name, "its worker", last)
 
     async def _raise_page(self, name: str, placed: App, visit: PageVisit) -> None:
         lines = await self._logs.tail(name, LINES_READ)

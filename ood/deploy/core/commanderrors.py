@@ -10,8 +10,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
-from ood.errors import Hint, ReleaseError, Remedy, mask_credentials
+from ood.errors import Hint, ReleaseError, Remedy, mask_credentials, remedies_of
 from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
+from ood.model.remedies import INIT, REPEAT_INIT, setting_remedy, with_retry
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
 from ood.text.truncation import truncate
@@ -74,6 +75,7 @@ class _Rule(NamedTuple):
     detail: str = ""
 
 
+_AGAIN = "ood deploy APP"
 DISK_FULL = Explanation("the disk is full", "free some space, then deploy again")
 _REASONS = (
     _Rule(r"ENOSPC|No space left on device", DISK_FULL.cause, DISK_FULL.hint),
@@ -81,7 +83,7 @@ _REASONS = (
     _Rule(
         r"JavaScript heap out of memory",
         "it ran out of memory at the Node.js heap limit",
-        "if the server has enough memory or swap (ood help memory), "
+        "if the server has enough memory or swap, raise it "
         "<env.NODE_OPTIONS --max-old-space-size=4096>",
     ),
     _Rule(
@@ -91,7 +93,7 @@ _REASONS = (
         r"|environment variables are not defined|[Ii]nvalid environment variables"
         rf"|Cannot resolve environment variable|{UNSET_VARIABLE}",
         "it requires an environment variable that is not set",
-        "<env.NAME VALUE>",
+        "to set it <env.NAME VALUE>",
         FailureKind.UNSET_VARIABLE,
     ),
     _Rule(
@@ -99,7 +101,7 @@ _REASONS = (
         r"|Request failed \\?\"40[13]|: authentication required",
         "a registry denied access to one of the app's packages",
         "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the app's .npmrc; "
-        "for the token, <env.NPM_TOKEN VALUE>",
+        "for the token <env.NPM_TOKEN VALUE>",
     ),
     # Checked before network errors: packages are compiled if no binary could be downloaded.
     _Rule(
@@ -107,19 +109,19 @@ _REASONS = (
         r"|make: (?:g\+\+|c\+\+|gcc|cc): No such"
         r"|cannot execute .(?:cc1|cc1plus|as).:|fatal error: (?:stdio|stdlib|features)\.h: No such",
         "the app has native code to compile, and no compiler is installed",
-        Remedy("install one, then repeat the command", "apt install build-essential python3"),
+        Remedy("install one", f"sudo apt install build-essential python3 && {_AGAIN}"),
         FailureKind.NO_COMPILER,
     ),
     _Rule(NO_EXTENSION, "it needs a PostgreSQL extension that only an administrator can add"),
     _Rule(
         r'extension \\?"[\w-]+\\?" already exists',
         "it creates a PostgreSQL extension that the database already has",
-        "in the source code, write CREATE EXTENSION IF NOT EXISTS, then repeat the command",
+        Remedy("in the source code, write CREATE EXTENSION IF NOT EXISTS, then", _AGAIN),
     ),
     _Rule(
         r"Required configuration option 'client' is missing",
         "knex finds no settings for production in its knexfile",
-        "in the source code, make the settings that file's default export, then repeat the command",
+        Remedy("in the source code, make the settings that file's default export, then", _AGAIN),
     ),
     _Rule(
         r"ENOENT[^\n]* scandir '[^'\n]*migrations?'",
@@ -129,12 +131,12 @@ _REASONS = (
     _Rule(
         r"because ensurepip is not",
         "it creates a Python virtual environment, and the venv module is not installed",
-        Remedy("install it, then repeat the command", "apt install python3-venv"),
+        Remedy("install it", f"sudo apt install python3-venv && {_AGAIN}"),
     ),
     _Rule(
         r"is not a member of .?v8::|error: [^\n]*\bv8::",
         "one of the app's native modules doesn't support this Node.js version",
-        "to use an older version, <node OLDER>",
+        "to use an older version <node OLDER>",
     ),
     _Rule(
         r"invalid mode: 'rU'|No module named '?distutils",
@@ -148,7 +150,7 @@ _REASONS = (
         r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
         r"|ERR_PNPM_UNSUPPORTED_ENGINE",
         "one of the app's packages requires another Node.js version",
-        "to use a matching version, <node VERSION>",
+        "to use a matching version <node VERSION>",
     ),
     _Rule(
         r"npm (error|ERR!) code ERESOLVE",
@@ -179,7 +181,7 @@ _REASONS = (
     _Rule(
         r"Host key verification failed",
         "the server's SSH key has changed",
-        "if this is expected, remove the old one as described above, then deploy again",
+        Remedy("if this is expected, remove the old one as described above, then", _AGAIN),
     ),
     _Rule(
         r"Could not resolve host|EAI_AGAIN|ENOTFOUND|Connection refused|ECONNREFUSED"
@@ -205,7 +207,7 @@ _REASONS = (
         r"|Couldn't find (any versions for|package) ",
         "a package, or this version of it, is not in the registry",
         (
-            "correct its name or version, then repeat the command",
+            Remedy("correct its name or version, then", _AGAIN),
             "deploy another version of the app, which may not need it",
         ),
         detail="its name is in the lines above",
@@ -216,7 +218,7 @@ _REASONS = (
         r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
         r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
         "it runs a program that is not in package.json",
-        "add its package to devDependencies (for tsc, this is typescript), and deploy again",
+        Remedy("add its package to devDependencies (for tsc, this is typescript), then", _AGAIN),
     ),
     _Rule(
         r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
@@ -232,7 +234,7 @@ _REASONS = (
     _Rule(
         r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
         "package.json and the lock file don't match",
-        "remove the lock file from the source code, or replace it with an up-to-date one",
+        Remedy("update or remove the lock file in the source code, then", _AGAIN),
     ),
     _Rule(
         r"Exit handler never called|cb\(\) never called",
@@ -241,7 +243,7 @@ _REASONS = (
         FailureKind.NPM_GAVE_UP,
     ),
 )
-_SETTING = re.compile(r"(.*)<(\S+) (.+)>")
+_SETTING = re.compile(r"(.*) <(\S+) (.+)>")
 _LOG_FILE = re.compile(
     r"A complete log of this run|For a full report see|/_logs/\S+(?:\.log|\.txt)$"
     r"|yarn-error\.log"
@@ -335,8 +337,12 @@ class CommandErrors:
         if isinstance(hint, str) and (setting := _SETTING.fullmatch(hint)):
             lead, key, value = setting.groups()
             known = _placeholders(text)
-            hint = _way_to_set(lead, app, known.get(key, key), known.get(value, value))
-        return Explanation(cause, hint, kind, detail)
+            key, value = known.get(key, key), known.get(value, value)
+            hint = setting_remedy(lead, app, key, value, "deploy" if app else INIT)
+        retry = shlex.join(("ood", "deploy", app)) if app else REPEAT_INIT
+        return Explanation(
+            cause, with_retry(remedies_of(hint), "APP", retry, ("deploy",)), kind, detail
+        )
 
 
 class ErrorLineFinder:
@@ -375,15 +381,6 @@ def _placeholders(output: str) -> dict[str, str]:
         "OLDER": str((int(used[1] or used[2]) - 1) // 2 * 2 if used else OLDER_USUAL),
         "VERSION": required[1].strip() if required else "lts",
     }
-
-
-def _way_to_set(lead: str, app: str, key: str, value: str) -> Remedy:
-    if app:
-        command = shlex.join(("ood", "config", "-a", app, "-s", key, value))
-        return Remedy(f"{lead}run this, then try again", command)
-    option, _, variable = key.partition(".")
-    argument = f"{variable}={value}" if variable else value
-    return Remedy(f"{lead}repeat the command with: --{option} {shlex.quote(argument)}")
 
 
 def _reason(lines: Iterable[str]) -> int | None:

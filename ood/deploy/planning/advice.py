@@ -4,23 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from shlex import join
 
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError, Remedy
 from ood.model.apps.requirements import PACKAGES_KEY
 from ood.model.plan import PlanEntry
+from ood.model.remedies import INIT, setting_remedy
 from ood.system.requirements import configured_names, unmet_requirement
 
 
 def how_to_set(situation: Situation, purpose: str, key: str, value: str) -> Remedy:
-    """Return advice on changing a setting after a failed deployment.
-
-    A new app doesn't exist at that point, so it needs ``-s`` instead of ``ood config``.
-    """
-    if situation.is_first:
-        return Remedy(f"{purpose}: repeat the command with {join(('-s', key, value))}")
-    return Remedy(purpose, join(("ood", "config", "-a", situation.name, "-s", key, value)))
+    """Return advice on changing a setting after a failed deployment."""
+    return setting_remedy(
+        purpose, situation.name, key, value, INIT if situation.is_first else "deploy"
+    )
 
 
 @contextmanager
@@ -38,11 +35,11 @@ def explain_unmet_requirement(situation: Situation) -> Iterator[None]:
 
 
 @contextmanager
-def explain_command_origin(situation: Situation, step: PlanEntry) -> Iterator[None]:
+def explain_command_origin(step: PlanEntry) -> Iterator[None]:
     """If the block fails, add where its command came from and how to override it."""
     try:
         yield
     except ReleaseError as error:
-        origin = f"if the {step.kind} command from {step.evidence} is wrong, change it"
-        error.add_remedies(how_to_set(situation, origin, step.setting, "COMMAND"))
+        origin = f"the {step.kind} command from {step.evidence}"
+        error.with_details(f"this was {origin}; the setting {step.setting} replaces it")
         raise

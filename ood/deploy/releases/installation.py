@@ -171,7 +171,7 @@ class Installation:
         task = self.job.install
         if task is None or task.entry.value == NONE:
             return True
-        with explain_command_origin(self._situation, task.entry):
+        with explain_command_origin(task.entry):
             if task.command.arguments:
                 return await self._install_by_manager((*self._manager, *task.command.arguments))
             self._steps.begin("installing dependencies (installCommand)")
@@ -287,7 +287,7 @@ class Installation:
         if caches is not None and not reuse.fresh and await reuse.attempt(caches.lend):
             reuse.is_used = True
         for task in tasks:
-            with explain_command_origin(self._situation, task.entry):
+            with explain_command_origin(task.entry):
                 if task.command.arguments:
                     await self._build(task.command, env)
                 else:

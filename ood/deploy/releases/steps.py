@@ -347,7 +347,7 @@ class StepRunner:
         finally:
             self._memory.consumers.difference_update(started)
         if started and (why := started[0].killed):
-            raise ReleaseError(f"{self._step} failed: {why.text}", why.advice, errors.lines)
+            raise ReleaseError(f"{self._step} failed: {why.text}", why.remedy, errors.lines)
 
     def _sandbox(self, installing: bool) -> Sandbox | None:
         stages = self.context.sandbox
@@ -373,4 +373,4 @@ class StepRunner:
             )
         attempts = (attempt for line in lines for attempt in messages.failed_attempts(line))
         refusal = next(filter(None, map(stages.examiner.refusal, attempts)), None)
-        return None if refusal is None else Explanation(refusal.explanation, refusal.advice)
+        return None if refusal is None else Explanation(refusal.explanation, refusal.remedies)

@@ -239,9 +239,7 @@ class MigrationStage:
 
     async def _run_steps(self) -> None:
         for step in self._decision.steps:
-            with explain_command_origin(
-                self._situation, migrationplan.entry_of(self._situation, step)
-            ):
+            with explain_command_origin(migrationplan.entry_of(self._situation, step)):
                 recorded = count_applied(self._database.rows)
                 output, printed = await self._execute(step)
                 await self._count()

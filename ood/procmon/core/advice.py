@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import PurePath
 
-from ood.errors import Remedy
+from ood.errors import Hint, Remedy
 from ood.model.apps.program import PACKAGE_NAME
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY, Requirement
 from ood.model.apps.site_port import CHOOSING_KEY
@@ -37,6 +37,7 @@ class AppFacts:
     :ivar serves: whether it depends on a framework for servers.
     :ivar handed: whether ood listens for it and hands over connections.
     :ivar unset: environment variables that its code reads, but that aren't set.
+    :ivar variables: the names of those that are set.
     :ivar missing_database: the engine of a database that it needs and has no address for.
     :ivar database_variables: the variables that would lead to that database.
     :ivar port_variable: the unset variable that holds its port; only determined while it runs.
@@ -53,7 +54,8 @@ class AppFacts:
     :ivar postgres_extensions: the app's setting ``postgresExtensions``.
     :ivar database_user: the user in its variables for an SQL database; may be empty.
     :ivar database_name: the database in those variables; may be empty.
-    :ivar database_ports: the ports of the databases that ood provides for it.
+    :ivar database_ports: the ports of the databases that ood provides for it, by engine.
+    :ivar url_variables: unset variables from which its code reads a database's URL.
     :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
     :ivar resolving_script: a script of its package.json that starts it with those; may be empty.
     """
@@ -71,6 +73,7 @@ class AppFacts:
     silent: bool = False
     handed: bool = True
     unset: tuple[str, ...] = ()
+    variables: frozenset[str] = frozenset()
     missing_database: str = ""
     database_variables: frozenset[str] = frozenset()
     port_variable: str = ""
@@ -88,14 +91,15 @@ class AppFacts:
     postgres_extensions: tuple[str, ...] = ()
     database_user: str = ""
     database_name: str = ""
-    database_ports: frozenset[str] = frozenset()
+    database_ports: Mapping[str, str] = field(default_factory=dict)
+    url_variables: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     resolving_script: str = ""
 
 
 NO_APP_FACTS = AppFacts()
 
-Advise = Callable[[AppFacts, str], str | Remedy]
+Advise = Callable[[AppFacts, str], Hint]
 """``advise(facts, subject)``: ``subject`` is the module, file or variable in the error."""
 
 TYPESCRIPT = (".ts", ".mts", ".cts", ".tsx", ".jsx")
@@ -104,14 +108,12 @@ HEAP_SHARE_MAX = 0.75
 """Maximum share of the usable memory for one heap; with more, the kernel kills the worker."""
 HEAP_USUAL_MB = 4096
 RESTART = " && ood restart {app}"
-REPEAT = "; then repeat the deployment"
-"""Replaces ``RESTART`` for a failed release, because a restart would run the old one."""
-CD_TO_APP = "cd {cwd} && "
 AS_WORKER = f"ood config -a {{app}} -s type worker{RESTART}"
 """Converts a server to a worker, which doesn't listen."""
-_IF_SLOW = "if it is just slow to start, give it more time"
-SLOW_START = f"the app's last log lines may show what it is waiting for; {_IF_SLOW}"
-MORE_TIME = f"ood config -a {{app}} -s listenTimeout 2m{RESTART}"
+MORE_TIME = Remedy(
+    "if it is just slow to start, give it more time",
+    f"ood config -a {{app}} -s listenTimeout 2m{RESTART}",
+)
 REBUILD = " && ood deploy {app}"
 """Replaces ``RESTART`` for another Node, because native modules have to be reinstalled."""
 
@@ -138,7 +140,7 @@ def advise_other_node(facts: AppFacts) -> Remedy:
     )
 
 
-def advise_on_wrong_port(facts: AppFacts, port: str) -> str | Remedy:
+def advise_on_wrong_port(facts: AppFacts, port: str) -> Hint:
     """Suggest listening on the expected port, or forwarding requests to the actual one."""
     if facts.port_variable:
         quoted = shlex.quote(f"env.{facts.port_variable}")
@@ -148,33 +150,31 @@ def advise_on_wrong_port(facts: AppFacts, port: str) -> str | Remedy:
             command,
         )
     return (
-        "the app must listen on the port in PORT ($PORT in startCommand). If it can't, run it "
-        f"without a port, and add a proxy app that forwards to it: {AS_WORKER} && ood init NAME "
-        f"--upstream {shlex.quote(f'http://127.0.0.1:{port}')}"
+        "the app must listen on the port in PORT ($PORT in startCommand)",
+        Remedy(
+            "if it can't, run it without a port, and add a proxy app that forwards to it",
+            f"{AS_WORKER} && ood init NAME --upstream {shlex.quote(f'http://127.0.0.1:{port}')}",
+        ),
     )
 
 
 def advise_on_site(new_ports: Sequence[int]) -> Remedy:
     """Advise on a worker that has servers, but none on the port that had the visitors."""
     if not new_ports:
-        return Remedy(SLOW_START, MORE_TIME)
+        return MORE_TIME
     return Remedy(
-        f"if the server on port {new_ports[0]} is meant to be public, choose it and try again",
-        f"ood config -a {{app}} -s {CHOOSING_KEY} {shlex.quote(str(new_ports[0]))}",
+        f"if the server on port {new_ports[0]} is meant to be public, choose it",
+        f"ood config -a {{app}} -s {CHOOSING_KEY} {shlex.quote(str(new_ports[0]))}{RESTART}",
     )
 
 
-def advise_on_no_port(facts: AppFacts) -> str | Remedy:
+def advise_on_no_port(facts: AppFacts) -> Hint:
     """Suggest a longer timeout or the worker type for an app that hasn't opened a port."""
     if facts.silent:
         return Remedy("the app's code opens no port, so run it as a background worker", AS_WORKER)
     if facts.serves:
-        return Remedy(SLOW_START, MORE_TIME)
-    return Remedy(
-        f"if the app doesn't need a port, run it as a background worker ({AS_WORKER}); otherwise "
-        f"it must listen on process.env.PORT; {_IF_SLOW}",
-        MORE_TIME,
-    )
+        return MORE_TIME
+    return MORE_TIME, Remedy("if it doesn't need a port, run it as a background worker", AS_WORKER)
 
 
 def node_option_command(facts: AppFacts, option: str) -> str:
@@ -207,7 +207,7 @@ def advise_larger_heap(facts: AppFacts, _: str) -> Remedy:
     )
 
 
-def advise_on_missing_module(facts: AppFacts, name: str) -> str | Remedy:
+def advise_on_missing_module(facts: AppFacts, name: str) -> Hint:
     """Suggest how to install, build or locate a missing module."""
     if facts.script.endswith(TYPESCRIPT) and facts.commands:
         return advise_on_typescript(facts, name)
@@ -228,7 +228,7 @@ def advise_on_missing_module(facts: AppFacts, name: str) -> str | Remedy:
         quoted = shlex.quote(",".join(dict.fromkeys((*facts.extra_packages, package))))
         command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
         return Remedy(f"{bug}; if it is on npm, install it in every release", command)
-    return f"{bug}; {advise_package_change(facts, 'add it', 'install', package)}"
+    return advise_package_change(facts, f"{bug}; add it", "install", package)
 
 
 def advise_on_missing_program(facts: AppFacts, name: str) -> Remedy:
@@ -246,7 +246,7 @@ def _provide(requirement: Requirement, present: tuple[str, ...]) -> Remedy:
     return Remedy(requirement.purpose, f"ood config -a {{app}} {quoted}{RESTART}")
 
 
-def _short_name(facts: AppFacts) -> str | Remedy:
+def _short_name(facts: AppFacts) -> Hint:
     cause = "this is not a package, but a path alias that only the app's build tools know"
     if not facts.resolving_script or not facts.released:
         return (
@@ -256,14 +256,14 @@ def _short_name(facts: AppFacts) -> str | Remedy:
     return Remedy(f"{cause}. To run the source code with those tools", command)
 
 
-def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> str | Remedy:
+def advise_package_change(facts: AppFacts, change: str, *arguments: str) -> Hint:
     """Suggest a change of package.json, which npm makes with ``arguments``.
 
     A release would lose it with the next update, so there it belongs in the source code.
     """
     if facts.released:
         return advise_source_change(change)
-    return f"{change}: ood run {{app}} -- npm {shlex.join(arguments)}{RESTART}"
+    return Remedy(change, f"ood run {{app}} -- npm {shlex.join(arguments)}{RESTART}")
 
 
 def advise_source_change(change: str) -> Remedy:
@@ -271,22 +271,24 @@ def advise_source_change(change: str) -> Remedy:
     return Remedy(f"{change} in the source code, then", "ood deploy {app}")
 
 
-def advise_on_line_endings(facts: AppFacts) -> str | Remedy:
+def advise_on_line_endings(facts: AppFacts) -> Hint:
     """Suggest converting a start script to Unix line endings, in a way that survives updates."""
     if facts.released:
         return advise_source_change(
             f"save {PurePath(facts.windows_file).name} with Unix line endings (LF)"
         )
-    return f"as root: sed -i 's/\\r$//' {shlex.quote(facts.windows_file)}{RESTART}"
+    return Remedy(
+        "convert it", f"sudo sed -i 's/\\r$//' {shlex.quote(facts.windows_file)}{RESTART}"
+    )
 
 
-def advise_on_missing_config(facts: AppFacts, _: str) -> str | Remedy:
+def advise_on_missing_config(facts: AppFacts, _: str) -> Hint:
     """Suggest creating the app's configuration file, in a way that survives updates."""
     remedy = "apps usually come with an example file: copy it to the right name and edit it"
     return (
         advise_source_change(remedy)
         if facts.released
-        else f"{remedy} in {{cwd}}, then: ood restart {{app}}"
+        else Remedy(f"{remedy} in {{cwd}}, then", "ood restart {app}")
     )
 
 
@@ -309,17 +311,19 @@ def advise_on_typescript(facts: AppFacts, _: str) -> Remedy:
     return Remedy("newer Node.js versions can run simple TypeScript", newer_node_command(facts))
 
 
-def advise_on_syntax_error(facts: AppFacts, subject: str) -> str | Remedy:
+def advise_on_syntax_error(facts: AppFacts, subject: str) -> Hint:
     """Suggest a fix for a syntax error: a TypeScript runner, a correction or a newer Node."""
     if facts.script.endswith(TYPESCRIPT):
         return advise_on_typescript(facts, subject)
-    return Remedy(
-        "if the error is real, fix it in the source code; otherwise try a newer Node.js version",
-        newer_node_command(facts),
+    return (
+        advise_source_change("fix the error") if facts.released else "fix the error in that file",
+        Remedy(
+            "if the code runs elsewhere, try a newer Node.js version", newer_node_command(facts)
+        ),
     )
 
 
-def advise_on_permissions(facts: AppFacts, subject: str) -> str | Remedy:
+def advise_on_permissions(facts: AppFacts, subject: str) -> Hint:
     """Suggest how to give the app's user access."""
     if facts.missing_directory and not facts.denied_path:
         return advise_on_missing_file(facts, subject)
@@ -336,10 +340,10 @@ def advise_on_permissions(facts: AppFacts, subject: str) -> str | Remedy:
             "ood config -a {app} -g user",
         )
     quoted = shlex.join((facts.user, facts.denied_path))
-    return f"the app runs as {facts.user}; as root: chown -R {quoted}{RESTART}"
+    return Remedy("give the files to the app's user", f"sudo chown -R {quoted}{RESTART}")
 
 
-def advise_on_missing_file(facts: AppFacts, _: str) -> str | Remedy:
+def advise_on_missing_file(facts: AppFacts, _: str) -> Hint:
     """Suggest creating a missing file's directory, or else checking the file's path."""
     if not facts.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
@@ -353,19 +357,24 @@ def advise_on_missing_file(facts: AppFacts, _: str) -> str | Remedy:
             command,
         )
     quoted = shlex.join((facts.user, facts.missing_directory))
-    return (
-        "the file's directory doesn't exist. If the app keeps data there, create it, as root: "
-        f"{CD_TO_APP}install -d -o {quoted}{RESTART}"
-    )
-
-
-def advise_on_variable(_: AppFacts, name: str) -> Remedy:
-    """Suggest setting the environment variable ``name``."""
-    quoted = shlex.quote(f"env.{name}")
-    command = f"ood config -a {{app}} -s {quoted} VALUE{RESTART}"
     return Remedy(
-        "the app's documentation or its developer can tell you the value. To set it", command
+        "the file's directory doesn't exist. If the app keeps data there, create it",
+        f"{'' if path.is_absolute() else 'cd {cwd} && '}sudo install -d -o {quoted}{RESTART}",
     )
+
+
+def variables_command(names: Sequence[str], value: str = "VALUE") -> str:
+    """Return the command that sets environment variables, and applies them."""
+    quoted = shlex.join(word for name in names for word in ("-s", f"env.{name}", value))
+    return f"ood config -a {{app}} {quoted}{RESTART}"
+
+
+def advise_on_variables(facts: AppFacts, subject: str) -> Hint:
+    """Suggest setting the variables that ``subject`` lists, and then any others that it lacks."""
+    names = subject.split(", ")
+    text = "the app's documentation or its developer can tell you what to set"
+    others = advise_on_unset_variables(facts) if {*facts.unset} - {*names} else ""
+    return Remedy(text, variables_command(names)), others
 
 
 VARIABLES_SHOWN = 8
@@ -377,25 +386,19 @@ def advise_on_unset_variables(facts: AppFacts) -> str | Remedy:
     if not facts.unset:
         return ""
     shown = facts.unset[:VARIABLES_SHOWN]
-    quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} VALUE" for name in shown)
     return Remedy(
         f"environment variables that the app may need are not set: {', '.join(shown)}. The "
         "app's documentation or its developer can tell you their values (for a secret that "
         "only the app uses, the output of openssl rand -hex 32 will do). To set them",
-        f"ood config -a {{app}} {quoted}{RESTART}",
+        variables_command(shown),
     )
 
 
-def explain_missing_database(facts: AppFacts) -> tuple[str, Remedy]:
-    """Return the explanation and the advice for an app without the database that it needs."""
-    engine = facts.missing_database
-    return (
-        f"it needs {TITLES[engine]}, but has no database",
-        Remedy(
-            "to use an existing database, see: ood help databases. To create one",
-            f"ood database add {{app}} {shlex.quote(engine)}{RESTART}",
-        ),
-    )
+def advise_new_database(
+    engine: str, text: str = "check its database settings; for a new, empty database on this server"
+) -> Remedy:
+    """Suggest a database of ood's own."""
+    return Remedy(text, f"ood database add {{app}} {shlex.quote(engine)}{RESTART}")
 
 
 SERVICES = {
@@ -413,63 +416,76 @@ SERVICES = {
 
 ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mongodb"}
 """Databases that ood provides, by port."""
+_NAMES_ENGINE = re.compile(r"MONGO|MYSQL|MARIA|POSTGRES|^PG")
 
 
-def advise_on_refused_connection(facts: AppFacts, address: str) -> str | Remedy:
+def advise_on_refused_connection(facts: AppFacts, address: str) -> Hint:
     """Suggest how to start or configure the service that refused a connection, by its port."""
     port = address.rpartition(":")[2]
     service, package = SERVICES.get(port, ("", ""))
-    if port in facts.database_ports:
-        return "this is the app's database server. To see its state: ood database list"
+    if port in facts.database_ports.values():
+        return Remedy("this is the app's database server. To see its state", "ood database list")
     if not service:
         return Remedy(
             "start that service first. If ood runs it too, the app can wait for it",
             "ood config -a {app} -s dependsOn NAME",
         )
-    if port in ENGINES:
-        return Remedy(
-            f"this is probably {service}: start it. If the app has its database elsewhere, "
-            "set the environment variable for its address. If it has no database yet, "
-            "create one",
-            f"ood database add {{app}} {shlex.quote(ENGINES[port])}{RESTART}",
-        )
-    install = f"apt install {package}" if package else "from the vendor's packages; Debian has none"
+    elsewhere = Remedy(
+        f"if the app's {service} runs elsewhere, set the environment variable for its address",
+        variables_command(("NAME",), "ADDRESS"),
+    )
+    if engine := ENGINES.get(port):
+        text = f"this is the port of {service}. If the app has no such database yet, create one"
+        new = "" if engine in facts.database_ports else advise_new_database(engine, text)
+        return _advise_own_database(facts, engine), new, elsewhere
+    text = f"this is the port of {service}: start it, or install it"
+    return Remedy(text, package and f"sudo apt install {shlex.quote(package)}{RESTART}"), elsewhere
+
+
+def _advise_own_database(facts: AppFacts, tried: str) -> str | Remedy:
+    """Suggest telling an app about its database, if it has fallen back to a default address."""
+    own = [engine for engine in facts.database_ports if (engine == "redis") == (tried == "redis")]
+    names = [name for name in facts.url_variables if ("REDIS" in name) == (tried == "redis")]
+    needs_both = tried not in own and any(map(_NAMES_ENGINE.search, names))
+    if not own or needs_both:
+        return ""
+    engine = tried if tried in own else own[0]
     return Remedy(
-        f"this is probably {service}: start it, or install it ({install}). If it runs on "
-        "another server, set the environment variable for its address",
-        f"ood config -a {{app}} -s env.NAME ADDRESS{RESTART}",
+        f"the app has a {TITLES.get(engine, engine)} database, but tries a default address; set "
+        "the variable from which it reads the URL",
+        variables_command(names[:1] or ("NAME",), f"{{{engine}.url}}"),
     )
 
 
-def _new_database(engine: str) -> Remedy:
-    """Suggest a database of ood's own, for an app whose variables name none."""
-    command = f"ood database add {{app}} {shlex.quote(engine)}{RESTART}"
-    return Remedy("check its database settings; for a new, empty database on this server", command)
-
-
-def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> str | Remedy:
+def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> Hint:
     """Suggest checking the app's MongoDB settings, or creating a database for it."""
-    return _new_database("mongodb")
+    return advise_new_database("mongodb")
 
 
-def advise_on_postgres_login(_: AppFacts, user: str) -> str:
+def advise_on_postgres_login(_: AppFacts, user: str) -> Hint:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
     quoted = shlex.quote(f'\\password "{user}"')
     return (
-        f"give that user the password that the app uses: sudo -u postgres psql -c {quoted}; if "
-        f"the user doesn't exist: sudo -u postgres createuser --pwprompt {shlex.quote(user)}"
+        Remedy(
+            "give that user the password that the app uses",
+            f"sudo -u postgres psql -c {quoted}{RESTART}",
+        ),
+        Remedy(
+            "if the user doesn't exist",
+            f"sudo -u postgres createuser --pwprompt {shlex.quote(user)}",
+        ),
     )
 
 
-def advise_on_postgres_database(facts: AppFacts, database: str) -> str | Remedy:
+def advise_on_postgres_database(facts: AppFacts, database: str) -> Hint:
     """Suggest creating the PostgreSQL database."""
     if not facts.database_user:
-        return _new_database("postgres")
+        return advise_new_database("postgres")
     quoted = shlex.join((facts.database_user, "--", database))
-    return f"create it: sudo -u postgres createdb -O {quoted}{RESTART}"
+    return Remedy("create it", f"sudo -u postgres createdb -O {quoted}{RESTART}")
 
 
-def advise_on_postgres_privileges(facts: AppFacts, subject: str) -> str:
+def advise_on_postgres_privileges(facts: AppFacts, subject: str) -> Hint:
     """Suggest making the app's user the owner of its PostgreSQL database, or of one table."""
     if not (facts.database_user and facts.database_name):
         return "make that user the owner of the database and its tables"
@@ -478,13 +494,13 @@ def advise_on_postgres_privileges(facts: AppFacts, subject: str) -> str:
         kind, name = "database", facts.database_name
     change = f'ALTER {kind.upper()} "{name}" OWNER TO "{facts.database_user}"'
     quoted = shlex.join(("-d", facts.database_name, "-c", change))
-    return f"let that user own the {kind}: sudo -u postgres psql {quoted}{RESTART}"
+    return Remedy(f"let that user own the {kind}", f"sudo -u postgres psql {quoted}{RESTART}")
 
 
-def advise_on_mysql_login(facts: AppFacts, user: str) -> str | Remedy:
+def advise_on_mysql_login(facts: AppFacts, user: str) -> Hint:
     """Suggest creating the MySQL or MariaDB user."""
     if not facts.database_name or user != facts.database_user:
-        return _new_database("mariadb")
+        return advise_new_database("mariadb")
     who = f"'{user}'@'localhost'"
     grant = f"GRANT ALL ON `{facts.database_name}`.* TO {who}"
     quoted = shlex.quote(f"CREATE USER IF NOT EXISTS {who} IDENTIFIED BY 'PASSWORD'; {grant}")
@@ -500,18 +516,18 @@ def advise_on_mysql_database(_: AppFacts, database: str) -> Remedy:
     return Remedy("create it", f"sudo mysql -e {shlex.quote(create)}{RESTART}")
 
 
-def advise_on_unknown_host(_: AppFacts, host: str) -> str:
+def advise_on_unknown_host(_: AppFacts, host: str) -> Hint:
     """Suggest checking a host name that couldn't be resolved."""
     check = "check the name, and whether DNS works on this server"
-    return f"{check}: getent hosts {shlex.quote(host)}" if host else check
+    return Remedy(check, f"getent hosts {shlex.quote(host)}") if host else check
 
 
-def advise_on_port_in_use(_: AppFacts, address: str) -> str:
+def advise_on_port_in_use(_: AppFacts, address: str) -> Hint:
     """Suggest how to find what already listens on the app's port."""
     port = re.search(r"(\d+)$", address)
     which = f" 'sport = :{port[1]}'" if port else ""
     return (
-        "if the app calls listen() twice, such as app.listen and server.listen, remove "
-        "one of them. A program other than Node.js must listen on the port in PORT. "
-        f"Otherwise another program uses the port: ss -ltnp{which}"
+        Remedy("to see whether another program uses the port", f"ss -ltnp{which}"),
+        "if the app calls listen() twice, such as app.listen and server.listen, remove one of them",
+        "a program other than Node.js must listen on the port in PORT",
     )

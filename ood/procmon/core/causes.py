@@ -4,32 +4,34 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from shlex import quote
 
-from ood.errors import Remedy
+from ood.errors import Hint, Remedy, remedies_of
+from ood.model.data.engines import TITLES
 from ood.model.death import OOM_KILL
+from ood.model.remedies import advice_text
 from ood.procmon.core.advice import (
-    CD_TO_APP,
     NO_APP_FACTS,
-    REPEAT,
     RESTART,
+    VARIABLES_SHOWN,
     AppFacts,
     advise_larger_heap,
+    advise_new_database,
     advise_on_line_endings,
     advise_on_no_port,
     advise_on_site,
     advise_on_unset_variables,
+    advise_on_variables,
     advise_on_wrong_port,
     advise_other_node,
-    explain_missing_database,
 )
 from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import ERRORS, NO_COLUMN, NO_SQLITE, NO_TABLE, STATUSES, KnownError
+from ood.procmon.core.variables import is_unrelated, requested_variables
 from ood.text.encoding import without_colours
-from ood.text.phrases import UNSET_VARIABLE
 from ood.text.truncation import truncate
 
 HEAP = re.compile(r"JavaScript heap out of memory|Reached heap limit|Allocation failed - process")
@@ -63,7 +65,10 @@ HELP = re.compile(
     re.IGNORECASE,
 )
 """Beginning of a program's usage message."""
-STARTS = re.compile(r"\s+(--(?:run|start|serve)|start|serve|run|server|listen|up)(?:[\s,\[<|].*|$)")
+STARTS = re.compile(
+    r"(?:\s*[Uu]sage:.*?[\s<{(|]|\s+)(?<![Uu]sage: )(?<!npm )"
+    r"(--(?:run|start|serve)|start|serve|run|server|listen|up)(?:[\s,\[<>|)}].*|$)"
+)
 """The argument in such a message that starts a server."""
 NO_PORT = "silent"
 """Cause kind for a server that opened no port, or the wrong one."""
@@ -80,7 +85,7 @@ class ExitFacts:
     """The input for diagnosing a worker's death: exit status, signal and last output.
 
     :ivar app: the app's name, for commands in advice.
-    :ivar cwd: its working directory.
+    :ivar cwd: its working directory; empty if that was removed with a refused release.
     :ivar ending: whether it exited, or why ood gave it up.
     :ivar other_ports: the ports on which it listened instead of its own.
     :ivar err: the last lines of its stderr.
@@ -89,7 +94,6 @@ class ExitFacts:
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
     :ivar hung: whether its event loop was blocked.
     :ivar app_facts: the app that it ran.
-    :ivar refused: whether it ran a new release, which was removed with it.
     """
 
     app: str
@@ -104,7 +108,6 @@ class ExitFacts:
     oom_killed: bool = False
     hung: bool = False
     app_facts: AppFacts = NO_APP_FACTS
-    refused: bool = False
 
 
 @dataclass(frozen=True)
@@ -113,7 +116,7 @@ class CrashCause:
 
     :ivar kind: a machine-readable identifier.
     :ivar text: a human-readable explanation; may be empty.
-    :ivar remedy: what to do; may be empty.
+    :ivar hint: what to do; may be empty.
     :ivar error: the uncaught exception on one line.
     :ivar subject: the thing that a known error names, such as a variable.
     :ivar is_generic: whether the text says no more than the exit status or signal.
@@ -121,29 +124,18 @@ class CrashCause:
 
     kind: str
     text: str = ""
-    remedy: str | Remedy = ""
+    hint: Hint = ""
     error: str = ""
     subject: str = ""
     is_generic: bool = False
 
     @property
     def advice(self) -> str:
-        return str(self.remedy)
+        return advice_text(self.remedies)
 
     @property
     def remedies(self) -> tuple[Remedy, ...]:
-        """The advice with its command apart, for clients that can run it."""
-        if isinstance(self.remedy, str):
-            return (Remedy(self.remedy),) if self.remedy else ()
-        command = self.remedy.command.removesuffix(REPEAT)
-        then = () if command == self.remedy.command else (Remedy(REPEAT.removeprefix("; ")),)
-        return (Remedy(self.remedy.text, command), *then)
-
-    def reworded(self, change: Callable[[str], str]) -> CrashCause:
-        """Apply ``change`` to the remedy's text and command."""
-        if isinstance(self.remedy, str):
-            return replace(self, remedy=change(self.remedy))
-        return replace(self, remedy=Remedy(change(self.remedy.text), change(self.remedy.command)))
+        return remedies_of(self.hint)
 
     @property
     def detail(self) -> str:
@@ -165,28 +157,24 @@ def explain_exit(facts: ExitFacts) -> CrashCause:
         _by_ood(facts) or _heap(facts) or _line_ends(facts) or _by_signal(facts) or _by_exit(facts)
     )
     cause = _for_lack_of_database(facts.app_facts, cause) or cause
-    values = {"app": facts.app, "cwd": facts.cwd}
-    cause = _by_fixed_login(facts.app_facts, cause)
-    cause = cause.reworded(_for_sources) if facts.refused else cause
-    return cause.reworded(lambda text: _filled(text, values))
+    return _filled(_by_fixed_login(facts.app_facts, cause), facts.app, facts.cwd)
 
 
 def _for_lack_of_database(app_facts: AppFacts, cause: CrashCause) -> CrashCause | None:
     """Return the missing database as the cause, in place of a variable or an unexplained exit."""
     if cause.kind == "variable":
-        is_cause = cause.subject in app_facts.database_variables
+        is_cause = not app_facts.database_variables.isdisjoint(cause.subject.split(", "))
     else:
         is_cause = cause.kind in UNEXPLAINED
     if not app_facts.missing_database or not is_cause:
         return None
-    text, advice = explain_missing_database(app_facts)
-    return CrashCause("no-database", text, advice, cause.error)
-
-
-def _for_sources(advice: str) -> str:
-    """Adapt advice to a removed release: only its sources still exist."""
-    adapted = advice.replace(CD_TO_APP, "in the source code, ").replace("{cwd}", "the source code")
-    return adapted.replace(RESTART, REPEAT)
+    engine = app_facts.missing_database
+    remedies = (
+        advise_new_database(engine, "to create one"),
+        Remedy("to use an existing database, see", "ood help databases"),
+    )
+    text = f"it needs {TITLES[engine]}, but has no database"
+    return CrashCause("no-database", text, remedies, cause.error)
 
 
 OF_LOGINS = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
@@ -218,10 +206,13 @@ def explain_error_page(
 ) -> CrashCause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
     cause = _of_database(lines, app_facts)
-    if cause is None:
-        return None
-    cause = _by_fixed_login(app_facts, cause)
-    return cause.reworded(lambda text: _filled(text, {"app": app, "cwd": cwd}))
+    return cause and _filled(_by_fixed_login(app_facts, cause), app, cwd)
+
+
+def explain_failed_check(app: str, lines: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
+    """Like :func:`explain_error_page`, for a worker whose log no visitor can have written to."""
+    cause = explain_error_page(app, lines, app_facts) or _by_variables(last_error(lines), app_facts)
+    return cause and _filled(cause, app, "")
 
 
 def _of_database(lines: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
@@ -236,6 +227,8 @@ def _known_cause(
     known_error: KnownError, subject: str, app_facts: AppFacts, error: str = ""
 ) -> CrashCause:
     text = f"{known_error.text}: {subject}" if subject else known_error.text
+    if known_error.kind == "variable" and subject in app_facts.variables:
+        text = f"it rejects the value of an environment variable: {subject}"
     return CrashCause(
         known_error.kind, text, known_error.advise(app_facts, subject), error, subject
     )
@@ -247,9 +240,16 @@ def last_error(lines: Sequence[str]) -> str:
     return next((line for line in plain if LOGGED.fullmatch(line) or LEVEL.fullmatch(line)), "")
 
 
-def _filled(text: str, values: dict[str, str]) -> str:
-    """Fill in placeholders in one pass, so that none is looked for in a value."""
-    return re.sub(rf"\{{({'|'.join(values)})\}}", lambda found: quote(values[found[1]]), text)
+def _filled(cause: CrashCause, app: str, cwd: str) -> CrashCause:
+    """Fill in the remedies' placeholders in one pass, so that none is looked for in a value."""
+    values = {"app": quote(app), "cwd": quote(cwd) if cwd else "the source code"}
+
+    def fill(text: str) -> str:
+        return re.sub(r"\{(app|cwd)\}", lambda found: values[found[1]], text)
+
+    usable = (remedy for remedy in cause.remedies if cwd or "{cwd}" not in remedy.command)
+    hint = [replace(each, text=fill(each.text), command=fill(each.command)) for each in usable]
+    return replace(cause, hint=hint)
 
 
 def _by_ood(facts: ExitFacts) -> CrashCause | None:
@@ -274,7 +274,11 @@ def _by_ood(facts: ExitFacts) -> CrashCause | None:
                 f"ood config -a {{app}} --unset waitReady{RESTART}",
             ),
         )
-    return CrashCause("start" if facts.ending is Ending.NOT_SPAWNED else "ood")
+    if facts.ending is Ending.NO_HEALTH_PAGE:
+        command = f"ood config -a {{app}} -s healthPath PATH{RESTART}"
+        remedy = Remedy("choose a page that exists, such as /", command)
+        return CrashCause("ood", "it has no page at its healthPath", remedy)
+    return CrashCause("ood")
 
 
 _WATCHER = re.compile(r"[Ww]aiting for (?:file )?changes")
@@ -376,10 +380,6 @@ def _by_signal(facts: ExitFacts) -> CrashCause | None:
             return CrashCause(
                 "abort",
                 "it aborted, as V8 does when memory runs out, and native code when a check fails",
-                Remedy(
-                    "see its last log lines; a native module may need rebuilding",
-                    "ood deploy {app}",
-                ),
             )
         case name if name in _NATIVE:
             return CrashCause(
@@ -395,6 +395,11 @@ def _by_exit(facts: ExitFacts) -> CrashCause:
         position = _syntax_error_position(facts.err)
     error = _one_line(name, message, position)
     known_error = _known_error(name, code, message, facts.err)
+    if known_error is None or known_error.kind in ("variable", "rejection"):
+        if cause := _by_complaint(facts, f"{name}: {message}" if error else ""):
+            return replace(cause, error=error)
+        if is_unrelated(error or "\n".join(facts.err)):
+            known_error = None
     if known_error is not None:
         subject = known_error.subject(message, "\n".join(facts.err))
         return _known_cause(known_error, subject, facts.app_facts, error)
@@ -412,10 +417,7 @@ def _by_exit(facts: ExitFacts) -> CrashCause:
     status = STATUSES.get(facts.code)
     if status is None:
         text = "it exited with an error, which its log may explain"
-        generic = CrashCause(
-            "exit", text, advise_on_unset_variables(facts.app_facts), is_generic=True
-        )
-        return _by_printed_variable(facts) or generic
+        return CrashCause("exit", text, advise_on_unset_variables(facts.app_facts), is_generic=True)
     return CrashCause(status.kind, status.text, status.advice)
 
 
@@ -433,14 +435,32 @@ def _last_logged(facts: ExitFacts) -> tuple[str, str, str] | None:
     return ("", "", lines[0]) if bare is not None and bare.kind in OF_LOGINS else None
 
 
-def _by_printed_variable(facts: ExitFacts) -> CrashCause | None:
-    """Return the cause for an app that reports an unset variable on stdout, as AdonisJS does."""
-    found = re.search(UNSET_VARIABLE, "\n".join(facts.log))
-    if found is None or (found[1] or found[2]) not in facts.app_facts.unset:
+def _by_complaint(facts: ExitFacts, exception: str) -> CrashCause | None:
+    """Return the cause for an app whose last error, or else its output, asks for variables."""
+    error = exception or ": ".join(_last_logged(facts) or ())
+    if cause := _by_variables(error, facts.app_facts):
+        if exception:
+            return cause
+    elif (error and not _OF_SETTINGS.search(error)) or any(map(HELP.match, facts.log)):
         return None
-    return replace(
-        _by_logged(facts, "", "", found[0]), remedy=advise_on_unset_variables(facts.app_facts)
+    lines = (*facts.err, ".", *facts.log) if facts.code else facts.log[-1:]
+    return _by_variables("\n".join(lines), facts.app_facts) or cause
+
+
+_OF_SETTINGS = re.compile(r"(?i)\benv|config|validat|ZodError")
+"""An error that may only sum up a list of variables."""
+
+
+def _by_variables(output: str, app_facts: AppFacts) -> CrashCause | None:
+    names = requested_variables(output, app_facts.variables)[:VARIABLES_SHOWN]
+    if not names:
+        return None
+    what = (
+        "an environment variable that is" if len(names) == 1 else "environment variables that are"
     )
+    subject = ", ".join(names)
+    hint = advise_on_variables(app_facts, subject)
+    return CrashCause("variable", f"it requires {what} not set: {subject}", hint, subject=subject)
 
 
 def _before_exit_message(lines: list[str]) -> list[str]:
@@ -455,7 +475,7 @@ def _usage(facts: ExitFacts) -> CrashCause:
         advice = Remedy("this probably starts it", command)
     else:
         advice = Remedy(
-            "choose the arguments from the usage message (ood log {app}), then",
+            "choose the arguments from the usage message in its log",
             f"ood config -a {{app}} -s args 'ARGUMENTS'{RESTART}",
         )
     return CrashCause(

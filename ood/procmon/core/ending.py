@@ -19,6 +19,8 @@ class Ending(Enum):
     """It opened other ports within that time, but not the one for visitors."""
     NOT_READY = auto()
     """It didn't send the message that ``waitReady`` waits for."""
+    NO_HEALTH_PAGE = auto()
+    """It answered its health check with 404."""
     KILL_TIMEOUT = auto()
     """It was told to stop, and didn't exit within ``killTimeout``."""
     TERMINATED = auto()

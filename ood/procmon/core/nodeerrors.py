@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from ood.errors import Remedy
+from ood.errors import Hint, LossyRemedy, Remedy
 from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
 from ood.procmon.core.advice import (
     RESTART,
@@ -31,7 +31,7 @@ from ood.procmon.core.advice import (
     advise_on_syntax_error,
     advise_on_typescript,
     advise_on_unknown_host,
-    advise_on_variable,
+    advise_on_variables,
     package_type_advisor,
 )
 from ood.procmon.core.servicekeys import advise_on_service_keys
@@ -48,9 +48,15 @@ _WITHOUT_TLS = Remedy(
     "ood update {app}",
 )
 _SET_UP_TABLES = (
-    "the app's README may give a command that creates or migrates the tables; to run it: ood run "
-    "{app} -- COMMAND. To apply an SQL file (except with SQLite): ood database shell {app} < FILE"
+    Remedy(
+        "the app's README may give a command that creates or migrates the tables; to run it",
+        f"ood run {{app}} -- COMMAND{RESTART}",
+    ),
+    Remedy(
+        "to apply an SQL file (except with SQLite)", f"ood database shell {{app}} < FILE{RESTART}"
+    ),
 )
+_WITHOUT_OPTIONS = Remedy("remove the options", f"ood config -a {{app}} --unset nodeArgs{RESTART}")
 
 NO_TABLE = "no-tables"
 NO_COLUMN = "no-column"
@@ -72,7 +78,7 @@ class KnownError:
     kind: str
     pattern: re.Pattern[str]
     text: str
-    advice: str | Remedy | Advise
+    advice: Hint | Advise
     anywhere: bool = False
 
     def subject(self, *texts: str) -> str:
@@ -81,12 +87,12 @@ class KnownError:
         groups = (group for match in matches for group in match.groups() if group)
         return next(groups, "")
 
-    def advise(self, facts: AppFacts, subject: str) -> str | Remedy:
+    def advise(self, facts: AppFacts, subject: str) -> Hint:
         return self.advice(facts, subject) if callable(self.advice) else self.advice
 
 
 def _error(
-    kind: str, pattern: str, text: str, advice: str | Remedy | Advise, *, anywhere: bool = False
+    kind: str, pattern: str, text: str, advice: Hint | Advise, *, anywhere: bool = False
 ) -> KnownError:
     return KnownError(kind, re.compile(pattern), text, advice, anywhere)
 
@@ -197,17 +203,21 @@ ERRORS: tuple[KnownError, ...] = (
         "database-schema",
         r'schema \\?"([\w-]+)\\?" does not exist(?!, skipping)',
         "its database lacks a schema",
-        lambda _, name: f"""echo 'CREATE SCHEMA "{name}"' | ood database shell {{app}}{RESTART}""",
+        lambda _, name: Remedy(
+            "create it", f"""echo 'CREATE SCHEMA "{name}"' | ood database shell {{app}}{RESTART}"""
+        ),
         anywhere=True,
     ),
     _error(
         "database-ahead",
         r"The migration directory is corrupt|previously executed migration \S+ is missing",
         "it refuses to start because its database has migrations that this release lacks",
-        Remedy(
-            "deploy a version that has them: ood update {app}. Or restore the snapshot from "
-            "before the update that applied them",
-            "ood snapshots {app}",
+        (
+            Remedy("deploy a version that has them", "ood update {app}"),
+            LossyRemedy(
+                "or restore the snapshot from before them, which loses newer data",
+                "ood snapshots {app}",
+            ),
         ),
         anywhere=True,
     ),
@@ -362,13 +372,16 @@ ERRORS: tuple[KnownError, ...] = (
         "disk-full",
         r"ENOSPC",
         "the disk is full, or no inotify watches are left",
-        "check with df -h; for watches: sysctl fs.inotify.max_user_watches",
+        (
+            Remedy("check the disks", "df -h"),
+            Remedy("check the watches", "sysctl fs.inotify.max_user_watches"),
+        ),
     ),
     _error(
         "too-many-files",
         r"EMFILE|ENFILE",
         "it had too many open files or connections",
-        "look for a leak; to see the limit: ulimit -n",
+        Remedy("look for a leak; to see the limit", "ulimit -n"),
     ),
     _error(
         "reset",
@@ -389,7 +402,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|\b([A-Z][A-Z0-9_]{2,}) env(?:ironment)? var"
         rf"|{UNSET_VARIABLE}",
         "it requires an environment variable that is not set",
-        advise_on_variable,
+        advise_on_variables,
         anywhere=True,
     ),
     _error(
@@ -409,7 +422,7 @@ ERRORS: tuple[KnownError, ...] = (
         "bad-option",
         r"(?:^|\n)\S*node\S*: (?:bad option: )?(.*(?:option|argument|NODE_OPTIONS).*)",
         "Node.js rejected an option",
-        Remedy("remove the options", f"ood config -a {{app}} --unset nodeArgs{RESTART}"),
+        _WITHOUT_OPTIONS,
         anywhere=True,
     ),
 )
@@ -422,7 +435,7 @@ class KnownExit:
 
     kind: str
     text: str
-    advice: str = ""
+    advice: Hint = ""
 
 
 def _killed(number: int, name: str) -> KnownExit:
@@ -434,9 +447,16 @@ STATUSES: Mapping[int, KnownExit] = {
     0: KnownExit(
         "ended",
         "it exited normally: it had nothing left to do, or called process.exit()",
-        "a web app runs as long as it listens, so check the script (ood config -a {app} -g "
-        "script). If the program has done its work, make it a scheduled job: ood config -a {app} "
-        "-s type job -s schedule '0 4 * * *'",
+        (
+            Remedy(
+                "a web app runs as long as it listens, so check its script",
+                "ood config -a {app} -g script",
+            ),
+            Remedy(
+                "if the program has done its work, make it a scheduled job",
+                "ood config -a {app} -s type job -s schedule '0 4 * * *' && ood start {app}",
+            ),
+        ),
     ),
     5: KnownExit("native", "V8 had a fatal error"),
     7: KnownExit(
@@ -444,11 +464,7 @@ STATUSES: Mapping[int, KnownExit] = {
         "the app's handler for uncaught exceptions threw an exception itself, or the "
         "app chose this status",
     ),
-    9: KnownExit(
-        "bad-option",
-        "Node.js rejected an option",
-        f"remove the options: ood config -a {{app}} --unset nodeArgs{RESTART}",
-    ),
+    9: KnownExit("bad-option", "Node.js rejected an option", _WITHOUT_OPTIONS),
     13: KnownExit(
         "unsettled",
         "a top-level await waits for a promise that never settles",
@@ -457,7 +473,7 @@ STATUSES: Mapping[int, KnownExit] = {
     126: KnownExit(
         "not-allowed",
         "a file that it runs is not executable",
-        "the last log lines show which file. Make it executable (chmod +x), and give the app's "
+        "the last log lines show which file. Make it executable, and give the app's "
         "user access to the directories above it",
     ),
     127: KnownExit(

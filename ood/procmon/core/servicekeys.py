@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import re
-import shlex
 
 from ood.errors import Remedy
-from ood.procmon.core.advice import RESTART, AppFacts, advise_on_unset_variables
+from ood.procmon.core.advice import AppFacts, advise_on_unset_variables, variables_command
 
 _SERVICE_KEY = re.compile(
     r"(?!.*(?:WEBHOOK|JWT|SESSION))(?=.*(?:ID|KEY|SECRET)\Z)\w*?(?:CLIENT|CONSUMER|OAUTH|GOOGLE"
@@ -20,9 +19,8 @@ def advise_on_service_keys(facts: AppFacts, _: str) -> str | Remedy:
     names = [name for name in facts.unset if _SERVICE_KEY.match(name)]
     if not names:
         return advise_on_unset_variables(facts) or "the app's README may say where to set the key"
-    quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} unused" for name in names)
     return Remedy(
         'use that service\'s keys in place of "unused", or run this as it is to start the '
         "app without that feature",
-        f"ood config -a {{app}} {quoted}{RESTART}",
+        variables_command(names, "unused"),
     )

@@ -16,6 +16,7 @@ from ood.detect.databases.diagnosis import diagnose_fixed_login, diagnose_refuse
 from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts
 from ood.detect.facts import Facts
 from ood.errors import OodError
+from ood.model.data.engines import TITLES
 from ood.model.data.persistent_files import CODE
 from ood.model.document import App
 from ood.model.values.node_versions import Version, supported_lts
@@ -44,6 +45,7 @@ _SQL_URL = re.compile(
 )
 _DATABASE_USER = re.compile(r"(?:PG|DB|DATABASE|POSTGRES|MYSQL)_?USER(?:NAME)?")
 _DATABASE_NAME = re.compile(r"(?:PG|DB|DATABASE|POSTGRES|MYSQL)_?(?:NAME|DATABASE|DB)")
+_DATABASE_URL = re.compile(r"(?:DATABASE|DB|MONGO|POSTGRES|PG|MYSQL|REDIS)_UR[IL]$")
 _SQL_NAME = re.compile(r"\w[\w.-]*")
 """Names that need no escaping in a statement that root is to run."""
 _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
@@ -103,6 +105,7 @@ def collect_app_facts(
         silent=running and bool(facts.runtime.worker),
         serves=running and facts.runtime.is_server,
         unset=() if running else unset,
+        variables=frozenset(name for name, value in app.env.items() if value),
         missing_database=engine,
         database_variables=variables,
         port_variable=next((name for name in unset if running and _OWN_PORT.fullmatch(name)), ""),
@@ -119,10 +122,18 @@ def collect_app_facts(
         postgres_extensions=app.postgres_extensions,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
-        database_ports=frozenset(filter(None, ports.values())),
+        database_ports=ports,
+        url_variables=tuple(_url_variables(app, facts)),
         aliases=facts.runtime.aliases,
         resolving_script=facts.runtime.alias_script,
     )
+
+
+def _url_variables(app: App, facts: Facts) -> Iterator[str]:
+    read = (each for engine in TITLES for each in facts.databases.access(engine).variables)
+    names = [each.name for each in read if each.evidence]
+    names += (each.name for each in facts.variables.variables)
+    return (name for name in names if _DATABASE_URL.search(name) and name not in app.env)
 
 
 def _database_ports(app: App, logins: Mapping[str, str]) -> dict[str, str]:

@@ -166,6 +166,7 @@ class CrashEvidence:
         return CrashFacts(
             release=app.release or "",
             cwd=app.cwd,
+            settings=app,
             memory_bytes=self.growth.last,
             memory_growth=self.growth.per_minute(),
             requests=self.requests or report.requests,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from pathlib import Path
 from shlex import quote
 
@@ -9,9 +10,10 @@ from msgspec import structs
 
 from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordList
+from ood.errors import Remedy, WorkerError
 from ood.model.death import KILL_TIMEOUT, OOM_KILL, DeathList, DeathReport
-from ood.procmon.core.advice import REPEAT, RESTART
-from ood.procmon.core.causes import CrashCause, ExitFacts, explain_exit
+from ood.model.remedies import RemedyChange, advice_text, setting_remedy, with_retry
+from ood.procmon.core.causes import NO_PORT, UNEXPLAINED, CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import describe_common_request
 from ood.procmon.core.ending import Ending
 from ood.procmon.crashes.record import WorkerDeath, signal_name
@@ -20,23 +22,61 @@ from ood.system.sandbox.messages import DENIAL_MARKERS
 
 DEATHS_KEPT = 20
 """Deaths to keep for ``ood why``."""
+_OF_SETTINGS = UNEXPLAINED | {NO_PORT, OOM_KILL, "bad-option", "heap", "usage", "json", "start"}
+"""Causes for which undoing a recent change is likelier to help than their own remedies."""
+_OF_CODE = frozenset({"exception", "exit", "ended", "rejection", "syntax"})
+"""The same for a new release."""
 
 
-def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause:
-    """Diagnose a worker's death, taking memory limits and sandbox denials into account.
+def explain_death(
+    app: str, death: WorkerDeath, current: str = "", way_back: Remedy | None = None
+) -> CrashCause:
+    """Diagnose a worker's death, for its report and for the error of a command alike.
 
-    :param current: the app's release; a worker of a newer one belonged to a deployment.
+    :param current: the app's release; a worker of another one belonged to a refused switch.
+    :param way_back: undoes a recent change of the app's release or settings.
     """
+    is_refused = death.evidence.release > current
+    cause = _cause(app, death, "" if is_refused else death.evidence.cwd)
+    if is_refused:
+        retry = f"ood deploy {quote(app)}"
+        return replace(cause, hint=with_retry(cause.remedies, app, retry, ("restart",)))
+    if (
+        way_back is None
+        or death.evidence.release != current
+        or cause.kind in ("killed", "unseen", KILL_TIMEOUT)
+    ):
+        return cause
+    if _is_due_to_change(cause, death, way_back):
+        return replace(cause, hint=(way_back, *cause.remedies))
+    return replace(cause, hint=(*cause.remedies, way_back))
+
+
+def _is_due_to_change(cause: CrashCause, death: WorkerDeath, way_back: Remedy) -> bool:
+    """Whether nothing better is known, or the error names a part of a changed variable."""
+    words, settings = way_back.command.split(), death.evidence.settings
+    env = settings.env if settings else {}
+    named = cause.subject.rpartition(":")[2]
+    return (
+        cause.kind in (_OF_CODE if words[1] == "rollback" else _OF_SETTINGS)
+        or not any(remedy.command for remedy in cause.remedies)
+        or any(named and named in value and f"env.{name}" in words for name, value in env.items())
+    )
+
+
+def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
+    if death.ending is Ending.NOT_SPAWNED:
+        return CrashCause("start", hint=death.spawn_remedies)
     if death.out_of_memory is not None:
-        return CrashCause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.advice)
+        return CrashCause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.remedy)
     if death.ending is Ending.KILL_TIMEOUT:
-        command = f"ood config -a {quote(app)} -s killTimeout TIME"
-        advice = f"allow more time than its longest job takes: {command}"
-        return CrashCause(KILL_TIMEOUT, "its current job may be unfinished", advice)
+        text = "allow more time than its longest job takes"
+        remedy = setting_remedy(text, app, "killTimeout", "TIME", then="")
+        return CrashCause(KILL_TIMEOUT, "its current job may be unfinished", remedy)
     evidence = death.evidence
     facts = ExitFacts(
         app=app,
-        cwd=evidence.cwd,
+        cwd=cwd,
         ending=death.ending,
         other_ports=death.other_ports,
         code=death.code,
@@ -47,17 +87,22 @@ def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause
         oom_killed=evidence.oom_killed,
         hung=evidence.hung,
         app_facts=evidence.app_facts,
-        refused=evidence.release > current,
     )
     cause, refusal = explain_exit(facts), death.refusal
     if refusal is None or not (DENIAL_MARKERS.search(cause.error) or death.code == NOT_STARTED):
         return cause
-    advice = (
-        refusal.advice.replace(RESTART.format(app=quote(app)), REPEAT)
-        if facts.refused
-        else refusal.advice
-    )
-    return CrashCause("confined", refusal.explanation, advice, cause.error)
+    return CrashCause("confined", refusal.explanation, refusal.remedies, cause.error)
+
+
+def early_death_error(app: str, worker: str, death: DeathReport) -> WorkerError:
+    """Return the error of a command whose ``worker`` came online, but didn't last."""
+    message = f"{app}: {worker} {death.reason} soon after it started"
+    message += f": {death.explanation}" if death.explanation else ""
+    return WorkerError(message, (*death.remedies, see_why(app)), death.log)
+
+
+def see_why(app: str) -> Remedy:
+    return Remedy("see", f"ood why {quote(app)}")
 
 
 class CrashHistory:
@@ -66,18 +111,13 @@ class CrashHistory:
     :param path: the file; read when it is first needed.
     """
 
-    def __init__(self, app: str, path: Path) -> None:
-        self._app = app
+    def __init__(self, path: Path) -> None:
         self._kept = RecordList(path, DeathReport, DEATHS_KEPT)
         self.forget = self._kept.forget
 
-    def append(self, death: WorkerDeath, current: str = "") -> DeathReport:
-        """Store a death; return its report.
-
-        :param current: the app's release.
-        """
+    def append(self, death: WorkerDeath, cause: CrashCause) -> DeathReport:
+        """Store a death; return its report."""
         evidence = death.evidence
-        cause = explain_death(self._app, death, current)
         report = DeathReport(
             time=to_rfc3339(death.time),
             instance=death.instance,
@@ -100,6 +140,17 @@ class CrashHistory:
         )
         self._kept.append(report)
         return report
+
+    def amend_remedies(self, since: str, current: str, change: RemedyChange) -> None:
+        """Change the remedies for recent deaths in releases other than the ``current`` one."""
+
+        def amended(report: DeathReport) -> DeathReport:
+            if report.time < since or report.release == current or not report.remedies:
+                return report
+            remedies = change(report.remedies)
+            return structs.replace(report, remedies=remedies, advice=advice_text(remedies))
+
+        self._kept.amend(amended)
 
     def blame_overlap(self, death: WorkerDeath) -> None:
         """Correct the report of a worker whose successor has started without the old worker."""

@@ -8,6 +8,7 @@ from datetime import datetime
 
 from ood.errors import Remedy
 from ood.model.death import OutOfMemory, RequestInFlight, SandboxDenial
+from ood.model.document import App
 from ood.procmon.core.advice import NO_APP_FACTS, AppFacts
 from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
@@ -29,6 +30,7 @@ class CrashFacts:
     :ivar err: its last lines on stderr.
     :ivar log: its last lines.
     :ivar app_facts: the app that it ran.
+    :ivar settings: those that it was started with.
     """
 
     release: str = ""
@@ -43,6 +45,7 @@ class CrashFacts:
     err: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
     app_facts: AppFacts = NO_APP_FACTS
+    settings: App | None = None
 
 
 NO_EVIDENCE = CrashFacts()
@@ -60,7 +63,7 @@ class WorkerDeath:
     :ivar signal: the signal that killed it, if one did.
     :ivar refusal: its sandbox's last denial, if its last lines show one.
     :ivar out_of_memory: set if ``memoryLimit`` or ``memoryReserve`` had it killed.
-    :ivar spawn_failure: the cause and the remedies, if no process could be started.
+    :ivar spawn_remedies: what to do if no process could be started.
     """
 
     time: datetime
@@ -73,7 +76,7 @@ class WorkerDeath:
     evidence: CrashFacts = NO_EVIDENCE
     refusal: SandboxDenial | None = None
     out_of_memory: OutOfMemory | None = None
-    spawn_failure: tuple[str, tuple[Remedy, ...]] | None = None
+    spawn_remedies: tuple[Remedy, ...] = ()
     ending: Ending = Ending.EXITED
     other_ports: tuple[int, ...] = ()
 

@@ -9,19 +9,19 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from shlex import quote
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
 from ood.common.speed import scaled_wait_seconds
-from ood.errors import OodError, Remedy, WorkerError
+from ood.errors import OodError, WorkerError
 from ood.model.deployment.release import VERIFYING
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
+from ood.procmon.crashes.history import early_death_error, see_why
 from ood.procmon.datafiles import FileUseReport
 from ood.procmon.rolling import overlap
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS, was_edited
@@ -251,7 +251,7 @@ class RollingRestart:
             await self._stop_first(slot, target, probation)
         except OodError as error:
             app.exclusive = False
-            tried = "it also fails once the old worker is stopped, so overlap false wouldn't help"
+            tried = "it also fails once the old worker is stopped"
             error.with_details(tried)
             app.log("stopping the old worker didn't help: the new one fails for another reason")
             raise
@@ -282,16 +282,11 @@ class RollingRestart:
             return True
         if sum(other.is_online for other in self._slots.values()) > 1:
             return False
-        remedy = Remedy(
-            "if this is a single-instance app, run this and try again",
-            f"ood config -a {quote(app.name)} -s overlap false",
-        )
         # Turning the sandbox on makes the files that the old worker started with read-only.
         is_changed = old.settings.confine != new.settings.confine or was_edited(old, self._clock)
         if is_changed or not overlap.is_unexplained_death(
             app.name, death
         ):  # a trial would prove nothing
-            error.add_remedies(remedy)
             return False
         app.log("testing whether a second instance of the running version can start")
         trial = overlap.OverlapTrial(self._launcher, old)
@@ -308,8 +303,6 @@ class RollingRestart:
             "the running version can't start now either, so its worker was kept",
             "something that it needs may be down or missing",
         )
-        why = f"ood why {quote(app.name)}"
-        error.set_remedies(Remedy("see", why), remedy)
         return False
 
     async def _start_first(
@@ -536,7 +529,7 @@ class RollingRestart:
                     return error
                 if slot.history.early_deaths:  # its next worker gets the previous settings
                     message = f"{self._app.name}: the new worker {slot.instance} keeps exiting"
-                    return WorkerError(message, Remedy("see", f"ood why {quote(self._app.name)}"))
+                    return WorkerError(message, see_why(self._app.name))
         return None
 
     def _died_soon(self, worker: Worker, seconds: float) -> WorkerError | None:
@@ -545,8 +538,7 @@ class RollingRestart:
         death = next((death for death in deaths if death.pid == worker.pid), None)
         if death is None or death.uptime_ms > seconds * 1000:
             return None
-        message = f"{name}: the new worker {death.instance} {death.reason} soon after it started"
-        return WorkerError(message, Remedy("see", f"ood why {quote(name)}"), death.log)
+        return early_death_error(name, f"the new worker {death.instance}", death)
 
     # -- timing and resources
 

@@ -6,14 +6,16 @@ import math
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import groupby
-from shlex import quote
 
 from ood.common.background import Background
+from ood.detect.facts import Facts
 from ood.errors import Remedy
 from ood.model.deployment.verification import Verification, VerificationError
 from ood.model.document import App
+from ood.model.remedies import setting_remedy
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core.causes import explain_error_page
+from ood.procmon.core.causes import explain_failed_check
+from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.verification.home_page import (
     check_home_page,
     log_with_response,
@@ -100,14 +102,18 @@ class WorkerVerifier:
         name, log = self._app.name, worker.evidence.last_lines()
         message = f"{name}: the new worker fails on the home page: {visit.describe()}"
         message += f" for {seconds:.0f} s"
-        if (cause := explain_error_page(name, log)) is not None:
+        facts = collect_app_facts(self._target, log, Facts(), logins=self._app.context.logins(name))
+        remedies: list[Remedy] = []
+        if (cause := explain_failed_check(name, log, facts)) is not None:
             message += f", because {cause.text}"
+            remedies += cause.remedies
+        elif visit.status in (None, UNAVAILABLE):
+            text = "if the new one needs longer to warm up"
+            remedies.append(setting_remedy(text, name, "listenTimeout", "5m"))
+        if self._target.release == self._app.settings.release:
+            remedies[:0] = filter(None, [self._app.last_good.way_back(self._target)])
+        remedies.append(Remedy("to switch anyway, add --no-verify"))
         self._app.log(message)
-        longer = f"ood config -a {quote(name)} -s listenTimeout 5m"
-        remedies = (
-            Remedy("if the new one needs longer to warm up", longer),
-            "to switch anyway, add --no-verify",
-        )
         once = [line for line, _ in groupby(log)]  # each request may have logged the same error
         error = VerificationError(message, remedies, log_with_response(once, visit))
         return error.with_details("the previous version stays in use")

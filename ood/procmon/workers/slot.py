@@ -206,6 +206,7 @@ class Slot(WorkerOwner):
         self._cancel()
         self.worker, self.proven = worker, worker.settings
         self.history, self.reason = restart.RestartHistory(), ""
+        self._app.last_good.went_online(worker.settings)
         worker.serve(self, self.instance)
 
     def vacate(self) -> Worker | None:
@@ -262,6 +263,7 @@ class Slot(WorkerOwner):
 
     def online(self, worker: Worker) -> None:
         self.reason, self.proven = "", worker.settings
+        self._app.last_good.went_online(worker.settings)
 
     def retry_in_other_mode(self) -> None:
         self.worker = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from http import HTTPStatus
 
 import msgspec
 from twisted.internet.defer import Deferred
@@ -179,6 +180,7 @@ class ReadinessCheck:
         clock, reactor = self._clock, self._app.context.reactor
         host = self._settings.main_host(self._app.name)
         deadline, problem = clock.seconds() + seconds, describe_status(None)
+        ending = Ending.TERMINATED
         while (left := deadline - clock.seconds()) > 0:
             upstream = self._endpoints.connect()
             status = await ask_status(reactor, clock, upstream, host, path, seconds=left)
@@ -186,7 +188,8 @@ class ReadinessCheck:
                 return None
             if upstream and status is None and deadline - clock.seconds() < HEALTH_RETRY_SECONDS:
                 break
+            ending = Ending.NO_HEALTH_PAGE if status == HTTPStatus.NOT_FOUND else Ending.TERMINATED
             problem = "got no connection" if upstream is None else describe_status(status)
             await deferLater(clock, min(HEALTH_RETRY_SECONDS, max(deadline - clock.seconds(), 0)))
         reason = f"is not healthy: GET {without_query(path)} {problem} for {seconds:g} s"
-        return WorkerFailure(Ending.TERMINATED, reason)
+        return WorkerFailure(ending, reason)

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import re
-import shlex
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 import msgspec
+
+from ood.errors import Remedy
+from ood.model.remedies import setting_remedy
 
 RUN, WRITE, READ, CHANGE, CONNECT, FORK = "run", "write", "read", "change", "connect", "fork"
 OPEN = "open"
@@ -15,7 +17,6 @@ OPEN = "open"
 SOCKET = "socket"
 """Connecting to a Unix socket that seems to be missing."""
 
-INIT = "init"
 ONLY_IF = "only if the app is meant to do that"
 """A refusal may as well be an intruder's attempt."""
 
@@ -56,6 +57,7 @@ class FailedAttempt(NamedTuple):
 
     action: str
     target: str
+    is_directory: bool = False
 
 
 def failed_attempts(line: str) -> Iterator[FailedAttempt]:
@@ -67,7 +69,8 @@ def failed_attempts(line: str) -> Iterator[FailedAttempt]:
             yield FailedAttempt(WRITE, second)
         if name not in ("symlink", "link"):
             reads = name in _READING or name == "copyfile"
-            yield FailedAttempt(READ if reads else OPEN if name == "open" else WRITE, path)
+            action = READ if reads else OPEN if name == "open" else WRITE
+            yield FailedAttempt(action, path, name == "mkdir")
     for action, pattern in _PATTERNS:
         if found := pattern.search(line):
             yield FailedAttempt(action, found[1])
@@ -78,17 +81,8 @@ def describe_refusal(action: str, target: str) -> str:
     return f"the sandbox did not allow the app to {_ATTEMPTS[action].format(target)}"
 
 
-def setting_advice(app: str, key: str, values: Sequence[str], then: str = "restart") -> str:
-    """Return advice with the ``ood`` command that sets a sandbox setting to ``values``.
-
-    :param key: the setting's name, such as ``allowWrite``.
-    :param then: the ``ood`` subcommand that applies the setting; empty if none is needed. With
-        ``init``, the advice is to repeat the app's creation with ``--set``.
-    """
+def setting_advice(app: str, key: str, values: Sequence[str], then: str = "restart") -> Remedy:
+    """Return the remedy of setting a list such as ``allowWrite`` to ``values``."""
     plain = not any(re.search(r"[\s,]", value) for value in values)
     value = ",".join(values) if plain else msgspec.json.encode(values).decode()
-    if then == INIT:
-        return f"{ONLY_IF}, repeat the command with: {shlex.join(('--set', key, value))}"
-    command = shlex.join(("ood", "config", "-a", app, "-s", key, value))
-    after = f" && {shlex.join(('ood', then, app))}" if then else ""
-    return f"{ONLY_IF}: {command}{after}"
+    return setting_remedy(ONLY_IF, app, key, value, then)

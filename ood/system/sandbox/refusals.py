@@ -7,18 +7,26 @@ import stat
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import PurePath
+from shlex import join
 
 from ood.common import userfiles
 from ood.common.clock import to_rfc3339, wall_time
+from ood.errors import Remedy
 from ood.model.death import SandboxDenial
 from ood.model.deployment.clones import PRODUCTION_IS_CLOSED
 from ood.model.document import App
+from ood.model.remedies import advice_text
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.values.placeholders import DATA
 from ood.system.accounts import SystemUser
 from ood.system.sandbox import messages
 from ood.system.sandbox.messages import FailedAttempt
 from ood.system.sandbox.policy import Sandbox, host_path, is_within
+
+_DATA_PARENTS = ("/", "/opt", "/var", "/var/cache", "/var/lib", "/var/log")
+_DATA_TREES = ("/data", "/media", "/mnt", "/srv", "/var/www")
+"""Where a remedy may create a path that an app names: the system reads no settings there."""
 
 
 @dataclass(frozen=True)
@@ -58,7 +66,7 @@ class RefusalExaminer:
             if attempt.action == messages.SOCKET:
                 return self._of_socket(os.path.normpath(path))
             path = host_path(os.path.realpath(host_path(path, private)), private)
-            return self._of_path(attempt.action, path, _status(path))
+            return self._of_path(attempt, path, _status(path))
 
     def _of_socket(self, path: str) -> SandboxDenial | None:
         """Explain that a private directory covers a socket of the host."""
@@ -72,7 +80,7 @@ class RefusalExaminer:
     def _of_port(self, port: int) -> SandboxDenial | None:
         if self.app.clone_of and self.is_production_port(self.name, port):
             target = f"production's database on port {port}"
-            return _refusal(messages.CONNECT, target, PRODUCTION_IS_CLOSED)
+            return _refusal(messages.CONNECT, target, Remedy(PRODUCTION_IS_CLOSED))
         other = self.neighbour_at(port)
         if other is None:
             return None
@@ -91,9 +99,9 @@ class RefusalExaminer:
         return _refusal(messages.FORK, str(self.sandbox.tasks), advice)
 
     def _of_path(
-        self, action: str, path: str, status: os.stat_result | None
+        self, attempt: FailedAttempt, path: str, status: os.stat_result | None
     ) -> SandboxDenial | None:
-        sandbox, app = self.sandbox, self.app
+        sandbox, app, action = self.sandbox, self.app, attempt.action
         if action == messages.RUN:
             is_program = status and stat.S_ISREG(status.st_mode) and status.st_mode & 0o111
             if sandbox.may_run(path) or not is_program:
@@ -106,14 +114,39 @@ class RefusalExaminer:
         if action == messages.READ:
             return None
         if not sandbox.may_write(path):
-            is_device = status is not None and stat.S_ISCHR(status.st_mode)
-            place = path if is_device else _existing_parent(path)
-            return self._with_setting(messages.WRITE, path, "allowWrite", app.allow_write, place)
+            return self._of_write(path, status, is_directory=attempt.is_directory)
         return self._of_code(path, status)
+
+    def _of_write(
+        self, path: str, status: os.stat_result | None, *, is_directory: bool
+    ) -> SandboxDenial:
+        """Suggest the directory of ``path`` if the app's user can write there, or else less."""
+        parent = _existing_parent(path)
+        place = str(PurePath(*PurePath(path).parts[: len(parent.parts) + 1]))
+        command = ""
+        if os.access(parent, os.W_OK, effective_ids=True) and parent.name:
+            place = path if status and stat.S_ISCHR(status.st_mode) else str(parent)
+        elif not os.path.lexists(place) and _may_create_in(parent):
+            if is_within(str(parent.parent), _DATA_TREES) and _is_empty(parent):  # made for the app
+                place = str(parent)
+            kind = (
+                ("-d", "-m", "750") if is_directory or place != path else ("-m", "640", "/dev/null")
+            )
+            command = join(("sudo", "install", "-o", str(self.account.uid), *kind, place))
+        denial = self._with_setting(messages.WRITE, path, "allowWrite", self.app.allow_write, place)
+        [allow] = denial.remedies
+        if not command:
+            return denial
+        return _refusal(
+            messages.WRITE,
+            path,
+            Remedy(allow.text, f"{command} && {allow.command}"),
+            Remedy(f"or, if the app has a setting for that path, point it into {DATA}"),
+        )
 
     def _of_code(self, path: str, status: os.stat_result | None) -> SandboxDenial | None:
         """Explain a failed write to a read-only release."""
-        owned = status or _status(_existing_parent(path))
+        owned = status or _status(str(_existing_parent(path)))
         if self.app.release is None or not is_within(path, (self.code,)) or not owned:
             return None
         if owned.st_uid != 0 or not is_within(path, (self.app.cwd,)):
@@ -140,18 +173,33 @@ class RefusalExaminer:
             self.name, key, (*dict.fromkeys((*values, place)),), self.then
         )
         if action == messages.WRITE and is_within(path, SHARED_TEMPORARY):
-            advice = f"the app ignores TMPDIR (see: ood help sandbox); {advice}"
+            advice = Remedy(f"the app ignores TMPDIR; {advice.text}", advice.command)
         return _refusal(action, path, advice)
 
 
-def _refusal(action: str, target: str, advice: str) -> SandboxDenial:
+def _refusal(action: str, target: str, *remedies: Remedy) -> SandboxDenial:
     return SandboxDenial(
         time=to_rfc3339(wall_time()),
         action=action,
         target=target,
         explanation=messages.describe_refusal(action, target),
-        advice=advice,
+        advice=advice_text(remedies),
+        remedies=remedies,
     )
+
+
+def _may_create_in(directory: PurePath) -> bool:
+    """Whether a directory is meant for data, and only root could put a link there or above."""
+    if str(directory) not in _DATA_PARENTS and not is_within(str(directory), _DATA_TREES):
+        return False
+    statuses = (_status(str(each)) for each in (directory, *directory.parents))
+    return all(status and status.st_uid == 0 and not status.st_mode & 0o022 for status in statuses)
+
+
+def _is_empty(directory: PurePath) -> bool:
+    with suppress(OSError), os.scandir(directory) as entries:
+        return not any(entries)
+    return False
 
 
 def _status(path: str) -> os.stat_result | None:
@@ -160,9 +208,5 @@ def _status(path: str) -> os.stat_result | None:
     return None
 
 
-def _existing_parent(path: str) -> str:
-    """Return the nearest directory above ``path`` that exists, but never the root directory."""
-    parent = os.path.dirname(path)
-    while parent != "/" and not os.path.isdir(parent):
-        path, parent = parent, os.path.dirname(parent)
-    return path if parent == "/" else parent
+def _existing_parent(path: str) -> PurePath:
+    return next(filter(os.path.isdir, PurePath(path).parents), PurePath("/"))

@@ -31,13 +31,13 @@ from ood.model.deployment.release import (
     temporary_directory,
 )
 from ood.model.document import App, Document
+from ood.model.remedies import INIT
 from ood.model.values.node_versions import SYSTEM as KEPT_NODE
 from ood.model.values.placeholders import DATA
 from ood.system import readonly
 from ood.system.accounts import SystemUser, find_account
 from ood.system.mounts import remote_mounts
 from ood.system.sandbox import overlayroot, privatetmp
-from ood.system.sandbox.messages import INIT
 from ood.system.sandbox.policy import Sandbox, is_within, overlaps
 from ood.system.sandbox.ports import AppFirewall, FirewallSubject, connectable_apps, debugger_port
 from ood.system.sandbox.refusals import RefusalExaminer

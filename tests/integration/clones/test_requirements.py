@@ -21,7 +21,7 @@ class RequirementTests(ShopCase):
         self.commit({**FILES, **own, "migrations/2.sql": MIGRATION})
         options = ("--database", "postgres", "-s", "releaseCommand", "node migrate.js")
         refusal = self.refused("init", self.name, f"file://{self.source}", *options)
-        self.assertIn("repeat the command with -s postgresExtensions postgis", refusal)
+        self.assertRegex(refusal, "ood init .* -s postgresExtensions postgis")
         self.init(self.name, "-s", "postgresExtensions", "postgis", "-s", "systemPackages", "git")
         self.ood("start", self.name)
         wait_until(

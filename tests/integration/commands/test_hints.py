@@ -14,19 +14,17 @@ from typing import Any
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from ood.procmon.core.causes import NO_PORT
 from tests.support.apps import nodes
 from tests.support.hints import PROMISED, follows, written
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod, wait_until
-from tests.support.ports import free_port
 from tests.support.registry import Registry
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
 CONFIGURED = "if (!require('fs').existsSync('config.yml')) throw new Error('no config file');"
 COMMAND = re.compile(
-    r"(?:^|: )((?:ood|cd|echo|sed|chown|chmod|npm|sudo|getent|ss|sysctl|ulimit) .*)$"
+    r"(?:^|: )((?:ood|cd|echo|sed|chown|chmod|npm|sudo|getent|ss|sysctl|ulimit) .*)$", re.MULTILINE
 )
 """The command to run comes at the end of a hint."""
 FOLLOW_SECONDS = 180
@@ -38,6 +36,7 @@ NOT_FOLLOWED = {
         "put a line such as",
         "correct that query",
         "deploy a version that has them",
+        "ood snapshots {app}",
         "in the source code, remove that name",
         "in the app's package.json, change the version",
     ),
@@ -46,10 +45,10 @@ NOT_FOLLOWED = {
         "give the app its own port",
     ),
     "it installs a package of the system": (
-        "apt install {}",
+        "{}: sudo apt",
         "{}: ood config -a {app} {}{}",
-        "install one, then repeat the command: apt",
-        "install it, then repeat the command: apt",
+        "install one: sudo apt",
+        "install it: sudo apt",
     ),
     "it needs a machine that is out of memory, or other releases of Node": (
         "give the server or the service",
@@ -63,6 +62,11 @@ NOT_FOLLOWED = {
 """The beginnings of the hints that no test here follows, by the reason."""
 
 
+def advice(death: dict[str, Any]) -> str:
+    """Return a death's remedies, one on each line."""
+    return "\n".join(f"{remedy['text']}: {remedy['command']}" for remedy in death["remedies"])
+
+
 def first_remedy(stderr: str) -> str:
     return stderr.partition("\n  - ")[2].splitlines()[0]
 
@@ -71,6 +75,7 @@ class CoverageTests(SynchronousTestCase):
     def test_every_hint_with_a_command_is_followed_by_a_test(self) -> None:
         """A new hint needs a test with ``@follows``, or a reason in ``NOT_FOLLOWED``."""
         import_module("tests.integration.databases.test_database_hints")
+        import_module("tests.integration.remedies.test_faults")
         hints = {*written()}
         excused = (beginning for group in NOT_FOLLOWED.values() for beginning in group)
         for beginning in (*PROMISED, *excused):
@@ -100,6 +105,12 @@ class HintCase(SynchronousTestCase):
         for name in PROGRAMS:
             if found := shutil.which(name, path=self.service.environment["PATH"]):
                 (self.programs / name).symlink_to(found)
+        self.sudo('exec "$@"')
+
+    def sudo(self, script: str) -> None:
+        """Provide a ``sudo`` that can lead to a test's server instead of the machine's."""
+        (self.programs / "sudo").write_text(f"#!/bin/sh\n{script}\n")
+        (self.programs / "sudo").chmod(0o755)
 
     def follow(self, hint: str, after: str = "") -> str:
         """Run a hint's command, or the one that comes ``after`` some words; return its output."""
@@ -132,7 +143,7 @@ class HintCase(SynchronousTestCase):
         self.assertNotEqual(self.service.run("start", name).returncode, 0, name)
         death = self.service.json("why", name)["deaths"][0]
         self.assertEqual(death["cause"], cause, death)
-        return str(death["advice"])
+        return advice(death)
 
     def cure(self, name: str, cause: str) -> None:
         """Start an app that dies, follow the hint, and assert that the app then answers."""
@@ -166,16 +177,6 @@ class HintTests(HintCase):
         self.service.ood("config", "-a", "heap", "-s", "nodeArgs", "--max-old-space-size=150")
         self.cure("heap", "heap")
 
-    @follows("if the server on port")
-    def test_app_whose_port_has_changed_serves_once_that_is_chosen(self) -> None:
-        directory = self.add("moved", {"server.js": SERVER}, "-s", "listenTimeout", "8s")
-        self.service.ood("start", "moved")
-        self.service.ood("stop", "moved")
-        (directory / "server.js").write_text(SERVER.replace("process.env.PORT", str(free_port())))
-        self.follow(self.hint("moved", NO_PORT))
-        self.service.ood("start", "moved")
-        self.assertEqual(get(self.service.http_port, "moved.localhost").body, b"ok")
-
     def test_option_that_npm_cannot_pass_on_is_refused(self) -> None:
         """A Node option that can't be passed through npm is refused, with a hint."""
         package = json.dumps({"scripts": {"start": "node server.js; true"}})
@@ -184,7 +185,7 @@ class HintTests(HintCase):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("-s interpreter node -s script", done.stderr)
 
-    @follows("ood config -a {app} -s interpreter", "as root: sed")
+    @follows("ood config -a {app} -s interpreter", "convert it")
     def test_hints_fix_typescript_and_crlf_start_scripts(self) -> None:
         """Hints fix a TypeScript entry point (with the site's tsx) and a script with CRLFs."""
         tsx = f'#!/bin/sh\nexec node -e "{SERVER}"\n'
@@ -246,15 +247,7 @@ class HintTests(HintCase):
         self.add("native", {**files, "server.js": f"require('dep');{SERVER}"})
         self.cure("native", "native-module")
 
-    @follows("ood config -a {app} -s {} VALUE", "environment variables that the app may need")
-    def test_hints_set_variables(self) -> None:
-        wants = "if (!process.env.API_KEY) throw new Error('API_KEY is not set');"
-        self.add("variable", {"server.js": wants + SERVER})
-        self.cure("variable", "variable")
-        self.add("unnamed", {"server.js": f"process.env.API_KEY.trim();{SERVER}"})
-        self.cure("unnamed", "exception")
-
-    @follows("the app runs as {}; as root", "the file's directory doesn't exist. If", "cd {cwd}")
+    @follows("give the files to", "the file's directory doesn't exist. If")
     def test_hints_give_an_app_its_own_files_and_no_others(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("only root can run an app as another user")
@@ -286,37 +279,24 @@ class HintTests(HintCase):
         self.follow(self.hint("typed", "syntax").replace("FILE", "page.js"))
         self.assertEqual(get(self.service.http_port, "typed.localhost").body, b"ok")
 
-    @follows("see its last log lines")
-    def test_hints_fix_new_syntax_and_an_abort(self) -> None:
+    def test_hint_fixes_new_syntax(self) -> None:
         self.offer_newest()
         self.add("modern", {"server.js": f"/(?i:a)b/;{SERVER}"})
         self.cure("modern", "syntax")
-        package = json.dumps({"scripts": {"postinstall": "touch built"}})
-        aborts = "if (!require('fs').existsSync('built')) process.abort();"
-        self.add("aborts", {"package.json": package, "server.js": aborts + SERVER})
-        self.cure("aborts", "abort")
 
-    @follows("ood config -a {app} -s args", "make it listen on 127.0.0.1", "only one worker")
-    def test_hints_fix_arguments_the_address_and_the_number_of_workers(self) -> None:
-        usage = "console.log('Usage: wiki COMMAND\\n  serve  start it'); process.exit(1)"
-        self.add("usage", {"server.js": f"if (process.argv[2] !== 'serve') {{{usage}}};{SERVER}"})
-        self.cure("usage", "usage")
+    @follows("make it listen on 127.0.0.1")
+    def test_hint_fixes_the_address(self) -> None:
         bind = "require('dgram').createSocket('udp4').bind(0, process.env.HOST)"
         bind += ".on('error', e => { throw new Error('listen ' + e.code) })"
         bind += f".on('listening', () => {{{SERVER}}})"
         self.add("address", {"server.js": bind}, "--env", "HOST=192.0.2.1")
         self.cure("address", "no-address")
-        lock = "require('net').createServer().listen('\\0' + __dirname)"
-        lock += ".on('error', () => { throw new Error('database is locked') })"
-        lock += f".on('listening', () => {{{SERVER}}})"
-        self.add("locked", {"server.js": lock}, "--instances", "2")
-        self.service.run("start", "locked")
-        wait_until(lambda: self.deaths("locked"), "a worker dies")
-        self.follow(self.deaths("locked")[0]["advice"])
-        self.service.ood("start", "locked")
-        self.assertEqual(get(self.service.http_port, "locked.localhost").body, b"ok")
 
-    @follows("ood config -a {app} -s type worker", "a web app runs as long as it listens")
+    @follows(
+        "ood config -a {app} -s type worker",
+        "a web app runs as long as it listens",
+        "if the program has done",
+    )
     def test_hints_fix_the_type_of_an_app(self) -> None:
         directory = self.add("queue", {"server.js": SERVER}, "-s", "listenTimeout", "1s")
         (directory / "server.js").write_text("setInterval(() => {}, 1000)")
@@ -324,7 +304,7 @@ class HintTests(HintCase):
         directory = self.add("report", {"server.js": SERVER})
         (directory / "server.js").write_text("")
         self.follow(self.hint("report", "ended"))
-        self.service.ood("start", "report")
+        self.follow(self.hint("report", "ended"), after="scheduled job")
         types = [
             self.service.json("config", "-a", app, "-g", "type") for app in ("queue", "report")
         ]
@@ -356,23 +336,6 @@ process.exit(3);
         found: list[dict[str, Any]] = self.service.json("why", name)["deaths"]
         return found
 
-    @follows(
-        "ood config -a {app} -s listenTimeout", "unless its code is changed", "remove the options"
-    )
-    def test_hints_fix_settings_that_prevent_the_start(self) -> None:
-        """Hints fix settings that keep an app from starting."""
-        late = f"setTimeout(() => {{ {SERVER} }}, 2500);"
-        self.add("late", {"server.js": late})
-        self.service.ood("config", "-a", "late", "-s", "listenTimeout", "1s")
-        self.cure("late", "silent")
-        self.add("unready", {"server.js": SERVER})
-        changes = ("-s", "listenTimeout", "4s", "-s", "waitReady", "true")
-        self.service.ood("config", "-a", "unready", *changes)
-        self.cure("unready", "unready")
-        self.add("option", {"server.js": SERVER})
-        self.service.ood("config", "-a", "option", "-s", "nodeArgs", "--no-such-thing")
-        self.cure("option", "bad-option")
-
     def mend(self, check: str, part: str) -> None:
         """Apply the fix for one ``ood doctor`` finding and assert that the finding is gone."""
         findings = json.loads(self.service.run("--json", "doctor").stdout)["findings"]
@@ -399,8 +362,8 @@ process.exit(3);
     @follows(
         "check which user the app runs as",
         "{}: getent hosts",
-        "if the app calls listen() twice",
-        "check with df -h",
+        "to see whether another program",
+        "check the watches",
         "look for a leak",
     )
     def test_hints_show_what_they_promise(self) -> None:
@@ -418,22 +381,20 @@ process.exit(3);
 
     @follows(
         "start that service first",
-        "this is probably {}: start it, or install it",
-        "choose the arguments from the usage message",
     )
     def test_hints_work_with_a_value_filled_in(self) -> None:
         self.throwing("queue", "connect ECONNREFUSED 127.0.0.1:5672", "process.env.AMQP")
-        self.follow(self.hint("queue", "refused").replace("NAME ADDRESS", "AMQP mq.example"))
-        usage = "if (process.argv[2] !== 'web') { console.log('Usage: x MODE'); process.exit(1) }"
-        self.add("modes", {"server.js": usage + SERVER})
-        self.follow(self.hint("modes", "usage").replace("ARGUMENTS", "web"))
+        self.follow(
+            self.hint("queue", "refused").replace("NAME ADDRESS", "AMQP mq.example"),
+            after="runs elsewhere",
+        )
         up = self.service.directory / "up"
         self.add("api", {"server.js": f"require('fs').writeFileSync('{up}', '');{SERVER}"})
         self.throwing("front", "ECONNREFUSED 127.0.0.1:81", f"require('fs').existsSync('{up}')")
         self.follow(self.hint("front", "refused").replace("NAME", "api"))
         self.service.ood("start", "api")
         self.service.ood("start", "front")
-        for name in ("queue", "modes", "front"):
+        for name in ("queue", "front"):
             self.assertEqual(get(self.service.http_port, f"{name}.localhost").body, b"ok", name)
 
     def test_hint_says_to_remove_a_second_listen_call(self) -> None:
@@ -509,27 +470,11 @@ class SourceHintTests(HintCase):
         self.follow(hint)
         self.assertEqual(get(self.service.http_port, "strict.localhost").body, b"plain")
 
-    @follows("<env.NAME VALUE>")
-    def test_hint_of_a_failed_build_fits_a_new_app_and_an_existing_one(self) -> None:
-        """It doesn't refer to npm's log either, which is removed with the build."""
-        self.addCleanup(self.service.run, "delete", "keys", "--purge")
-        package = json.dumps({"scripts": {"postinstall": "node check.js"}, "main": "server.js"})
-        check = "if (!process.env.{0}) throw new Error('{0} is not set')"
-        files = {"package_json": package, "server_js": SERVER}
-        source = self.write("keys", check_js=check.format("MAP_ID"), **files)
-        said = self.service.run("init", "keys", source).stderr
-        self.assertNotIn("_logs", said)
-        options = first_remedy(said).rpartition("repeat the command with: ")[2]
-        self.service.ood("init", "keys", source, *shlex.split(options))
-        self.write("keys", check_js=check.format("SHOP_ID"))
-        self.refused("update", "keys")
-        self.service.ood("update", "keys")
-
     def failed_update(self, name: str, **files: str) -> str:
         """Update an app with sources that don't start; return the advice."""
         self.write(name, **files)
         self.assertEqual(self.service.run("update", name).returncode, 1)
-        return str(self.service.json("why", name)["deaths"][0]["advice"])
+        return advice(self.service.json("why", name)["deaths"][0])
 
     @follows("{} in the source code, then", "ood config -a {app} -s shared")
     def test_hints_for_a_failed_update_leave_the_running_release_alone(self) -> None:
@@ -560,7 +505,7 @@ class SourceHintTests(HintCase):
         command = ("init", "maps", source, "--env", "MAP_KEY=1")
         done = self.service.run(*command)
         if done.returncode:  # only a confined site's secrets are withheld
-            options = first_remedy(done.stderr).rpartition("the command with: ")[2]
+            options = first_remedy(done.stderr).rpartition("NAME SOURCE ")[2]
             self.service.ood(*command, *shlex.split(options))
 
     def test_hint_sets_a_secret_that_an_update_introduces(self) -> None:

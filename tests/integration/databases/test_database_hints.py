@@ -38,11 +38,6 @@ def querying(*command: str) -> dict[str, str]:
 
 
 class ServerCase(HintCase):
-    def sudo(self, script: str) -> None:
-        """Provide a ``sudo`` that leads to this test's server instead of the machine's."""
-        (self.programs / "sudo").write_text(f"#!/bin/sh\n{script}\n")
-        (self.programs / "sudo").chmod(0o755)
-
     def administer(self, *command: str) -> None:
         subprocess.run([self.programs / "sudo", *command], check=True, capture_output=True)
 
@@ -85,7 +80,9 @@ class PostgresTests(ServerCase):
     def psql(self, database: str, statement: str) -> None:
         self.administer("-u", "postgres", "psql", "-d", database, "-c", statement)
 
-    @follows("give that user the password", "create it: sudo -u postgres")
+    @follows(
+        "give that user the password", "if the user doesn't exist", "create it: sudo -u postgres"
+    )
     def test_hints_create_the_user_and_then_the_database(self) -> None:
         self.add_site("SELECT 1")
         hint = self.hint("shop", "database-login")
@@ -93,7 +90,7 @@ class PostgresTests(ServerCase):
         self.cure("shop", "no-database")
         self.service.ood("stop", "shop")
         self.psql("postgres", "ALTER USER shop PASSWORD 'another'")
-        self.follow(hint.partition("; if the user doesn't exist")[0])
+        self.follow(hint)
         self.service.ood("start", "shop")
 
     @follows("let that user own the")
@@ -145,24 +142,23 @@ class NewDatabaseTests(HintCase):
         self.addCleanup(self.service.run, "delete", name, "--purge", "--yes")
 
     @follows(
-        "to use an existing database",
-        "this is probably {}: start it. If",
-        "ood database add {app}",
+        "{}: ood database add {app}",
+        "to apply an SQL file",
         "the app's README may give a command",
     )
     def test_hints_add_a_database_and_its_tables(self) -> None:
         self.add_site("needy", "client password must be a string", '{"dependencies": {"pg": "8"}}')
-        self.follow(self.hint("needy", "no-database"), after="To create one")
+        self.follow(self.hint("needy", "no-database"))
         self.add_site("refused", "connect ECONNREFUSED 127.0.0.1:5432")
         self.cure("refused", "refused")
         self.add_site("nameless", 'database "root" does not exist', then="SELECT * FROM notes")
         self.follow(self.hint("nameless", "no-database").replace("ood restart", "ood stop"))
         (schema := self.service.directory / "schema.sql").write_text("CREATE TABLE notes ()")
         hint = self.hint("nameless", "no-tables").replace("FILE", str(schema))
-        self.follow(hint, after="To apply an SQL file")
+        self.follow(hint, after="to apply an SQL file")
         self.service.ood("start", "nameless")
 
-    @follows("echo 'CREATE SCHEMA")
+    @follows("create it: echo 'CREATE SCHEMA")
     def test_hint_creates_a_missing_schema(self) -> None:
         self.add_site("area", "no database", then="CREATE TABLE IF NOT EXISTS shop.notes ()")
         self.service.ood("database", "add", "area", "postgres")

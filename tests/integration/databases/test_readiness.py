@@ -79,7 +79,9 @@ class ReadinessTests(SiteCase):
         for script in ("missing.js", "crash.js"):
             self.ood("config", "-a", HOST, "-s", "startCommand", f"node {script}")
             output = self.ood("update", HOST, status=1)
-            self.assertIn("command from your setting startCommand", output)
+            self.assertEqual(
+                "command from your setting startCommand" in output, script == "missing.js"
+            )
             self.assertNotIn("--script", output)
         self.assertIn(adding, output)
 

@@ -147,7 +147,7 @@ class SiteVariableTests(SynchronousTestCase):
         }
         self.write(files)
         said = self.said("init", NAME, str(self.source), *AS, status=1)
-        self.assertIn("repeat the command with -s env.ADMIN_EMAIL VALUE", said)
+        self.assertRegex(said, "ood init .* -s env.ADMIN_EMAIL VALUE")
         self.init(files, "-s", "env.ADMIN_EMAIL", "VALUE")
 
     def test_added_mongodb_is_migrated_and_later_deletions_are_named(self) -> None:

@@ -319,10 +319,10 @@ class KeptTests(WhyTestCase):
         before = await self.died()
         self.assertEqual(self.file.stat().st_mode & 0o777, 0o600)
         app = self.node_app
-        app.crashes = CrashHistory(app.name, self.file)  # as a new service would
+        app.crashes = CrashHistory(self.file)  # as a new service would
         self.assertEqual(self.deaths(), (before,))
         self.file.write_text("[{")
-        app.crashes = CrashHistory(app.name, self.file)
+        app.crashes = CrashHistory(self.file)
         self.assertEqual(self.deaths(), ())
         self.send("/exit")
         await self.died()

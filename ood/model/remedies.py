@@ -1,0 +1,45 @@
+"""Builds remedies whose last step repeats the command that has failed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from shlex import join
+
+from ood.errors import Remedy
+
+REPEAT_INIT = "ood init NAME SOURCE"
+"""Stands for the command that has failed to create an app, which only the CLI knows."""
+INIT = "init"
+_THEN = " && "
+
+RemedyChange = Callable[[Iterable[Remedy]], tuple[Remedy, ...]]
+
+
+def setting_remedy(text: str, app: str, key: str, value: str, then: str = "restart") -> Remedy:
+    """Return the remedy of changing a setting.
+
+    :param then: the subcommand that applies it, if one is needed; ``INIT`` if there is no app yet.
+    """
+    if then == INIT:
+        return Remedy(text, f"{REPEAT_INIT} {join(('-s', key, value))}")
+    command = join(("ood", "config", "-a", app, "-s", key, value))
+    return Remedy(text, command + _THEN + join(("ood", then, app)) if then else command)
+
+
+def with_retry(
+    remedies: Iterable[Remedy], app: str, command: str, verbs: Iterable[str]
+) -> tuple[Remedy, ...]:
+    """Replace a last step ``ood VERB APP``, which would run another release, with ``command``."""
+    steps = {join(("ood", verb, app)) for verb in verbs}
+
+    def change(remedy: Remedy) -> Remedy:
+        head, separator, last = remedy.command.rpartition(_THEN)
+        return replace(remedy, command=head + separator + command) if last in steps else remedy
+
+    return tuple(map(change, remedies))
+
+
+def advice_text(remedies: Iterable[Remedy]) -> str:
+    """Return remedies in one line, for the fields that older clients show."""
+    return "; ".join(map(str, remedies))

@@ -1,0 +1,1 @@
+"""Common faults, each repaired by the first remedy that ood prints."""
