@@ -8,6 +8,7 @@ from shlex import quote
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 from ood.cli.status.problems import is_reported
 from ood.detect.runtime.scaling import NEEDS_STICKY
+from ood.errors import Remedy
 from ood.model.http.upstreams import unverified_upstreams
 from ood.model.values.networks import is_in_networks
 
@@ -34,7 +35,7 @@ def check_dns(facts: MachineFacts) -> Iterator[CheckResult]:
         )
     proxies = facts.document.settings.trusted_proxies if facts.document else ()
     for name, found in facts.names.items():
-        fix = f"set an A or AAAA record for it, then check: dig +short {name}"
+        fix = Remedy("set an A or AAAA record for it, then check", f"dig +short {quote(name)}")
         if isinstance(found, str):
             yield CheckResult(WARN, "dns", f"{name} does not resolve: {found}", fix)
             continue
@@ -63,10 +64,8 @@ def check_stickiness(facts: MachineFacts) -> Iterator[CheckResult]:
                 f"{name} uses {used[0]} with {app.worker_count()} workers: polling clients "
                 "may reach a worker without their session"
             )
-            fix = f"ood config -a {quote(name)} -s sticky cookie"
-            yield CheckResult(
-                WARN, "socket.io", text, f"{fix}, or have clients use WebSockets only"
-            )
+            fix = Remedy("", f"ood config -a {quote(name)} -s sticky cookie")
+            yield CheckResult(WARN, "socket.io", text, (fix, "or have clients use WebSockets only"))
 
 
 def check_upstreams(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -77,8 +76,8 @@ def check_upstreams(facts: MachineFacts) -> Iterator[CheckResult]:
                 f"{name}: the certificate of {address} is not verified, so others "
                 "could intercept the traffic"
             )
-            fix = (
-                "specify its CA with caFile=PATH instead of verify=false: "
-                f"ood config -a {quote(name)} -s upstreams UPSTREAMS"
+            fix = Remedy(
+                "specify its CA with caFile=PATH instead of verify=false",
+                f"ood config -a {quote(name)} -s upstreams UPSTREAMS",
             )
             yield CheckResult(WARN, "upstream", text, fix)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import asdict
 from typing import TypeVar
 
 from ood.cli.cluster.risks import fetch_risks
@@ -18,7 +17,7 @@ from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts, Serv
 from ood.cli.doctor.gather import gather_facts
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import OodError
+from ood.errors import OodError, remedies_of
 
 T = TypeVar("T")
 
@@ -139,7 +138,7 @@ def report_findings(output: Output, facts: MachineFacts) -> None:
     failed = sum(one.level == FAIL for one in findings)
     warned = sum(one.level == WARN for one in findings)
     if output.json:
-        plain = [asdict(one) for one in findings]
+        plain = [one.json_fields() for one in findings]
         output.value({"ok": not failed, "findings": plain})
     else:
         for finding in findings:
@@ -159,9 +158,8 @@ def _write(output: Output, finding: CheckResult) -> None:
         adapt_sudo(f"{finding.level:<4}  {label:<11}  {finding.text}"),
         COLOURS[finding.level],
     )
-    fixes = [*map(str, finding.remedies)] or [finding.fix]
     if finding.level != OK:
-        for fix in filter(None, fixes):
+        for fix in remedies_of(finding.hint):
             output.advise(f"{'':<19}→ {fix}")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from datetime import datetime
 from typing import Any, TypedDict
 
@@ -11,7 +11,7 @@ from ood.cli.connection import responses
 from ood.cli.console.text import local_time
 from ood.cli.status.problems import Findings
 from ood.common.clock import wall_time
-from ood.errors import Remedy
+from ood.errors import Hint, remedies_of
 from ood.model.document import App, Document
 from ood.model.security.sandbox import SandboxStatus
 
@@ -25,15 +25,24 @@ class CheckResult:
     :ivar level: :data:`OK`, :data:`WARN` or :data:`FAIL`.
     :ivar check: what was checked, in a word.
     :ivar text: one sentence.
-    :ivar fix: what to do, if possible as a command.
-    :ivar remedies: all remedies, for a finding of the service.
+    :ivar hint: what to do about it.
+    :ivar command: for a finding of the service, its own field of that name.
     """
 
     level: str
     check: str
     text: str
-    fix: str = ""
-    remedies: Sequence[Remedy] = ()
+    hint: Hint = ""
+    command: str = ""
+
+    @property
+    def fix(self) -> str:
+        """What to do, in one line."""
+        return self.command or "; ".join(map(str, remedies_of(self.hint)))
+
+    def json_fields(self) -> dict[str, object]:
+        fields = {name: getattr(self, name) for name in ("level", "check", "text", "fix")}
+        return {**fields, "remedies": [*map(asdict, remedies_of(self.hint))]}
 
 
 @dataclass(frozen=True)
@@ -87,7 +96,7 @@ class AppFacts:
     """
 
     obstacle: str = ""
-    fix: str = ""
+    fix: Hint = ""
     packages: frozenset[str] = frozenset()
 
 
@@ -188,7 +197,7 @@ class MachineFacts:
     document_fault: str = ""
     service_version: str = ""
     service_fault: str = ""
-    service_fix: str = ""
+    service_fix: Hint = ""
     forbidden: bool = False
     service_pids: tuple[int, ...] = ()
     statuses: tuple[responses.AppStatus, ...] = ()

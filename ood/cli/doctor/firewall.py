@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from ood.cli.doctor.facts import WARN, CheckResult, MachineFacts
+from ood.errors import Hint, Remedy
 from ood.model.deployment.public_url import USUAL_PORTS
 
 _UFW_CLOSED = re.compile(r"^Default: (?:deny|reject) \(incoming\)", re.MULTILINE)
@@ -31,18 +32,18 @@ def check_firewall(facts: MachineFacts) -> Iterator[CheckResult]:
         ports = set(facts.listeners) if facts.document.settings.is_behind_web_server else set()
     for port in sorted(ports.intersection(USUAL_PORTS)):
         if _ufw_closes(facts, port):
-            yield _closed("ufw", port, f"sudo ufw allow {port:d}/tcp")
+            yield _closed("ufw", port, Remedy("", f"sudo ufw allow {port:d}/tcp"))
         for chain in _closing_chains(facts.nftables, port):
             if chain["table"] == "firewalld":
                 command = f"sudo firewall-cmd --add-port={port:d}/tcp"
-                yield _closed("firewalld", port, f"{command} && {command} --permanent")
+                yield _closed("firewalld", port, Remedy("", f"{command} && {command} --permanent"))
             else:
                 where = "the chain {name} of the table {family} {table}".format_map(chain)
                 fix = f'add "tcp dport {port} accept" to {where}, usually in /etc/nftables.conf'
                 yield _closed("nftables", port, fix)
 
 
-def _closed(firewall: str, port: int, fix: str) -> CheckResult:
+def _closed(firewall: str, port: int, fix: Hint) -> CheckResult:
     return CheckResult(WARN, "firewall", f"{firewall} closes port {port} to visitors", fix)
 
 

@@ -47,7 +47,7 @@ from ood.common.paths import (
 from ood.common.programs import run_program
 from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import UserIdentity, user_of
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_listeners
@@ -101,7 +101,7 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         document_fault=document_fault,
         service_version=answers.get("version", ""),
         service_fault=fault.message if fault else "",
-        service_fix=fault.hint if fault else "",
+        service_fix=(*fault.details, *fault.remedies) if fault else "",
         forbidden=isinstance(fault, NoAccessError) and _is_hidden(home / TOKEN_FILE),
         service_pids=pids,
         statuses=tuple(answers.get("apps", ())),
@@ -323,7 +323,7 @@ def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts
     if app.type == STATIC:
         if os.path.isdir(here.cwd):
             return AppFacts()
-        fix = f"set the right one: ood config -a {quote(name)} -s cwd DIR"
+        fix = Remedy("set the right one", f"ood config -a {quote(name)} -s cwd DIR")
         return AppFacts(f"cwd: {here.cwd} is not a directory", fix)
     packages = read_manifest(here.cwd).get("dependencies")
     known = frozenset(packages) if isinstance(packages, dict) else frozenset()
@@ -331,7 +331,7 @@ def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts
         resolve_command(here, runtime, os.environ.get("PATH"))
     except OodError as error:
         error.name_app(name)
-        return AppFacts(error.message, error.hint, known)
+        return AppFacts(error.message, (*error.details, *error.remedies), known)
     return AppFacts(packages=known)
 
 
@@ -342,7 +342,9 @@ def _upstream_facts(name: str, app: App) -> AppFacts:
             try:
                 open(path, "rb").close()
             except OSError as error:
-                fix = f"create it, or correct the path in: ood config -a {quote(name)} -g upstreams"
+                fix = Remedy(
+                    "create it, or correct the path in", f"ood config -a {quote(name)} -g upstreams"
+                )
                 return AppFacts(f"{key} {path}: {error.strerror or error}", fix)
     return AppFacts()
 

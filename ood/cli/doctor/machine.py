@@ -8,6 +8,7 @@ from shlex import quote
 
 from ood.cli.console.text import binary_size
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
+from ood.errors import Remedy
 from ood.model.values.node_versions import PRELOAD_MAJOR_MIN, parse_version, security_warning
 
 FREE_FRACTION_FAIL = 0.02
@@ -31,7 +32,7 @@ def check_node(facts: MachineFacts) -> Iterator[CheckResult]:
     path, version = facts.node
     found = re.match(r"v?(\d+)", version)
     if found is None:
-        fix = f"try it: {path} --version"
+        fix = Remedy("try it", f"{quote(str(path))} --version")
         needed = any(app.interpreter in {"node", "npm"} for app in facts.configured.values())
         yield CheckResult(
             FAIL if needed else WARN, "node", f"{path} doesn't report its version", fix
@@ -59,7 +60,7 @@ def _end_of_life(facts: MachineFacts) -> Iterator[CheckResult]:
         if fault:
             apps.setdefault(f"Node.js {app.node_version()} has had {fault}", []).append(name)
     for text, names in apps.items():
-        fix = f"try a newer version: ood config -a {quote(names[0])} -s node lts"
+        fix = Remedy("try a newer version", f"ood config -a {quote(names[0])} -s node lts")
         yield CheckResult(WARN, "node", f"{', '.join(names)}: {text}", fix)
 
 
@@ -75,10 +76,10 @@ def check_kernel(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "kernel", "the kernel supports IPVS (ood lb)")
     elif services and engine == "ipvs":
         text = "balancerEngine is ipvs, but IPVS is not available in the kernel"
-        yield CheckResult(FAIL, "kernel", text, "modprobe ip_vs")
+        yield CheckResult(FAIL, "kernel", text, Remedy("", "modprobe ip_vs"))
     elif services and engine == "auto":
         text = "IPVS is not available in the kernel, so the load balancer relays connections itself"
-        yield CheckResult(WARN, "kernel", text, "modprobe ip_vs")
+        yield CheckResult(WARN, "kernel", text, Remedy("", "modprobe ip_vs"))
 
 
 def check_disk(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -108,7 +109,10 @@ def check_open_files_limit(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "files", text)
         return
     level = FAIL if facts.open_files < OPEN_FILES_FAIL else WARN
-    fix = "sudo ood install sets LimitNOFILE; in a shell: ulimit -n 65536"
+    fix = (
+        Remedy("to set LimitNOFILE", "sudo ood install"),
+        Remedy("in a shell", "ulimit -n 65536"),
+    )
     yield CheckResult(level, "files", f"{text}, too few for a busy app", fix)
 
 
@@ -118,4 +122,4 @@ def check_clock(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "clock", "the clock is synchronized")
     elif facts.synchronised is False:
         text = "the clock is not synchronized: certificates may seem expired or not yet valid"
-        yield CheckResult(WARN, "clock", text, "timedatectl set-ntp true")
+        yield CheckResult(WARN, "clock", text, Remedy("", "timedatectl set-ntp true"))

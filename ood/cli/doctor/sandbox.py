@@ -8,6 +8,7 @@ from shlex import quote
 from ood.cli.doctor.facts import OK, WARN, CheckResult, MachineFacts
 from ood.cli.systemd import UNIT_NAME
 from ood.common.landlock import REFER_SINCE, TRUNCATE_SINCE
+from ood.errors import Remedy
 from ood.model.document import App
 from ood.model.security.sandbox import (
     NO_MOUNTS,
@@ -23,17 +24,23 @@ from ood.model.security.sandbox import (
 CHECK = "confinement"
 NFTABLES_FIX = "run ood as root, on a kernel with the nf_tables module"
 NO_FORWARDING = {
-    "Postfix": "postconf -e forward_path= && postfix reload",
-    "Exim": "remove the router userforward in /etc/exim4, then: systemctl restart exim4",
-}
-FIXES = {
-    NOT_ROOT: "run it as a system service: sudo ood install",
-    NO_MOUNTS: (
-        f"ood install && systemctl restart {UNIT_NAME}, which restarts all apps; "
-        "a container must allow CAP_SYS_ADMIN and mounts"
+    "Postfix": Remedy(
+        "unless your users need such files", "postconf -e forward_path= && postfix reload"
     ),
-    NO_OVERLAYS: "modprobe overlay, then restart ood; an unprivileged container can't do this",
-    NO_PROPAGATION: "mount --make-rshared /, then restart ood",
+    "Exim": Remedy(
+        "unless your users need such files, remove the router userforward in /etc/exim4, then",
+        "systemctl restart exim4",
+    ),
+}
+RESTART = f"systemctl restart {UNIT_NAME}"
+FIXES = {
+    NOT_ROOT: Remedy("run it as a system service", "sudo ood install"),
+    NO_MOUNTS: Remedy(
+        "restart ood with all apps; a container must allow CAP_SYS_ADMIN and mounts",
+        f"ood install && {RESTART}",
+    ),
+    NO_OVERLAYS: Remedy("except in an unprivileged container", f"modprobe overlay && {RESTART}"),
+    NO_PROPAGATION: Remedy("", f"sudo mount --make-rshared / && {RESTART}"),
 }
 
 
@@ -52,8 +59,7 @@ def check_sandbox(facts: MachineFacts) -> Iterator[CheckResult]:
                 f"an app can escape its sandbox through a .forward file, which {facts.forwarder} "
                 "runs"
             )
-            fix = f"unless your users need such files: {NO_FORWARDING[facts.forwarder]}"
-            yield CheckResult(WARN, CHECK, text, fix)
+            yield CheckResult(WARN, CHECK, text, NO_FORWARDING[facts.forwarder])
     is_whole = bool(status.landlock) and not status.ports_fault and not facts.forwarder
     for app in status.apps:
         yield _app(app, facts, is_whole=is_whole)
@@ -94,12 +100,12 @@ def _machine(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult]:
             OK, CHECK, "apps see only their own processes, except in systemctl status"
         )
     else:
-        fix = (
-            f"unless an app has to list them: systemctl edit {UNIT_NAME}, add "
-            f"ProtectProc=invisible below [Service], then: systemctl restart {UNIT_NAME}"
+        hide = Remedy(
+            "unless an app has to list them, add ProtectProc=invisible below [Service]",
+            f"sudo systemctl edit {UNIT_NAME} && {RESTART}",
         )
         text = "apps see each other's processes and arguments"
-        yield CheckResult(WARN if has_unit else OK, CHECK, text, fix if has_unit else "")
+        yield CheckResult(WARN if has_unit else OK, CHECK, text, hide if has_unit else "")
 
 
 def _temporary(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult]:
@@ -139,25 +145,29 @@ def _app(app: AppSandboxStatus, facts: MachineFacts, *, is_whole: bool) -> Check
             return CheckResult(
                 OK, CHECK, f"{text}: that requires a deployed release and a dedicated user"
             )
-        fix = f"ood config -a {quote(name)} -s confine true && ood restart {quote(name)}"
+        fix = Remedy(
+            "", f"ood config -a {quote(name)} -s confine true && ood restart {quote(name)}"
+        )
         return CheckResult(WARN, CHECK, f"{text}: an intruder could install programs", fix)
     if app.state == PENDING:
-        fix = f"ood restart {quote(name)}; if that fails, its old workers keep running"
+        fix = Remedy("", f"ood restart {quote(name)}")
         return CheckResult(WARN, CHECK, f"{name} still has workers that are not sandboxed", fix)
     if not app.own_user:
         text = f"{name} is only partly sandboxed: it shares its user, and can reach other apps"
-        fix = f"ood config -a {quote(name)} -s user new && ood restart {quote(name)}"
+        fix = Remedy("", f"ood config -a {quote(name)} -s user new && ood restart {quote(name)}")
         return CheckResult(WARN, CHECK, text, fix)
     if others := _apps_with_same_user(name, facts.configured):
         text = f"{name} is only partly sandboxed: it shares its user with {', '.join(others)}"
         fixes = (f"ood config -a {quote(other)} -s user new" for other in others)
-        return CheckResult(WARN, CHECK, text, " && ".join(fixes))
+        return CheckResult(WARN, CHECK, text, Remedy("", " && ".join(fixes)))
     if not app.sealed:
         text = f"{name} is only partly sandboxed: it can modify its own code"
-        return CheckResult(WARN, CHECK, text, f"ood deploy {quote(name)}")
+        return CheckResult(WARN, CHECK, text, Remedy("", f"ood deploy {quote(name)}"))
     if name in facts.configured and (user := facts.configured[name].user) in facts.ssh_users:
         text = f"{name} is only partly sandboxed: it can add an SSH key for its user"
-        return CheckResult(WARN, CHECK, text, f"usermod --expiredate 1 {user}")
+        return CheckResult(
+            WARN, CHECK, text, Remedy("", f"usermod --expiredate 1 {quote(str(user))}")
+        )
     how = "sandboxed" if is_whole else "partly sandboxed (see above)"
     exceptions = f", except for {'; '.join(app.exceptions)}" if app.exceptions else ""
     return CheckResult(OK, CHECK, f"{name} is {how}{exceptions}")

@@ -12,6 +12,7 @@ from ood.cli.status.command import backup_sentence, backups_failing
 from ood.cli.status.problems import cause_of, is_reported, remedies_in
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, SYSTEM_HOME, TOKEN_FILE
+from ood.errors import Hint, Remedy
 from ood.model.apps.types import PROGRAMS
 from ood.model.document import Document
 
@@ -21,6 +22,11 @@ SYSTEMD_PID = 1
 """The process that keeps the sockets of a stopped service."""
 CONNECTIONS_SHARE = 0.9
 """Warn when an app uses this share of its database connection limit."""
+INSTALL = Remedy("", "sudo ood install")
+START = (
+    Remedy("", f"systemctl start {UNIT_NAME}"),
+    Remedy("why it stopped", f"journalctl -u {UNIT_NAME} -n 50"),
+)
 WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "processor"})
 """Kinds of problems that don't stop apps from working."""
 
@@ -39,9 +45,9 @@ def check_problems(facts: MachineFacts) -> Iterator[CheckResult]:
         level, text = FAIL if grave else WARN, cause_of(problem)
         if problem["silencedUntil"]:
             level, text = WARN, f"{text} (silenced)"
-        yield CheckResult(level, problem["kind"], text, problem["command"], remedies_in(problem))
+        yield CheckResult(level, problem["kind"], text, remedies_in(problem), problem["command"])
     for text, note in facts.findings.notes():
-        yield CheckResult(WARN, note["kind"], text, note["command"], remedies_in(note))
+        yield CheckResult(WARN, note["kind"], text, remedies_in(note), note["command"])
 
 
 def check_service(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -65,22 +71,22 @@ def check_redis(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(WARN, "database", text, _restart(facts))
 
 
-def _install(facts: MachineFacts) -> str:
+def _install(facts: MachineFacts) -> Hint:
     """Return ``sudo ood install`` for a disabled unit; unlike systemctl, it checks the ports."""
     unit = facts.unit
     is_off = unit is not None and unit.enabled == "disabled" and unit.active != "active"
-    return "sudo ood install" if is_off and facts.home == str(SYSTEM_HOME) else ""
+    return INSTALL if is_off and facts.home == str(SYSTEM_HOME) else ""
 
 
-def _start(facts: MachineFacts) -> str:
+def _start(facts: MachineFacts) -> Hint:
     if facts.unit is not None and facts.unit.installed and not facts.forbidden:
-        return f"systemctl start {UNIT_NAME}; why it stopped: journalctl -u {UNIT_NAME} -n 50"
+        return START
     return facts.service_fix
 
 
-def _restart(facts: MachineFacts) -> str:
+def _restart(facts: MachineFacts) -> Hint:
     if facts.unit is not None and facts.unit.installed:
-        return f"systemctl restart {UNIT_NAME}"
+        return Remedy("", f"systemctl restart {UNIT_NAME}")
     return "restart the service"
 
 
@@ -91,13 +97,14 @@ def check_unit(facts: MachineFacts) -> Iterator[CheckResult]:
         return
     if not unit.installed:
         text = "ood is not installed as a service: it won't start at boot"
-        yield CheckResult(WARN, "systemd", text, "sudo ood install")
+        yield CheckResult(WARN, "systemd", text, Remedy("", "sudo ood install"))
     elif unit.enabled not in {"enabled", "enabled-runtime"}:
         text = f"{UNIT_NAME} is {unit.enabled or 'not enabled'}: it won't start at boot"
-        yield CheckResult(WARN, "systemd", text, _install(facts) or f"systemctl enable {UNIT_NAME}")
+        yield CheckResult(
+            WARN, "systemd", text, _install(facts) or Remedy("", f"systemctl enable {UNIT_NAME}")
+        )
     elif unit.active != "active":
-        fix = f"systemctl start {UNIT_NAME}; why: journalctl -u {UNIT_NAME} -n 50"
-        yield CheckResult(FAIL, "systemd", f"{UNIT_NAME} is {unit.active}", fix)
+        yield CheckResult(FAIL, "systemd", f"{UNIT_NAME} is {unit.active}", START)
     else:
         yield CheckResult(OK, "systemd", f"{UNIT_NAME} is active and starts at boot")
 
@@ -111,7 +118,8 @@ def check_document(facts: MachineFacts) -> Iterator[CheckResult]:
         )
         return
     level = FAIL if facts.root else WARN
-    fix = f"sudo ood doctor, or restore an earlier version from {facts.home}/versions"
+    restore = f"restore an earlier version from {facts.home}/versions"
+    fix = restore if facts.root else (Remedy("", "sudo ood doctor"), f"or {restore}")
     yield CheckResult(level, "config", facts.document_fault, fix)
 
 
@@ -122,11 +130,13 @@ def check_permissions(facts: MachineFacts) -> Iterator[CheckResult]:
         others = 0o077 if name in {TOKEN_FILE, DOCUMENT_FILE} else 0o022
         if not owned.ours and owned.owner != "root":
             text = f"{path} belongs to {owned.owner}"
-            yield CheckResult(WARN, "rights", text, f"chown {quote(facts.user)} {quote(path)}")
+            yield CheckResult(
+                WARN, "rights", text, Remedy("", f"chown {quote(facts.user)} {quote(path)}")
+            )
         elif owned.mode & others:
             what = "read" if others & 0o044 else "change"
             text = f"other users can {what} {path} (mode {owned.mode:o})"
-            yield CheckResult(FAIL, "rights", text, f"chmod go-rwx {quote(path)}")
+            yield CheckResult(FAIL, "rights", text, Remedy("", f"chmod go-rwx {quote(path)}"))
         else:
             yield CheckResult(
                 OK, "rights", f"{path} is protected ({owned.owner}, mode {owned.mode:o})"
@@ -140,13 +150,13 @@ def check_ports(facts: MachineFacts) -> Iterator[CheckResult]:
         free = _free_fix(facts, key, port)
         if holder is not None and not _is_service(facts, holder):
             text = f"port {port} ({key}) is in use by {holder}"
-            yield CheckResult(FAIL, "ports", text, f"stop that program, or {free}")
+            yield CheckResult(FAIL, "ports", text, ("stop that program", free))
         elif holder is not None:
             who = "ood" if facts.service_version else "systemd, for ood,"
             yield CheckResult(OK, "ports", f"{who} listens on port {port} ({key})")
         elif port < facts.first_free_port and not facts.root and not facts.service_version:
             text = f"{facts.user} is not allowed to listen on port {port} ({key})"
-            yield CheckResult(FAIL, "ports", text, f"sudo ood install, or {free}")
+            yield CheckResult(FAIL, "ports", text, (INSTALL, free))
         elif facts.service_version:
             text = f"nothing listens on port {port} ({key})"
             yield CheckResult(WARN if key == "httpPort" else OK, "ports", text, _restart(facts))
@@ -154,7 +164,7 @@ def check_ports(facts: MachineFacts) -> Iterator[CheckResult]:
             yield CheckResult(OK, "ports", f"port {port} ({key}) is free")
 
 
-def _free_fix(facts: MachineFacts, key: str, port: int) -> str:
+def _free_fix(facts: MachineFacts, key: str, port: int) -> Remedy:
     other = {80: 8080, 443: 8443}.get(port, port + 1)
     taken = {
         *facts.listeners,
@@ -163,7 +173,7 @@ def _free_fix(facts: MachineFacts, key: str, port: int) -> str:
     }
     while other in taken:
         other += 1
-    return f"use another port: ood config --set {quote(key)} {other:d}"
+    return Remedy("or use another port", f"ood config --set {quote(key)} {other:d}")
 
 
 def _is_service(facts: MachineFacts, holder: ListeningPort) -> bool:
@@ -184,14 +194,14 @@ def check_privileges(facts: MachineFacts) -> Iterator[CheckResult]:
         for name, app in facts.configured.items():
             if app.is_program and users.get(name, app.user) in {None, "root", "0"}:
                 text = f"{name} runs as root: a vulnerability in it would expose the whole server"
-                fix = f"ood config -a {quote(name)} --unset user"
+                fix = Remedy("", f"ood config -a {quote(name)} --unset user")
                 yield CheckResult(WARN, "user", text, fix)
         return
     other = [name for name, app in facts.configured.items() if app.user not in {None, facts.user}]
     if other:
         text = f"only root can run {', '.join(other)} as another user"
         command = " && ".join(f"ood config -a {quote(name)} --unset user" for name in other)
-        yield CheckResult(FAIL, "user", text, f"sudo ood install, or: {command}")
+        yield CheckResult(FAIL, "user", text, (INSTALL, Remedy("or", command)))
     else:
         yield CheckResult(OK, "user", f"ood and all apps run as {facts.user}")
 
@@ -209,7 +219,7 @@ def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
             continue
         end = one.get("notAfter")
         level, text = _certificate(one, facts.days_until(end) if end else None)
-        fix = f"ood cert show {quote(one['name'])}" if level != OK else ""
+        fix = Remedy("", f"ood cert show {quote(one['name'])}") if level != OK else ""
         yield CheckResult(level, "certificate", text, fix)
 
 
@@ -238,8 +248,8 @@ def check_app_states(facts: MachineFacts) -> Iterator[CheckResult]:
         if findings.fails_unlisted({**status, "certificate": None, "findings": []}):
             name, faults = status["name"], "; ".join(findings.unlisted(status))
             text = f"{name} is {status['state']}{f': {faults}' if faults else ''}"
-            why = f"; ood why {quote(name)}" if status["type"] in PROGRAMS else ""
-            yield CheckResult(FAIL, "app", text, f"ood status {quote(name)}" + why)
+            why = Remedy("", f"ood why {quote(name)}") if status["type"] in PROGRAMS else ""
+            yield CheckResult(FAIL, "app", text, (Remedy("", f"ood status {quote(name)}"), why))
 
 
 def check_notify(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -249,7 +259,7 @@ def check_notify(facts: MachineFacts) -> Iterator[CheckResult]:
     for program, obstacle in facts.notify_programs.items():
         if obstacle:
             text = f"{program} {obstacle}, so it gets no notifications"
-            fix = "install it, or correct the setting: ood config -g notify"
+            fix = Remedy("install it, or correct the setting", "ood config -g notify")
             yield CheckResult(FAIL if facts.root else WARN, "notify", text, fix)
         else:
             yield CheckResult(OK, "notify", f"{program} can be run")
@@ -257,7 +267,7 @@ def check_notify(facts: MachineFacts) -> Iterator[CheckResult]:
 
 def _check_audience(document: Document) -> Iterator[CheckResult]:
     told = [target for target in document.settings.notify if target.hears_problems]
-    fix = "ood notify add you@example.org"
+    fix = Remedy("", "ood notify add you@example.org")
     if not told:
         yield CheckResult(WARN, "notify", "nobody is notified of problems", fix)
     elif all(target.apps for target in told):
@@ -283,7 +293,7 @@ def check_database_connections(facts: MachineFacts) -> Iterator[CheckResult]:
                 WARN,
                 "database",
                 text,
-                "use fewer workers or a smaller connection pool; see: ood help postgres",
+                Remedy("use fewer workers or a smaller connection pool; see", "ood help postgres"),
             )
 
 
@@ -293,7 +303,7 @@ def check_backups(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "backup", backup_sentence(facts.backups, facts.now))
     elif facts.backups and backups_failing(facts.backups, facts.problems):
         yield CheckResult(
-            WARN, "backup", backup_sentence(facts.backups, facts.now), "sudo ood backup"
+            WARN, "backup", backup_sentence(facts.backups, facts.now), Remedy("", "sudo ood backup")
         )
     for gap in facts.gaps:
         yield CheckResult(WARN, "backup", gap_text(gap), gap["hint"])

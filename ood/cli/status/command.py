@@ -180,7 +180,8 @@ def _show_apps(
 ) -> None:
     if not answer["apps"]:
         output.advise(
-            "There are no apps yet. To add one: ood init shop.example https://git.example/shop.git"
+            "There are no apps yet. To add one",
+            "ood init shop.example https://git.example/shop.git",
         )
     elif "machines" in answer:
         show_cluster_table(output, answer, problems)

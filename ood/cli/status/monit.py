@@ -24,7 +24,7 @@ from ood.cli.status.logs import LOG_COLOURS, origin_of
 from ood.cli.status.problems import Findings
 from ood.cli.status.screen import NoTerminalError, Screen
 from ood.cli.status.tables import NUMBERS, ClusterState, machine_problems, worker_cells
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 
 COLUMNS = (
     "name",
@@ -253,6 +253,8 @@ async def monit_command(session: CommandContext) -> None:
     Up and down select the app, left and right its log stream; q quits.
     """
     if not session.output.terminal:
-        raise NoTerminalError("monit needs a terminal", "in scripts use: ood status --watch --json")
+        raise NoTerminalError(
+            "monit needs a terminal", Remedy("in scripts use", "ood status --watch --json")
+        )
     shown = _Monit(session)
     await shown.screen.show(shown.apps)

@@ -17,7 +17,7 @@ from ood.cli.status.problems import (
     any_unsilenced,
     cause_of,
 )
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.model.monitoring.problems import SILENCE_SECONDS_MAX
 
 ENDED_SHOWN = 5
@@ -60,7 +60,7 @@ async def list_problems(session: CommandContext) -> None:
 
 def _checked_id(problem: str) -> str:
     if not re.fullmatch("[0-9a-f]+", problem):
-        raise NotFoundError(f"{problem} is not the ID of a problem", "see: ood problems")
+        raise NotFoundError(f"{problem} is not the ID of a problem", Remedy("see", "ood problems"))
     return problem
 
 

@@ -58,7 +58,7 @@ def _show(output: Output, app: str, traffic: responses.RouteTraffic) -> None:
         output.sentence(f"Requests to these servers are missing: {', '.join(traffic['silent'])}.")
     if not traffic["enabled"]:
         enable = f"ood config --app {quote(app)} -s diagnostics true"
-        output.sentence(f"New requests aren't counted. To count them: {enable}")
+        output.sentence("New requests aren't counted. To count them", enable)
     total = sum(route["seconds"] for route in traffic["routes"])
     if traffic["routes"]:
         _show_routes(output, traffic["routes"], total)

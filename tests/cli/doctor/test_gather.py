@@ -24,6 +24,7 @@ from ood.cli.doctor.gather import (
     resolve_names,
 )
 from ood.common.home import StateDirectory
+from ood.errors import remedies_of
 from ood.model.document import App
 from tests.cli.doctor.test_checks import HEALTHY
 from tests.cli.support import CliCase
@@ -47,7 +48,7 @@ class GatherTests(SynchronousTestCase):
         facts = gather_facts(self.home / "nowhere", {}, not_running_error(self.home))
         self.assertEqual(facts.document and facts.document.apps, {})
         self.assertIn("is not running", facts.service_fault)
-        self.assertIn("twistd", facts.service_fix)
+        self.assertIn("twistd", remedies_of(facts.service_fix)[0].command)
         self.assertFalse(facts.forbidden)
         self.assertIn("127.0.0.1", facts.addresses)
         self.assertGreater(facts.open_files, 0)
@@ -92,7 +93,7 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual(facts.apps["files"].obstacle, "")
         self.assertEqual(facts.apps["proxy"].obstacle, "")
         self.assertIn("is not a directory", facts.apps["lost"].obstacle)
-        self.assertIn("ood config -a lost -s cwd", facts.apps["lost"].fix)
+        self.assertIn("ood config -a lost -s cwd", str(facts.apps["lost"].fix))
 
     def test_invalid_configuration_is_recorded_as_a_fact(self) -> None:
         """An invalid configuration is recorded as a fact instead of raising."""
