@@ -95,6 +95,7 @@ class MonitoringSubsystem:
                 subsystems.records.traffic,
                 subsystems.controller,
                 problems,
+                requester=asker,
                 mask_secrets=subsystems.state.masker.masked,
             ),
             "the apps' variables": UnsafeVariableSource(

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 from enum import Enum, auto
-from functools import partial
 from shlex import quote
-from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from ood.control.dependencies import Dependencies
-from ood.control.verification.background_workers import background_worker_warnings
 from ood.control.verification.first_start import error_grace_seconds
 from ood.errors import ConflictError, Remedy
 from ood.model.deployment.verification import Verification
-from ood.model.monitoring.findings import Finding, app_fault
-from ood.model.remarks import HOME_PAGE_FAILS, NOT_READY, not_ready_text
 from ood.procmon.verification.home_page import (
     check_home_page,
     needs_verification,
@@ -22,15 +19,8 @@ from ood.procmon.verification.home_page import (
 )
 from ood.procmon.verification.visitor import UNAVAILABLE, PageVisit
 
-
-class ReadinessVerdict(NamedTuple):
-    """The result of checking whether an app is ready to serve visitors.
-
-    :ivar causes: why the app is not ready; empty if it is ready.
-    """
-
-    causes: list[str]
-    warnings: list[str | Finding]
+HOME_PAGE_BROKEN = "home_page_broken"
+"""Kind of the problem that a home page has stopped working, so that its app is not ready."""
 
 
 class SwitchMode(Enum):
@@ -42,10 +32,6 @@ class SwitchMode(Enum):
     """The user has accepted that the home page may fail."""
     ROLLED_BACK = auto()
     """The workers got visitors at once, and may still be warming up."""
-
-
-def not_ready(cause: str) -> Finding:
-    return app_fault(not_ready_text(cause), kind=NOT_READY)
 
 
 async def required_verification(deps: Dependencies, name: str) -> Verification:
@@ -75,7 +61,7 @@ async def require_home_page(deps: Dependencies, name: str) -> None:
     if not visit.works:
         reason = f"the home page of {name} fails: {visit.describe()}"
         raise ConflictError(reason, Remedy("see its log", f"ood log {quote(name)}"))
-    deps.first_start.record_visit(name, visit)
+    deps.first_start.record_visit(name, app, visit)
 
 
 async def home_page_fails(deps: Dependencies, name: str) -> bool:
@@ -86,23 +72,19 @@ async def home_page_fails(deps: Dependencies, name: str) -> bool:
     return visit.is_error and visit.status != UNAVAILABLE
 
 
-async def check_after_switch(deps: Dependencies, name: str, switch: SwitchMode) -> ReadinessVerdict:
-    """Check an app's home page and background workers after its workers were replaced.
+async def check_after_switch(deps: Dependencies, name: str, switch: SwitchMode) -> None:
+    """Check an app's home page after its workers were replaced, and record the findings.
 
     :param switch: how the workers went live. After a rollback they get time to warm up, and after a
-        forced switch a failing home page is only a warning.
+        forced switch a failing home page doesn't make the command incomplete.
     """
-    verdict = await _home_page(deps, name, switch)
-    verdict.warnings.extend(
-        await background_worker_warnings(deps.clock, name, deps.apps.find(name))
-    )
-    return verdict
-
-
-async def _home_page(deps: Dependencies, name: str, switch: SwitchMode) -> ReadinessVerdict:
     app, running, checks = deps.store.document.app(name), deps.apps.find(name), deps.first_start
-    if not needs_verification(app) or running.status().state != "online":
-        return ReadinessVerdict([], [])
+    if running.status().state != "online":
+        return
+    placed = deps.releases.placed(name, app)
+    if not needs_verification(app):
+        await checks.recheck(name, running, placed, running.connect)
+        return
     has_worked = checks.home_pages.has_worked(name)
 
     def patience(visit: PageVisit) -> float:
@@ -110,16 +92,14 @@ async def _home_page(deps: Dependencies, name: str, switch: SwitchMode) -> Readi
         return warm_up_seconds(app, None) if may_be_slow else error_grace_seconds(visit)
 
     visit = await check_home_page(checks.visitor(name, app, running.connect), patience)
-    checks.record_visit(name, visit)
-    if not (has_worked or visit.is_error):  # in effect, this is its first start
-        placed, facts = deps.releases.placed(name, app), partial(deps.facts, name, app)
-        return ReadinessVerdict([], await checks.warnings(name, running, placed, visit, facts))
-    if visit.works:
-        return ReadinessVerdict([], [])
-    text = f"its home page fails: {visit.describe()}; see its log: ood log {quote(name)}"
-    may_be_intended = not has_worked or switch is SwitchMode.FORCED or visit.status == UNAVAILABLE
-    return (
-        ReadinessVerdict([], [app_fault(text, kind=HOME_PAGE_FAILS)])
-        if may_be_intended
-        else ReadinessVerdict([text], [])
-    )
+    checks.record_visit(name, app, visit)
+    is_first = not (has_worked or visit.is_error)  # in effect, this is its first start
+    if is_first or (visit.works and checks.findings.get(name)):
+        await deps.facts(name, app)  # the warnings need those of this release
+        checks.findings[name] = await checks.warnings(name, running, placed, visit)
+    elif not visit.works:
+        failure = checks.failure(name, app, visit)
+        is_accepted = not has_worked or switch is SwitchMode.FORCED or visit.status == UNAVAILABLE
+        checks.findings[name] = [
+            failure if is_accepted else replace(failure, kind=HOME_PAGE_BROKEN)
+        ]

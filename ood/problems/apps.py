@@ -25,7 +25,7 @@ from ood.model.monitoring.problems import (
     NO_UPSTREAM_LEFT,
     Trouble,
     TroubleRelation,
-    group_by_topic,
+    faults_by_topic,
     with_full_stop,
 )
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
@@ -254,18 +254,16 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
         and str(fault) not in elsewhere
         and not fault.cause.startswith(upstreams)
     ]
-    for topic, text in group_by_topic(fault.cause for fault in faults).items():
-        group = [fault for fault in faults if fault.cause in text]
-        remedies = tuple(remedy for fault in group for remedy in fault.remedies)
+    for topic, fault in faults_by_topic(faults):
         is_down = status.state == "errored" and not (status.workers or status.upstreams)
         yield Trouble(
             kind="app",
             topic=topic,
             subject=status.name,
             apps=(status.name,),
-            cause=with_full_stop(f"{status.name}: {text}"),
-            evidence=tuple(line for fault in group for line in fault.evidence),
-            remedies=remedies or (Remedy("", f"ood status {quote(status.name)}"),),
+            cause=with_full_stop(f"{status.name}: {fault.cause}"),
+            evidence=fault.evidence,
+            remedies=fault.remedies or (Remedy("", f"ood status {quote(status.name)}"),),
             relation=TroubleRelation.CAUSE if is_down else TroubleRelation.NONE,
         )
 

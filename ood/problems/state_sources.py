@@ -14,13 +14,13 @@ from ood.interfaces import IStore
 from ood.model.apps.tasks import add_task_command
 from ood.model.data.backups import LATE, TROUBLES, BackupStatus
 from ood.model.document import App
-from ood.model.monitoring.findings import Finding, app_fault
+from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import (
     RENEWABLE,
     Problem,
     Trouble,
     TroubleRelation,
-    group_by_topic,
+    faults_by_topic,
     with_full_stop,
 )
 from ood.model.status import CertificateStatus
@@ -50,18 +50,12 @@ def unsaved_config_troubles(store: IStore, lasting: Iterable[Problem]) -> Iterat
         )
 
 
-def _by_topic(faults: Sequence[Finding]) -> Iterator[tuple[str, Finding]]:
-    for topic, cause in group_by_topic(fault.cause for fault in faults).items():
-        remedies = (remedy for fault in faults if fault.cause in cause for remedy in fault.remedies)
-        yield topic, app_fault(cause, *remedies)
-
-
 def data_troubles(
     apps: Iterable[str], faults: Callable[[str], Sequence[Finding]]
 ) -> Iterator[Trouble]:
     """Report apps whose data is half replaced, even stopped ones."""
     for name in apps:
-        for topic, fault in _by_topic(faults(name)):
+        for topic, fault in faults_by_topic(faults(name)):
             yield Trouble(
                 kind="data",
                 topic=topic,
@@ -115,7 +109,7 @@ def service_troubles(faults: Sequence[Finding]) -> Iterator[Trouble]:
 
     :param faults: what every app's status repeats, such as proxy processes that keep exiting.
     """
-    for topic, fault in _by_topic(faults):
+    for topic, fault in faults_by_topic(faults):
         cause = with_full_stop(f"All apps: {fault.cause}")
         yield Trouble(
             kind="service",

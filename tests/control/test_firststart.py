@@ -32,7 +32,7 @@ def _line(text: str) -> LogLine:
     return LogLine(time=to_rfc3339(wall_time()), instance=0, stream="err", text=text)
 
 
-async def _facts() -> Facts:
+def _facts(*_: object) -> Facts:
     return Facts(build=BuildFacts(unshown_frontend="client"))
 
 
@@ -61,7 +61,7 @@ class FirstStartTests(SynchronousTestCase):
             visitor,
             home_pages,
             logins=lambda _: {},
-            latest_facts=lambda *_: None,
+            latest_facts=_facts,
         )
 
     def ask(self, address, *_):
@@ -88,15 +88,15 @@ class FirstStartTests(SynchronousTestCase):
     def test_angular_that_distrusts_the_proxy_is_reported(self) -> None:
         self.words = ['Received "x-forwarded-for" header but "trustProxyHeaders" was not set up']
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), PageVisit((PageResponse(200),)), _facts)
+            self.first.warnings(NAME, self.app, App(), PageVisit((PageResponse(200),)))
         )
-        self.assertIn("lack their rendered text", self.successResultOf(found)[0])
+        self.assertIn("lack their rendered text", self.successResultOf(found)[0].cause)
 
     def test_missing_home_page_is_reported_with_the_front_end_of_the_facts(self) -> None:
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), PageVisit((PageResponse(404),)), _facts)
+            self.first.warnings(NAME, self.app, App(), PageVisit((PageResponse(404),)))
         )
-        self.assertIn("a front end in client", self.successResultOf(found)[0])
+        self.assertIn("a front end in client", self.successResultOf(found)[0].cause)
 
     def test_missing_style_sheet_is_reported_behind_a_redirect(self) -> None:
         html = '<link rel="icon" href="/a.ico"><link href="out.css" rel="stylesheet">'
@@ -107,9 +107,9 @@ class FirstStartTests(SynchronousTestCase):
             "/posts/out.css": PageResponse(404),
         }
         found = Deferred.fromCoroutine(
-            self.first.warnings(NAME, self.app, App(), PageVisit((page,)), _facts)
+            self.first.warnings(NAME, self.app, App(), PageVisit((page,)))
         )
-        self.assertIn("loads /posts/out.css, which", self.successResultOf(found)[0])
+        self.assertIn("loads /posts/out.css, which", self.successResultOf(found)[0].cause)
 
     def test_death_fails_the_start_at_once_with_the_log(self) -> None:
         """The app's death fails the start at once with its log; other apps' are ignored."""

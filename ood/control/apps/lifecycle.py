@@ -14,12 +14,13 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines, keeps_node_version
-from ood.control.outcome import SwitchMode, check_after_switch, not_ready
+from ood.control.outcome import SwitchMode, check_after_switch
 from ood.control.verification.background_workers import background_worker_warnings
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apps.types import JOB, NODE
-from ood.model.monitoring.findings import Finding
-from ood.model.remarks import not_ready_text
+from ood.model.deployment.verification import VerificationError
+from ood.model.monitoring.findings import PROBLEM, Finding, app_fault
+from ood.model.remarks import UNUSABLE_DATABASE, not_ready_text
 from ood.model.status import AppStatus
 
 
@@ -45,7 +46,7 @@ class AppLifecycle:
 
     @deferred
     async def start(self, name: str) -> AppStatus:
-        warnings: list[str | Finding] = []
+        warnings: list[Finding] = []
         if not self._store.document.app(name).running:
             self._readiness.note_version(name)
         try:
@@ -53,12 +54,12 @@ class AppLifecycle:
                 name, "start", partial(self._start, warnings=warnings)
             )
         except WorkerError as error:
-            causes, _ = await self._readiness.check_with_components(name)
-            error.with_details(*_unreported_cause(causes, error), *map(str, warnings))
+            _explain(error, await self._readiness.check_with_components(name))
+            error.with_details(*map(str, warnings))
             raise
         return await self._readiness.after_start(status, *warnings)
 
-    async def _start(self, name: str, warnings: list[str | Finding], *, now: bool = True) -> None:
+    async def _start(self, name: str, warnings: list[Finding], *, now: bool = True) -> None:
         """Start an app without its components, and check that it works.
 
         :param now: whether a job also runs at once.
@@ -70,7 +71,7 @@ class AppLifecycle:
         online = again and self._deps.apps.find(name).status().state == "online"
         await self._nodes.select_version(name)
         loss_detection = self._deployments.restarting(
-            name, self._store.document.app(name), warnings.append
+            name, self._store.document.app(name), _adding_to(warnings)
         )
         async with nullcontext() if online else loss_detection:
             await self._deps.snapshots.resumed(name)  # a restore may have begun meanwhile
@@ -83,15 +84,12 @@ class AppLifecycle:
                     self._deps.releases.placed(name, app),
                 )
                 page = await first_start.watch(name, running, placed)
-                facts = partial(self._deps.facts, name, app)
-                warnings += await first_start.warnings(name, running, placed, page, facts)
+                first_start.findings[name] = await first_start.warnings(name, running, placed, page)
         if online:
-            causes, others = await check_after_switch(self._deps, name, SwitchMode.VERIFIED)
-            warnings += (*map(not_ready, causes), *others)
-        else:
-            warnings += await background_worker_warnings(
-                self._deps.clock, name, self._deps.apps.find(name)
-            )
+            await check_after_switch(self._deps, name, SwitchMode.VERIFIED)
+        warnings += await background_worker_warnings(
+            self._deps.clock, name, self._deps.apps.find(name)
+        )
 
     @deferred
     async def stop(self, name: str) -> AppStatus:
@@ -103,6 +101,8 @@ class AppLifecycle:
             await self._deps.snapshots.resumed(name)
         # An app that fills the disk must be stoppable.
         await self._deps.change_app(name, must_last=False, running=False)
+        self._deps.first_start.findings.pop(name, None)
+        self._readiness.findings.pop(name, None)
         await self._machines.settled(name)
 
     @deferred
@@ -110,7 +110,7 @@ class AppLifecycle:
         apps = (name, *self._store.document.components(name))
         if not any(self._store.document.app(app).running for app in apps):
             return await self.start(name)
-        warnings: list[str | Finding] = []
+        warnings: list[Finding] = []
         restart = partial(self._restart, warnings=warnings, verify=verify)
         try:
             verb = "restart" if verify else "restart?verify=false"
@@ -121,12 +121,12 @@ class AppLifecycle:
         switch = SwitchMode.VERIFIED if verify else SwitchMode.FORCED
         return await self._readiness.after_replacement(status, switch, *warnings)
 
-    async def _restart(self, name: str, warnings: list[str | Finding], *, verify: bool) -> None:
+    async def _restart(self, name: str, warnings: list[Finding], *, verify: bool) -> None:
         app = self._store.document.app(name)
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name, warnings)
             return
-        async with self._deployments.restarting(name, app, warnings.append):
+        async with self._deployments.restarting(name, app, _adding_to(warnings)):
             app = self._store.document.app(name)  # it may have been updated during the snapshot
             node = (
                 app.node_choice
@@ -183,8 +183,16 @@ class AppLifecycle:
             await self._machines.wait_for_peers(name)
 
 
-def _unreported_cause(causes: Sequence[str], error: WorkerError) -> list[str]:
-    """Return the first reason why an app is not ready, omitting clauses that ``error`` has."""
-    new = (clause for cause in causes[:1] for clause in cause.split("; "))
-    text = "; ".join(clause for clause in new if clause not in f"{error.message} {error.hint}")
-    return [not_ready_text(text)] if text else []
+def _adding_to(warnings: list[Finding]) -> Callable[[str], None]:
+    return lambda text: warnings.append(app_fault(text))
+
+
+def _explain(error: WorkerError, findings: Sequence[Finding]) -> None:
+    """Add the app's first problem to the error of its start. A crash has its own remedies."""
+    for finding in [finding for finding in findings if finding.severity == PROBLEM][:1]:
+        if finding.cause not in error.message:
+            error.with_details(not_ready_text(finding.cause))
+        if isinstance(error, VerificationError) or finding.kind == UNUSABLE_DATABASE:
+            error.set_remedies(*finding.remedies, *error.remedies)
+        else:
+            error.add_remedies(*finding.remedies)

@@ -20,7 +20,10 @@ from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
-from ood.model.remarks import NO_PASSWORD
+from ood.model.remarks import (
+    NO_PASSWORD,
+    NOT_READY,
+)
 from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
@@ -125,7 +128,9 @@ class AppStatuses:
         deaths = self.deaths(name)
         secrets = self._deps.secrets(name)
         masked = tuple(_masked(death, secrets) for death in deaths.deaths)
-        needs, symptoms = await self._readiness.check_with_components(name)
+        found = await self._readiness.check_with_components(name)
+        needs = [str(finding) for finding in found if finding.kind == NOT_READY]
+        symptoms = () if needs else found
         last = {} if needs else await self._readiness.last_errors(name)
         return msgspec.structs.replace(
             deaths,

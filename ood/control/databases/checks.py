@@ -2,21 +2,34 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from shlex import quote
+from shlex import join, quote
 
 from ood.control.dependencies import Dependencies
+from ood.control.settings.generated_secrets import generated_variables
 from ood.deploy.releases.rowcounts import count_rows
 from ood.deploy.stages.databases import engines_with_dead_logins
-from ood.detect.databases.advice import known_variables, unmet_needs
-from ood.detect.databases.diagnosis import likely_need_advice, need_advice
+from ood.detect.core.project import PACKAGE
+from ood.detect.databases.advice import known_variables, set_command, unmet_needs
+from ood.detect.databases.diagnosis import database_remedy
 from ood.detect.databases.facts import DatabaseNeed
-from ood.errors import OodError
-from ood.model.data.engines import SQL
+from ood.errors import LossyRemedy, OodError, Remedy
+from ood.model.data.engines import SQL, TITLES, default_url_variable
 from ood.model.data.tables import has_own_tables
 from ood.model.deployment.release import Release, SchemaSetup
+from ood.model.document import Document
+from ood.model.logins import Login
+from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.plan import DATABASE, DECLARED
+from ood.model.remarks import DOUBT, NOT_READY, UNUSABLE_DATABASE
+
+NO_TABLES_YET = "its database has no tables yet"
+_WRONG_PASSWORD = re.compile(r"password authentication failed|\bERROR 1045 ")
+"""Errors of PostgreSQL and MariaDB."""
+_AT_LIMIT = re.compile(r"too many connections for role|\bERROR (1203|1226) ")
+"""Their errors when the app itself holds all of its connections, so that its login works."""
 
 
 def _current(deps: Dependencies, name: str) -> Release | None:
@@ -43,7 +56,7 @@ async def missing_databases(deps: Dependencies, name: str) -> list[DatabaseNeed]
     return [need for need in needs if need.engine in absent and not need.is_optional]
 
 
-async def unready_reasons(deps: Dependencies, name: str) -> list[str]:
+async def unready_reasons(deps: Dependencies, name: str) -> list[Finding]:
     """Return why an app isn't ready: a required database is missing or its setup failed.
 
     A database is required if the app declares it or was deployed with it.
@@ -53,26 +66,42 @@ async def unready_reasons(deps: Dependencies, name: str) -> list[str]:
     needs = await missing_databases(deps, name)
     certain = (need.engine for need in needs if need.basis == DECLARED or need.engine in had)
     return [
-        *(need_advice(name, engine) for engine in certain),
+        *(
+            app_fault(f"it needs {TITLES[engine]}", database_remedy(name, engine), kind=NOT_READY)
+            for engine in certain
+        ),
         *await table_setup_failures(deps, name),
     ]
 
 
-async def missing_database_warnings(deps: Dependencies, name: str) -> list[str]:
-    """Return a warning for each database that an app seems to need but doesn't have."""
+async def missing_database_warnings(deps: Dependencies, name: str) -> list[Finding]:
+    """Warn of each missing database that an app's code connects to; a mere driver is no sign."""
     return [
-        str(likely_need_advice(name, need.engine, need.evidence))
+        app_advice(
+            f"it seems to need {TITLES[need.engine]} ({need.evidence})",
+            database_remedy(name, need.engine),
+            Remedy("if it needs none", set_command(name, default_url_variable(need.engine), "")),
+            kind=DOUBT,
+        )
         for need in await missing_databases(deps, name)
+        if await _is_in_code(deps, name, need)
     ]
 
 
-async def table_setup_failures(deps: Dependencies, name: str) -> list[str]:
+async def _is_in_code(deps: Dependencies, name: str, need: DatabaseNeed) -> bool:
+    facts = await deps.facts(name, deps.store.document.app(name))
+    variables = facts.databases.access(need.engine).variables
+    return not need.evidence.endswith(PACKAGE) or any(variable.evidence for variable in variables)
+
+
+async def table_setup_failures(deps: Dependencies, name: str) -> list[Finding]:
     """Return the error from creating an app's tables, if its database still has none."""
     record = _current(deps, name)
     failure = record.tables.failure if record and record.tables else ""
     if not failure or await _has_tables(deps, name):
         return []
-    return [f"its database has no tables: {failure}. To try again: ood update {quote(name)}"]
+    remedy = Remedy("to try again", f"ood update {quote(name)}")
+    return [app_fault(f"its database has no tables: {failure}", remedy, kind=NOT_READY)]
 
 
 async def _has_tables(deps: Dependencies, name: str) -> bool:
@@ -91,7 +120,7 @@ async def row_counts(
     return found
 
 
-async def unusable_database_warnings(deps: Dependencies, name: str) -> list[str]:
+async def unusable_database_warnings(deps: Dependencies, name: str) -> list[Finding]:
     """Return a warning for each database of an app that refuses its login, or doesn't answer."""
     found = []
     for login in deps.databases.of(name):
@@ -99,18 +128,39 @@ async def unusable_database_warnings(deps: Dependencies, name: str) -> list[str]
         try:
             await engine.check(login)
         except OodError as error:
-            found.append(f"its {engine.title} database can't be used: {error.message}")
+            if _AT_LIMIT.search(error.message):
+                continue
+            cause = f"its {engine.title} database can't be used: {error.message}"
+            remedy = login_remedy(deps.store.document, name, login, error.message)
+            found.append(app_fault(cause, remedy, kind=UNUSABLE_DATABASE))
     return found
 
 
-async def empty_database_warnings(deps: Dependencies, name: str) -> list[str]:
-    """Return a warning if an app's SQL database has no tables yet.
+def login_remedy(document: Document, name: str, login: Login, error: str) -> Remedy:
+    """Return the remedy for a database that has refused an app's login with ``error``."""
+    if not _WRONG_PASSWORD.search(error) or name not in document.apps:
+        command = f"ood database shell {quote(name)} {quote(login.engine)}"
+        return Remedy("correct that on the database server, then test the login", command)
+    if login.external:
+        command = (
+            f"ood database remove {quote(name)} {quote(login.engine)} --yes && "
+            f"ood database add {quote(name)} --url-file FILE && ood restart {quote(name)}"
+        )
+        return Remedy("register its current URL from a file; the data stays", command)
+    apps = [document.apps[app] for app in (name, *document.components(name))]
+    kept = sorted({f"--keep={variable}" for app in apps for variable in generated_variables(app)})
+    text, command = "give it a new password", join(("ood", "rotate-secrets", name, *kept, "--yes"))
+    if any(app.has_webhook for app in apps):
+        return LossyRemedy(f"{text}, which also invalidates its webhook secret", command)
+    return Remedy(text, command)
 
-    The app may need tables even if the source analysis found none.
-    """
+
+async def empty_database_warnings(deps: Dependencies, name: str) -> list[Finding]:
+    """Return a warning if an app's SQL database has no tables yet."""
     if await _has_tables(deps, name):
         return []
-    return [
-        "its database has no tables yet. If the app doesn't create them itself, look for a setup "
-        "command in its README; see: ood help run"
-    ]
+    remedy = Remedy(
+        "if the app doesn't create them itself, run the setup command from its README",
+        f"ood run {quote(name)} -- COMMAND",
+    )
+    return [app_advice(NO_TABLES_YET, remedy, kind=DOUBT)]

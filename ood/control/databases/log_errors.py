@@ -6,14 +6,16 @@ from collections.abc import Collection, Sequence
 from contextlib import suppress
 from shlex import quote
 
-from ood.control.databases.checks import missing_databases, row_counts
+from ood.control.databases.checks import missing_databases, row_counts, unusable_database_warnings
 from ood.control.dependencies import Dependencies
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 from ood.interfaces.data import IDescribingEngine
 from ood.model.data.engines import MONGODB, PORTS, SQL
 from ood.model.data.tables import has_own_tables
 from ood.model.document import App
 from ood.model.logins import Login
+from ood.model.monitoring.findings import Finding, app_advice, app_fault
+from ood.model.remarks import DOUBT, NOT_READY
 from ood.notify.core.secrets import mask_excerpt
 from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
 from ood.procmon.core.missing_schema import schema_still_lacks
@@ -30,23 +32,30 @@ REFUSALS = frozenset(
 """Kinds of errors with which a server turns an app away."""
 
 
-async def logged_error_warnings(deps: Dependencies, name: str) -> list[str]:
+async def logged_error_warnings(deps: Dependencies, name: str, since: str) -> list[Finding]:
     """Warn if an app's current workers have logged a database error, or lack a program.
 
-    An error about a missing table or column is ignored if that exists by now.
+    An error is ignored if the table or column exists by now, or the database is back.
+
+    :param since: the RFC 3339 time from which no earlier worker has written to the log.
     """
     placed, first_start = _running(deps, name), deps.first_start
     if placed is None:
         return []
-    log = await first_start.workers_log(name, deps.apps.find(name))
+    log = await first_start.workers_log(name, deps.apps.find(name), not_before=since)
     cause = first_start.logged_cause(name, placed, log)
     if cause is None and (found := unmet_requirement(placed, log)):
         command = f"{provide_command(name, placed, found)} && ood restart {quote(name)}"
-        return [f"{LOGGED} {found.cause}; {found.purpose}: {command}"]
+        return [app_advice(f"{LOGGED} {found.cause}", Remedy(found.purpose, command), kind=DOUBT)]
     if cause is None:
         return []
-    is_mended = await _is_missing(deps, name, cause, log) is False
-    return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
+    if unusable := await unusable_database_warnings(deps, name):
+        return unusable
+    own_ports = tuple(f":{login.port}" for login in deps.databases.of(name))
+    is_back = cause.kind == "refused" and cause.text.endswith(own_ports)
+    if is_back or await _is_missing(deps, name, cause, log) is False:
+        return []
+    return [app_advice(f"{LOGGED} {cause.text}", *cause.remedies, kind=DOUBT)]
 
 
 async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
@@ -57,10 +66,10 @@ async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
     log = await first_start.workers_log(name, deps.apps.find(name))
     error = last_error(log) if first_start.logged_cause(name, placed, log) is None else ""
     error = error and mask_excerpt(error, deps.secrets(name))
-    return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
+    return [f"its last error: {error}"] if error else []
 
 
-async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> list[str]:
+async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> list[Finding]:
     """Describe the database error in an app's log, if its cause still exists.
 
     :param since: the RFC 3339 time to read from; if empty, the start of the app's newest worker.
@@ -75,7 +84,7 @@ async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> li
         cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
     if cause is None or not await _is_missing(deps, name, cause, log):
         return []
-    return [f"{cause.text}; {cause.advice}"]
+    return [app_fault(cause.text, *cause.remedies, kind=NOT_READY)]
 
 
 async def _is_missing(

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import NamedTuple
+
+from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339, wall_time
 from ood.control.databases.checks import (
+    NO_TABLES_YET,
     empty_database_warnings,
     missing_database_warnings,
     table_setup_failures,
@@ -14,6 +17,7 @@ from ood.control.databases.checks import (
     unusable_database_warnings,
 )
 from ood.control.databases.log_errors import (
+    LOGGED,
     last_logged_error,
     logged_error_warnings,
     unresolved_log_errors,
@@ -21,17 +25,27 @@ from ood.control.databases.log_errors import (
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.outcome import (
-    ReadinessVerdict,
+    HOME_PAGE_BROKEN,
     SwitchMode,
     check_after_switch,
-    not_ready,
     require_home_page,
     required_verification,
 )
+from ood.control.verification.background_workers import background_worker_warnings
+from ood.errors import remedies_of
 from ood.model.deployment.verification import Verification
-from ood.model.monitoring.findings import Finding
-from ood.model.remarks import about_component
+from ood.model.monitoring.findings import PROBLEM, Finding
+from ood.model.remarks import (
+    DOUBT,
+    HOME_PAGE_FAILS,
+    HOME_PAGE_LOOPS,
+    NOT_READY,
+    UNUSABLE_DATABASE,
+    about_component,
+    not_ready_text,
+)
 from ood.model.status import AppStatus
+from ood.procmon.verification.visitor import Connect
 
 
 class _Version(NamedTuple):
@@ -48,13 +62,14 @@ class _Version(NamedTuple):
 class ReadinessChecker:
     """Checks whether started apps serve their home pages and can use their databases.
 
-    :ivar unready: the cause for each running app that wasn't ready at the last check.
+    :ivar findings: the result of each running app's last check, unless that found nothing.
     """
 
     def __init__(self, deps: Dependencies, machines: Machines) -> None:
         self._deps, self._store, self._machines = deps, deps.store, machines
         self._versions: dict[str, _Version] = {}
-        self.unready: dict[str, str] = {}
+        self._replaced: dict[str, str] = {}
+        self.findings: dict[str, list[Finding]] = {}
 
     def note_version(self, parent: str) -> None:
         """Record that no workers of an earlier release, or with other variables, are left."""
@@ -62,46 +77,39 @@ class ReadinessChecker:
         self._versions = {name: self._versions[name] for name in self._versions if name in apps}
         for name in self._local_apps(parent):
             app, known = apps[name], self._versions.get(name)
+            self._replaced[name] = now = to_rfc3339(wall_time())
             is_same = known is not None and (known.release, known.env) == (app.release, app.env)
             if not is_same or app.release is None:  # its own directory may have other code now
-                self._versions[name] = _Version(app.release, app.env, to_rfc3339(wall_time()))
+                self._versions[name] = _Version(app.release, app.env, now)
 
-    def restore_verdict(self, name: str, cause: str, since: str) -> None:
+    def restore_verdict(self, name: str, finding: Finding, since: str) -> None:
         """Take over the verdict of an earlier run, which the app's log shows from ``since`` on."""
         if app := self._store.document.apps.get(name):
-            self.unready[name] = cause
+            self.findings.setdefault(name, []).append(finding)
+            if finding.kind not in (NOT_READY, UNUSABLE_DATABASE):
+                self._deps.first_start.findings[name] = [finding]
             self._versions[name] = _Version(app.release, app.env, since)
 
-    async def after_start(self, status: AppStatus, *warnings: str | Finding) -> AppStatus:
-        """Add the verdict on an app and its components to its status."""
-        found: list[str | Finding] = []
-        for name in self._local_apps(status.name):
-            causes = await self.check(name)
-            others = [] if causes else await self._doubts(name)
-            others += await unusable_database_warnings(self._deps, name)
-            if not (causes or others or warnings):
-                others += await empty_database_warnings(self._deps, name)
-            found += _remarks(status.name, name, ReadinessVerdict(causes, [*others]))
-        return status.with_findings(*found, *warnings)
+    async def after_start(self, status: AppStatus, *warnings: Finding) -> AppStatus:
+        """Add the findings about an app and its components to its status."""
+        found = await self.check_with_components(status.name, is_start=True)
+        return status.with_findings(*map(_remark, found), *warnings)
 
     async def after_replacement(
-        self, status: AppStatus, switch: SwitchMode, *warnings: str | Finding
+        self, status: AppStatus, switch: SwitchMode, *warnings: Finding
     ) -> AppStatus:
-        """Add the verdict after a restart or switch, ignoring errors that old workers logged."""
+        """Add the findings after a restart or switch, ignoring errors that old workers logged."""
         self.note_version(status.name)
-        found: list[str | Finding] = []
+        deps, found = self._deps, list[Finding]()
         for name in self._local_apps(status.name):
             if status.running:
-                seen = await check_after_switch(self._deps, name, switch)
-                causes = await self.check(name) or seen.causes
-                found += _remarks(status.name, name, ReadinessVerdict(causes, seen.warnings))
+                await check_after_switch(deps, name, switch)
+                of_tasks = await background_worker_warnings(deps.clock, name, deps.apps.find(name))
+                own = [*await self.check(name), *of_tasks]
             else:
-                found += _remarks(
-                    status.name,
-                    name,
-                    ReadinessVerdict(await table_setup_failures(self._deps, name), []),
-                )
-        return status.with_findings(*found, *warnings)
+                own = await table_setup_failures(deps, name)
+            found += (_attributed(status.name, name, finding) for finding in own)
+        return status.with_findings(*map(_remark, found), *warnings)
 
     async def home_page_works(self, name: str) -> bool:
         return await required_verification(self._deps, name) is Verification.REQUIRE
@@ -109,38 +117,72 @@ class ReadinessChecker:
     async def require_home_page(self, name: str) -> None:
         await require_home_page(self._deps, name)
 
-    async def check_with_components(self, parent: str) -> ReadinessVerdict:
-        """Return why an app or its components are not ready; if they are, any warnings."""
-        found = ReadinessVerdict([], [])
-        for name in self._local_apps(parent):
-            causes = await self.check(name)
-            warnings = [] if causes else await self._doubts(name)
-            found.causes.extend(_attributed(parent, name, causes))
-            found.warnings.extend(_attributed(parent, name, warnings))
-        return found._replace(warnings=[]) if found.causes else found
+    async def check_with_components(self, parent: str, *, is_start: bool = False) -> list[Finding]:
+        return [
+            _attributed(parent, name, finding)
+            for name in self._local_apps(parent)
+            for finding in await self.check(name, is_start=is_start)
+        ]
 
     async def last_errors(self, parent: str) -> dict[str, list[str]]:
         """Quote the last logged error of an app and of each component, by their names."""
         return {
-            name: _attributed(parent, name, await last_logged_error(self._deps, name))
+            name: [
+                text if name == parent else about_component(name, text)
+                for text in await last_logged_error(self._deps, name)
+            ]
             for name in self._local_apps(parent)
         }
 
-    async def check(self, name: str) -> list[str]:
-        """Return and remember why an app is not ready: only what is declared or observed."""
-        causes = await unready_reasons(self._deps, name) or await self.logged_errors(name)
+    async def recheck_home_page(self, name: str, connect: Connect) -> None:
+        placed = self._deps.releases.placed(name, self._store.document.app(name))
+        await self._deps.first_start.recheck(name, self._deps.apps.find(name), placed, connect)
+
+    async def check(self, name: str, *, is_start: bool = False) -> list[Finding]:
+        """Return and remember what is wrong with an app; a certain cause stands for its symptoms.
+
+        :param is_start: whether to query its databases even without a sign of trouble.
+        """
+        known = self.findings.get(name, ())
+        problems = [finding for finding in known if finding.severity == PROBLEM]
+        found = await unready_reasons(self._deps, name) or await self._logged_errors(name)
+        is_suspect = is_start or problems or found
+        if is_suspect and (unusable := await unusable_database_warnings(self._deps, name)):
+            # Its other problems can't be checked now, so they stay.
+            found = [*unusable, *(each for each in problems if each.kind != UNUSABLE_DATABASE)]
+        found = lasting = found or await self._symptoms(name)
+        if not found and (is_start or any(finding.cause == NO_TABLES_YET for finding in known)):
+            found = await empty_database_warnings(self._deps, name)
+            lasting = found if found and await self._uses_tables(name) else []
         app = self._store.document.apps.get(name)
-        if causes and app is not None and app.running:
-            self.unready[name] = causes[0]
+        if lasting and app is not None and app.running:
+            self.findings[name] = lasting
         else:
-            self.unready.pop(name, None)
-        return causes
+            self.findings.pop(name, None)
+        return found
 
-    async def _doubts(self, name: str) -> list[str]:
-        logged = await logged_error_warnings(self._deps, name)
-        return [*logged, *await missing_database_warnings(self._deps, name)]
+    async def _uses_tables(self, name: str) -> bool:
+        return (await self._deps.facts(name, self._store.document.app(name))).schema.needs_tables
 
-    async def logged_errors(self, name: str) -> list[str]:
+    async def _symptoms(self, name: str) -> list[Finding]:
+        """Return the doubts about an app. If its home page fails, they are the likely causes."""
+        logged = await logged_error_warnings(self._deps, name, self._replaced.get(name, ""))
+        if any(finding.severity == PROBLEM for finding in logged):
+            return logged
+        needs = await missing_database_warnings(self._deps, name)
+        found = [*logged, *needs, *self._deps.first_start.findings.get(name, ())]
+        if not found or found[-1].kind not in (HOME_PAGE_FAILS, HOME_PAGE_BROKEN):
+            return found
+        reason = "".join(f", because{finding.cause.removeprefix(LOGGED)}" for finding in logged)
+        failure = replace(
+            found[-1],
+            cause=found[-1].cause.removesuffix(reason) + reason,  # a restored one has it already
+            evidence=(*(need.cause for need in needs), *await last_logged_error(self._deps, name)),
+            remedies=remedies_of([remedy for finding in found for remedy in finding.remedies]),
+        )
+        return [failure]
+
+    async def _logged_errors(self, name: str) -> list[Finding]:
         """Return the database error that an app's current version logged, if its cause remains."""
         app, known = self._store.document.apps.get(name), self._versions.get(name)
         since = known.since if app and known and known.release == app.release else ""
@@ -157,12 +199,15 @@ class ReadinessChecker:
         return [parent, *here]
 
 
-def _attributed(parent: str, name: str, remarks: Sequence[str | Finding]) -> list[str]:
-    return [text if name == parent else about_component(name, text) for text in map(str, remarks)]
+def _attributed(parent: str, name: str, finding: Finding) -> Finding:
+    """Reword a component's finding. A fault of its home page doesn't mean that the app is down."""
+    if name == parent:
+        return finding
+    kind = DOUBT if finding.kind in (HOME_PAGE_FAILS, HOME_PAGE_LOOPS) else finding.kind
+    return replace(finding, kind=kind, cause=about_component(name, finding.cause))
 
 
-def _remarks(parent: str, name: str, verdict: ReadinessVerdict) -> list[str | Finding]:
-    """Return a verdict as trouble. A component's warnings lose their codes: the app may serve."""
-    causes = map(not_ready, _attributed(parent, name, verdict.causes))
-    warnings = verdict.warnings if name == parent else _attributed(parent, name, verdict.warnings)
-    return [*causes, *warnings]
+def _remark(finding: Finding) -> Finding:
+    if finding.kind not in (NOT_READY, HOME_PAGE_BROKEN):
+        return finding
+    return replace(finding, kind=NOT_READY, cause=not_ready_text(finding.cause))

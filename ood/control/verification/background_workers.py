@@ -8,8 +8,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.common.speed import scaled_wait_seconds
+from ood.errors import Remedy
 from ood.interfaces import IApp
 from ood.model.apps.types import WORKER
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.status import TaskStatus
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 
@@ -20,7 +22,7 @@ EXITS_MIN = 2
 """Exits that show a fault: the first may be due to a lock that its predecessor has left."""
 
 
-async def background_worker_warnings(clock: IReactorTime, name: str, app: IApp) -> list[str]:
+async def background_worker_warnings(clock: IReactorTime, name: str, app: IApp) -> list[Finding]:
     """Watch an app's background workers briefly; return a warning for each that doesn't stay up."""
     deadline = clock.seconds() + WATCHED_SECONDS_MAX
     while True:
@@ -42,9 +44,11 @@ def _keeps_exiting(task: TaskStatus) -> bool:
     )
 
 
-def _describe(name: str, app: IApp, task: TaskStatus) -> str:
+def _describe(name: str, app: IApp, task: TaskStatus) -> Finding:
     subject, label = f"its background worker {task.name}", f"{WORKER}.{task.name}"
     death = next((death for death in app.deaths().deaths if death.task == label), None)
     if death is None or not any(worker.restarts for worker in task.workers):
-        return f"{subject} hasn't started yet; to check: ood worker {quote(name)}"
-    return f"warning: {subject} can't start: {death.summary}; see: ood why {quote(name)}"
+        remedy = Remedy("to check", f"ood worker {quote(name)}")
+        return app_fault(f"{subject} hasn't started yet", remedy)
+    pointer = Remedy("see", f"ood why {quote(name)}")
+    return app_fault(f"warning: {subject} can't start: {death.summary}", *death.remedies, pointer)

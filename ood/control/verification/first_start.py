@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
 from http import HTTPStatus
 from shlex import quote
@@ -17,13 +17,17 @@ from ood.common.speed import scaled_wait_seconds
 from ood.control.verification.history import HomePageHistory
 from ood.control.verification.page_files import find_page_assets
 from ood.detect.facts import Facts
-from ood.errors import Remedy, WorkerError
+from ood.errors import LossyRemedy, Remedy, WorkerError
 from ood.events.bus import Event, EventBus
 from ood.interfaces import IApp, ILogs
 from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
-from ood.model.monitoring.findings import Finding
-from ood.model.remarks import HOME_PAGE_LOOPS
+from ood.model.monitoring.findings import Finding, app_advice, app_fault
+from ood.model.remarks import (
+    DOUBT,
+    HOME_PAGE_FAILS,
+    HOME_PAGE_LOOPS,
+)
 from ood.procmon.core.causes import CrashCause, explain_error_page
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.app_facts import collect_app_facts
@@ -32,10 +36,13 @@ from ood.procmon.verification.home_page import (
     PAGE_SECONDS,
     check_home_page,
     log_with_response,
+    visit_home_page,
     warm_up_seconds,
 )
 from ood.procmon.verification.visitor import (
+    LIMITED,
     UNAVAILABLE,
+    Connect,
     NewVisitor,
     PageResponse,
     PageVisit,
@@ -57,10 +64,7 @@ EARLIER_LINES_READ = 1000
 LINES_SHOWN = 10
 """Lines of the app's log in an error, which usually contain a stack trace."""
 DISTRUSTS = re.compile(r'"trustProxyHeaders" was not set up')
-NOT_RENDERED = (
-    "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text. In "
-    "the source code, give AngularNodeAppEngine the option trustProxyHeaders: true"
-)
+BUILD_FRONTEND = Remedy("see the app's README for how to build it, and", "ood help projects")
 
 
 def error_grace_seconds(visit: PageVisit) -> float:
@@ -68,13 +72,24 @@ def error_grace_seconds(visit: PageVisit) -> float:
     return scaled_wait_seconds(SETTLING_SECONDS) if visit.is_error else 0
 
 
-def _redirect_loop(name: str) -> Finding:
-    return Finding(
-        kind=HOME_PAGE_LOOPS,
-        cause="its home page redirects to itself, even over HTTPS, so browsers can't open it. ood "
-        "terminates HTTPS, so turn off the app's own redirect, or have it trust "
-        f"X-Forwarded-Proto. Then: ood restart {quote(name)}",
+def _source_change(name: str, app: App, change: str) -> Remedy:
+    verb = "restart" if app.release is None else "update"
+    return Remedy(f"{change}, then", f"ood {quote(verb)} {quote(name)}")
+
+
+def _not_rendered(name: str, app: App) -> Finding:
+    cause = "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text"
+    change = "in the source code, give AngularNodeAppEngine the option trustProxyHeaders: true"
+    return app_advice(cause, _source_change(name, app, change), kind=DOUBT)
+
+
+def _redirect_loop(name: str, app: App) -> Finding:
+    cause = "its home page redirects to itself, even over HTTPS, so browsers can't open it"
+    change = (
+        "ood terminates HTTPS, so turn off the app's own redirect, or have it trust "
+        "X-Forwarded-Proto"
     )
+    return app_fault(cause, _source_change(name, app, change), kind=HOME_PAGE_LOOPS)
 
 
 def _has_health_check(app: App) -> bool:
@@ -82,15 +97,17 @@ def _has_health_check(app: App) -> bool:
     return app.health_path not in {None, "/"}
 
 
-def _missing_frontend(name: str, directory: str) -> list[str]:
-    if not directory:
-        return []
+def _is_failure(app: App, visit: PageVisit) -> bool:
+    return visit.is_error and not (visit.status == UNAVAILABLE and _has_health_check(app))
+
+
+def _missing_frontend(directory: str) -> list[Finding]:
     where = "" if directory == "." else f" in {directory}"
-    return [
-        f"{name} has no home page (404), although its source code has a front end{where}. The "
-        "front end wasn't built, or the app doesn't serve it; see the app's README, and ood help "
-        "projects"
-    ]
+    cause = (
+        f"it has no home page (404), although its source code has a front end{where}. The front "
+        "end wasn't built, or the app doesn't serve it"
+    )
+    return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if directory else []
 
 
 class FirstStartCheck:
@@ -101,6 +118,7 @@ class FirstStartCheck:
     :param visitor: creates the HTTP client that requests an app's pages.
     :param logins: returns an app's database credentials, by placeholder.
     :param latest_facts: returns the result of an app's last source analysis, if there is one.
+    :ivar findings: the result of the last check of each app's home page.
     """
 
     def __init__(
@@ -121,6 +139,8 @@ class FirstStartCheck:
         self.home_pages = home_pages
         self._logins = logins
         self._latest_facts = latest_facts
+        self._good_releases: dict[str, str] = {}
+        self.findings: dict[str, list[Finding]] = {}
 
     async def watch(self, name: str, app: IApp, placed: App) -> PageVisit:
         """Return the app's home page once the app has stayed up for a while and is ready.
@@ -166,42 +186,71 @@ class FirstStartCheck:
                 timer.cancel()
         if not survived:
             self._raise_death(name, app)
-        self.record_visit(name, visit)
-        if visit.is_error and not (visit.status == UNAVAILABLE and _has_health_check(placed)):
+        self.record_visit(name, placed, visit)
+        if _is_failure(placed, visit):
             await self._raise_page(name, placed, visit)
         return visit
 
-    def record_visit(self, name: str, visit: PageVisit) -> None:
+    def record_visit(self, name: str, app: App, visit: PageVisit) -> None:
         if visit.works:
             self.home_pages.record(name, visit.status)
+            self._good_releases[name] = app.release or ""
 
-    async def warnings(
-        self,
-        name: str,
-        app: IApp,
-        placed: App,
-        page: PageVisit,
-        facts: Callable[[], Awaitable[Facts]],
-    ) -> list[str | Finding]:
+    def failure(self, name: str, app: App, visit: PageVisit) -> Finding:
+        """Return the problem that an app's home page fails."""
+        quoted, good = quote(name), self._good_releases.get(name, "")
+        remedies = [Remedy("see its log", f"ood log {quoted}")]
+        if self.home_pages.has_worked(name) and good and good < (app.release or ""):
+            command = f"ood rollback {quoted} {quote(good)}"
+            remedies.insert(0, Remedy("return to the release that worked", command))
+        if visit.status == UNAVAILABLE:
+            command = f"ood config -a {quoted} -s healthPath /PATH"
+            remedies.append(Remedy("if the 503 is intended, choose a page that works", command))
+        elif not self.home_pages.has_worked(name):
+            text = "if it has no home page, stop checking it, even before updates"
+            remedies.append(LossyRemedy(text, f"ood config -a {quoted} -s verify false"))
+        cause = f"its home page fails: {visit.describe()}"
+        return app_fault(cause, *remedies, kind=HOME_PAGE_FAILS)
+
+    async def recheck(self, name: str, app: IApp, placed: App, connect: Connect) -> None:
+        """Request a home page again, and drop the findings that it disproves."""
+        if not (known := self.findings.get(name)):
+            return
+        found = []
+        if placed.verify:
+            visit = await visit_home_page(self.visitor(name, placed, connect), PAGE_SECONDS)
+            if not visit.status or visit.status == LIMITED or _is_failure(placed, visit):
+                return
+            self.record_visit(name, placed, visit)
+            found = await self.warnings(name, app, placed, visit)
+        if self.findings.get(name) is known:  # else a command has checked it meanwhile
+            self.findings[name] = found
+
+    async def warnings(self, name: str, app: IApp, placed: App, page: PageVisit) -> list[Finding]:
         """Return the signs that visitors won't see the app, although it answers."""
         log = await self.workers_log(name, app)
-        found: list[str | Finding] = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
+        found = [_not_rendered(name, placed)] if any(map(DISTRUSTS.search, log)) else []
         if page.loops:
-            return [*found, _redirect_loop(name)]
+            return [*found, _redirect_loop(name, placed)]
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found
         if page.status == UNAVAILABLE:
-            found.append("its health check passes, but its home page is unavailable (503)")
+            cause = "its health check passes, but its home page is unavailable (503)"
+            found.append(app_advice(cause, kind=DOUBT))
         if page.status == NOT_FOUND:
-            found += _missing_frontend(name, (await facts()).build.unshown_frontend)
+            facts = self._latest_facts(name, placed) or Facts()
+            found += _missing_frontend(facts.build.unshown_frontend)
         if page.status == HTTPStatus.OK and page.answers[-1].is_html:
             found += await self._missing_files(self.visitor(name, placed, app.connect))
         return found
 
-    async def workers_log(self, name: str, app: IApp, since: str = "") -> list[str]:
+    async def workers_log(
+        self, name: str, app: IApp, since: str = "", *, not_before: str = ""
+    ) -> list[str]:
         """Return what an app has written since a time, or since its youngest worker started."""
         uptimes = [worker.uptime_ms for worker in app.status().workers if worker.uptime_ms]
         since = since or to_rfc3339(wall_time() - timedelta(milliseconds=min(uptimes, default=0)))
+        since = max(since, not_before)
         lines = await self._logs.tail(name, EARLIER_LINES_READ)
         return [line.text for line in lines if line.time >= since and line.stream != "ood"]
 
@@ -214,7 +263,7 @@ class FirstStartCheck:
         facts = collect_app_facts(placed, log, source, logins=self._logins(name))
         return explain_error_page(name, log, facts, placed.cwd)
 
-    async def _missing_files(self, visitor: PageVisitor) -> list[str]:
+    async def _missing_files(self, visitor: PageVisitor) -> list[Finding]:
         """Return a warning if the first page loads scripts or style sheets that the app lacks."""
         page = await visitor.visit("/", PAGE_SECONDS, with_html=True)
         missing = [
@@ -222,13 +271,11 @@ class FirstStartCheck:
             for path in find_page_assets(page.answers[-1].body, page.path)
             if (await visitor.visit(path, PAGE_SECONDS)).status == NOT_FOUND
         ]
-        if not missing:
-            return []
-        return [
+        cause = (
             f"its home page loads {', '.join(missing)}, which the app doesn't have (404). If the "
-            "page is blank or has no styles, a front end wasn't built: see the app's README, and "
-            "ood help projects"
-        ]
+            "page is blank or has no styles, a front end wasn't built"
+        )
+        return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if missing else []
 
     async def _home_page(self, name: str, app: IApp, placed: App) -> PageVisit:
         def patience(visit: PageVisit) -> float:
@@ -249,13 +296,10 @@ class FirstStartCheck:
 
     async def _raise_page(self, name: str, placed: App, visit: PageVisit) -> None:
         lines = await self._logs.tail(name, LINES_READ)
-        message = f"{name} is running, but its home page fails: {visit.describe()}"
         log = tuple(line.text for line in lines if line.stream != "ood")
-        remedies = [Remedy("see its log", f"ood log {quote(name)}")]
-        cause = self.logged_cause(name, placed, log)
-        if cause is not None:
-            message, remedies = f"{message}, because {cause.text}", [*cause.remedies]
-        elif visit.status == UNAVAILABLE:
-            command = f"ood config -a {quote(name)} -s healthPath /PATH"
-            remedies.append(Remedy("if the 503 is intended, choose a page that works", command))
+        failure = self.failure(name, placed, visit)
+        self.findings[name] = [failure]
+        message, remedies = f"{name} is running, but {failure.cause}", failure.remedies
+        if cause := self.logged_cause(name, placed, log):
+            message, remedies = f"{message}, because {cause.text}", cause.remedies
         raise VerificationError(message, remedies, log_with_response(log[-LINES_SHOWN:], visit))

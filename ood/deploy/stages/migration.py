@@ -30,7 +30,7 @@ from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.deploy.releases.rowcounts import count_app_rows
 from ood.deploy.releases.steps import StepRunner
-from ood.detect.databases.diagnosis import diagnose_refused_login, need_advice
+from ood.detect.databases.diagnosis import database_remedy, diagnose_refused_login
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import (
     MIGRATES,
@@ -41,7 +41,7 @@ from ood.detect.schema.facts import (
     StartupFacts,
 )
 from ood.errors import ReleaseError, Remedy
-from ood.model.data.engines import MONGODB, SQL, SQLITE
+from ood.model.data.engines import MONGODB, SQL, SQLITE, TITLES
 from ood.model.data.tables import abbreviate_names, has_own_tables, is_migrations_table
 from ood.model.deployment.release import MIGRATING, SchemaSetup
 from ood.model.monitoring.findings import Finding, app_fault
@@ -374,8 +374,11 @@ class MigrationStage:
         situation, missing = self._situation, self._provided.missing
         if missing:
             hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
-            hint = hint if situation.is_first else need_advice(situation.name, missing[0])
-            return ReleaseError(error.message, hint, error.log)
+            if situation.is_first:
+                return ReleaseError(error.message, hint, error.log)
+            message = f"{error.message}; it needs {TITLES.get(missing[0], missing[0])}"
+            remedy = database_remedy(situation.name, missing[0], "update")
+            return ReleaseError(message, remedy, error.log)
         found = (
             self._provided.unreached
             or diagnose_refused_login(
@@ -385,8 +388,8 @@ class MigrationStage:
         )
         if step.client_user:
             cause = f"it logs in as {step.client_user}, not as the app's user"
-            remedy = "change it to read the credentials from the app's environment variables"
-            found = app_fault(cause, Remedy(remedy))
+            change = "change it to read the credentials from the app's environment variables"
+            found = app_fault(cause, Remedy(change))
         if found is None:
             return error
         return _DiagnosedError(f"{error.message}; {found.cause}", found.remedies, error.log)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
-from shlex import quote
+from shlex import join, quote
 
 from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts, LoginLiteral
 from ood.errors import Remedy
 from ood.model.data.database_urls import LOCAL
-from ood.model.data.engines import MONGODB, PORTS, TITLES
+from ood.model.data.engines import MONGODB, PORTS
 from ood.model.logins import Login
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Suggestion
@@ -31,17 +31,10 @@ def add_command(app: str, engine: str) -> str:
     return f"ood database add {quote(app)} {quote(engine)}"
 
 
-def need_advice(app: str, engine: str) -> str:
-    """Return a message that an app needs a database, with the command that creates it."""
-    return (
-        f"it needs {TITLES.get(engine, engine)}; to create a database: {add_command(app, engine)}"
-    )
-
-
-def likely_need_advice(app: str, engine: str, evidence: str = "") -> Remedy:
-    """Return the remedy of creating a database that an app seems to need."""
-    title = TITLES.get(engine, engine) + (f" ({evidence})" if evidence else "")
-    return Remedy(f"it seems to need {title}; to create a database", add_command(app, engine))
+def database_remedy(app: str, engine: str, then: str = "restart") -> Remedy:
+    """Return the remedy of creating a database, which the subcommand ``then`` puts to use."""
+    steps = add_command(app, engine), join(("ood", then, app))
+    return Remedy("to create a database", " && ".join(steps))
 
 
 def conflicting_literals(access: DatabaseAccess, engine: str, port: str) -> list[LoginLiteral]:

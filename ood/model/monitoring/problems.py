@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from enum import Enum
 
 import msgspec
@@ -99,6 +99,15 @@ def group_by_topic(texts: Iterable[str]) -> dict[str, str]:
     for text in texts:
         groups.setdefault(without_numbers(re.split(r"[:;] ", text)[0]), []).append(text)
     return {topic: "; ".join(group) for topic, group in groups.items()}
+
+
+def faults_by_topic(faults: Sequence[Finding]) -> Iterator[tuple[str, Finding]]:
+    """Join the findings that describe the same fault; yield each result after its topic."""
+    for topic, cause in group_by_topic(fault.cause for fault in faults).items():
+        group = [fault for fault in faults if fault.cause in cause]
+        evidence = tuple(line for fault in group for line in fault.evidence)
+        remedies = tuple(remedy for fault in group for remedy in fault.remedies)
+        yield topic, Finding(kind=group[0].kind, cause=cause, evidence=evidence, remedies=remedies)
 
 
 def with_full_stop(text: str) -> str:

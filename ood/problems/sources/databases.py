@@ -13,17 +13,21 @@ from pathlib import Path
 from shlex import join, quote
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
+from ood.control.databases.checks import login_remedy
 from ood.databases.core.env_references import LOCAL_HOSTS
 from ood.databases.server_process import DATA, LOG
 from ood.databases.service import Databases
 from ood.errors import LossyRemedy, NotFoundError, OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
+from ood.model.document import Document
 from ood.model.logins import STANDBY_INSTANCE, Login
 from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.remarks import UNUSABLE_DATABASE
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
 from ood.problems.sources.checks import ConcurrentChecks
@@ -34,7 +38,7 @@ from ood.problems.sources.volumes import WriteLocation
 from ood.system import processes
 from ood.system.listeners import ListeningProcess, find_listener
 
-KIND = "database"
+KIND = UNUSABLE_DATABASE
 LOOK_SECONDS = 15.0
 LASTING_SECONDS = 30.0
 """A restart of a server, as for an upgrade or a restore, takes less."""
@@ -162,9 +166,13 @@ class DatabaseProbe(PeriodicProbe):
             server.fault = fault
             if self.is_disk_full(server.subject):
                 server.disk_full_at = self._now()
-        servers = self._servers.values()
-        refusals = [_refusal(server) for server in servers if server.refusal]
-        return [_trouble(server) for server in servers if self._is_own_fault(server)] + refusals
+        servers, document = self._servers.values(), self._store.document
+        troubles = [_trouble(server, document) for server in servers if self._is_own_fault(server)]
+        troubles += (_refusal(server, document) for server in servers if server.refusal)
+        return [  # it explains what is already listed about its apps
+            replace(trouble, is_listed_early=any(map(self._problems.of_app, trouble.apps)))
+            for trouble in troubles
+        ]
 
     def _is_own_fault(self, server: _Server) -> bool:
         """Whether a server fails, and not for a full disk, which is a problem of its own."""
@@ -219,34 +227,34 @@ class DatabaseProbe(PeriodicProbe):
         return ""
 
 
-def _trouble(server: _Server) -> Trouble:
+def _trouble(server: _Server, document: Document) -> Trouble:
     keeps_ending = server.own is not None and server.fault == STOPPED
     fault = f"{STOPPED} and fails to restart" if keeps_ending else server.fault
     return Trouble(
         kind=KIND,
         subject=server.subject,
         cause=f"{server.subject} {fault}{needed_by_clause(server.apps)}",
-        remedies=(_remedy(server),),
+        remedies=(_remedy(server, document),),
         apps=server.apps,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.CAUSE,
     )
 
 
-def _refusal(server: _Server) -> Trouble:
+def _refusal(server: _Server, document: Document) -> Trouble:
     apps = server.apps[:1]
     return Trouble(
         kind=KIND,
         subject=f"{apps[0]} in {server.subject}",
         cause=f"{server.subject} {server.refusal}{needed_by_clause(apps)}",
-        remedies=(_shell(server),),
+        remedies=(login_remedy(document, apps[0], server.login, server.refusal),),
         apps=apps,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.CAUSE,
     )
 
 
-def _remedy(server: _Server) -> Remedy:
+def _remedy(server: _Server, document: Document) -> Remedy:
     sudo, listener = "sudo " if os.geteuid() == 0 else "", server.listener
     if server.fault == SILENT and listener and processes.is_alive(listener.process):
         pid = listener.process.pid
@@ -262,9 +270,4 @@ def _remedy(server: _Server) -> Remedy:
         verb, unit = "start" if server.fault == STOPPED else "restart", server.package[0]
         words = ("systemctl", verb, unit) if SYSTEMD.is_dir() else ("service", unit, verb)
         return Remedy(f"{verb} it", join(("sudo", *words)))
-    return _shell(server)
-
-
-def _shell(server: _Server) -> Remedy:
-    command = f"ood database shell {quote(server.apps[0])} {quote(server.login.engine)}"
-    return Remedy("correct that on the database server, then test the login", command)
+    return login_remedy(document, server.apps[0], server.login, server.fault or "")

@@ -96,18 +96,23 @@ class MemoryProbe(PeriodicProbe):
 
 
 def _killed(app: NodeApp) -> Trouble | None:
-    """Report a worker of the current release that was recently killed for its memory use."""
+    """Report a worker that was killed for its memory use.
+
+    Nothing shows that it won't recur, so this expires after a time or with the release.
+    """
     since, release = (
         to_rfc3339(wall_time() - timedelta(seconds=KILLED_SECONDS)),
         app.settings.release,
     )
-    for death in app.crashes.listed().deaths if app.settings.running else ():
-        if death.cause == OOM_KILL and death.time > since and death.release == (release or ""):
+    deaths = app.crashes.listed().deaths if app.settings.running else ()
+    for death in sorted(deaths, key=lambda death: death.release != (release or "")):
+        if death.cause == OOM_KILL:
             return Trouble(
                 kind=OUT_OF_MEMORY,
                 subject=app.name,
                 cause=f"A worker of {app.name} was killed: {death.explanation}.",
-                remedies=(Remedy("", f"ood why {quote(app.name)}"),),
+                remedies=(*death.remedies, Remedy("for details", f"ood why {quote(app.name)}")),
+                has_expired=death.time <= since or death.release != (release or ""),
                 apps=(app.name,),
             )
     return None
