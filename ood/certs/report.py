@@ -7,10 +7,13 @@ from dataclasses import dataclass
 from datetime import datetime, timezone
 
 from ood.certs.core.plan import CertificatePlan, is_local
+from ood.errors import Remedy
 from ood.interfaces import Certificate, Metric
 from ood.model.status import AppCertificate, CertificateStatus
 
-TERMS_NOT_ACCEPTED = "the CA's terms have not been accepted: ood config --set acmeAgreeTos true"
+NO_TERMS = "the CA's terms have not been accepted"
+ACCEPT_TERMS = Remedy("to accept them", "ood config --set acmeAgreeTos true")
+TERMS_NOT_ACCEPTED = f"{NO_TERMS}: {ACCEPT_TERMS.command}"
 """The reason given when no certificate is ordered."""
 
 

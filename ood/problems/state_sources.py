@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.certs.report import ACCEPT_TERMS, NO_TERMS
 from ood.common.clock import wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
@@ -126,8 +128,7 @@ def backup_troubles(
     """Report backups that fail or are late. A database server that is down may be the cause."""
     if status.state not in TROUBLES:
         return
-    hint = f" ({status.hint})" if status.hint else ""
-    what = "are overdue" if status.state == LATE else f"have failed: {status.error}{hint}"
+    what = "are overdue" if status.state == LATE else f"have failed: {status.error}"
     cause = f"{with_full_stop(f'Backups {what}')} {_last_good(status)}"
     is_test = status.state != LATE and status.good and status.good == status.tried
     # A failure of the whole backup, as of its repository, is every app's error too.
@@ -138,12 +139,22 @@ def backup_troubles(
         kind="backup",
         subject="backups",
         cause=cause,
-        remedies=(
-            Remedy("", "sudo ood backup; sudo ood backup check" if is_test else "sudo ood backup"),
-        ),
+        remedies=_backup_remedies(status.remedies, is_test=bool(is_test)),
         behind=behind,
         after_seconds=seconds if status.wanted else UNASKED_BACKUP_SECONDS,
     )
+
+
+def _backup_remedies(own: Sequence[Remedy], *, is_test: bool) -> tuple[Remedy, ...]:
+    """Complete an error's remedies with a new backup, because only that ends the problem."""
+    again = "sudo ood backup && sudo ood backup check" if is_test else "sudo ood backup"
+    completed = (
+        replace(remedy, command=f"{remedy.command} && {again}")
+        if remedy.command.startswith("sudo ")  # it changes the system, not ood
+        else remedy
+        for remedy in own
+    )
+    return *completed, Remedy("to try again", again)
 
 
 def _last_good(status: BackupStatus) -> str:
@@ -181,7 +192,7 @@ def balancer_troubles(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]
 
 def _renewal(status: CertificateStatus) -> Remedy:
     if status.needs_terms:
-        return Remedy("accept the CA's terms", "ood config -s acmeAgreeTos true")
+        return ACCEPT_TERMS
     command = f"ood cert renew {quote(status.name)}"
     if status.files:
         return Remedy(f"replace {status.files[0]} with a new certificate, then load it", command)
@@ -233,7 +244,8 @@ class CertificateSource:
                 )
 
     def _fault(self, status: CertificateStatus) -> str:
-        reason = f": {status.trouble}" if status.trouble else ""
+        trouble = NO_TERMS if status.needs_terms else status.trouble
+        reason = f": {trouble}" if trouble else ""
         if status.state == "failed":
             return f"can't be obtained{reason}"
         if status.not_after is None or status.source == "self-signed":

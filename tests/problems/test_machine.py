@@ -5,11 +5,15 @@ from __future__ import annotations
 import os
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.events.bus import EventBus
+from ood.model.death import OOM_KILL, DeathList, DeathReport
+from ood.model.document import App
 from ood.problems.service import ProblemService
 from ood.problems.sources import machine as sources
 from ood.problems.sources.machine import CpuProbe, MemoryProbe
@@ -59,6 +63,14 @@ class MachineTests(SynchronousTestCase):
         self.assertIn("102 MB of 4.0 GB are available. shop uses the most, 3.0 GB", text)
         self.free = GB
         self.assertEqual(self.after(30), [])
+
+    def test_old_kill_for_memory_expires_instead_of_being_resolved(self) -> None:
+        kill = DeathReport(
+            time="2020-01-01T00:00:00Z", instance=0, pid=7, reason="", cause=OOM_KILL
+        )
+        crashes = SimpleNamespace(listed=lambda: DeathList(deaths=(kill,)))
+        app: Any = SimpleNamespace(name="shop", settings=App(running=True), crashes=crashes)
+        self.assertTrue(sources._killed(app).has_expired)
 
     def test_build_may_take_the_memory_and_the_processors(self) -> None:
         self.free, self.busy_ticks, self.is_deploying = 0, 100, True

@@ -8,6 +8,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.backups.diagnosis import INSTALL
 from ood.cluster.features.view.problemlist import find_unreachable_machines
 from ood.model.data.backups import BackupStatus
 from ood.model.status import CertificateStatus
@@ -25,7 +26,7 @@ class CertificateTests(SynchronousTestCase):
         troubles = state_sources.CertificateSource(
             Clock(), lambda: [status], "shop".__eq__, lambda: NOW
         )
-        return "".join(trouble.cause for trouble in troubles())
+        return "".join(map(str, troubles()))
 
     def test_missing_expired_and_unrenewable_certificates_are_problems(self) -> None:
         self.assertIn("obtained: no DNS", self.cause("acme", "failed", trouble="no DNS"))
@@ -35,6 +36,10 @@ class CertificateTests(SynchronousTestCase):
 
     def test_expiring_certificate_says_why_its_renewed_file_is_not_used(self) -> None:
         self.assertIn("wrong key", self.cause("file", "due", not_after=SOON, trouble="wrong key"))
+
+    def test_remedy_is_a_renewal_unless_the_terms_are_missing(self) -> None:
+        self.assertIn("ood cert renew shop.example", self.cause("acme", "failed"))
+        self.assertIn("acmeAgreeTos", self.cause("acme", "due", not_after=SOON, needs_terms=True))
 
     def test_ordinary_states_and_stopped_apps_are_no_problems(self) -> None:
         self.assertEqual(self.cause("acme", "pending", trouble="terms"), "")
@@ -50,6 +55,12 @@ class BackupTests(SynchronousTestCase):
             BackupStatus(state="late", place="/b", wanted=True, good=SOON)
         )
         self.assertIn("are overdue. The last good backup is from 2026-01-05", trouble.cause)
+
+    def test_remedy_of_the_error_comes_first_and_ends_with_a_backup(self) -> None:
+        [trouble] = state_sources.backup_troubles(
+            BackupStatus(state="failed", place="/b", remedies=(INSTALL,))
+        )
+        self.assertEqual(trouble.command, "sudo apt install restic && sudo ood backup")
 
     def test_command_after_a_failed_test_repeats_the_test(self) -> None:
         [trouble] = state_sources.backup_troubles(
