@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from shlex import quote
 
+from ood.certs.report import ACCEPT_TERMS, NO_TERMS, TERMS_NOT_ACCEPTED
 from ood.errors import Remedy
 from ood.model.monitoring.findings import ADVICE, Finding, app_advice
 from ood.model.monitoring.problems import Trouble, without_numbers
@@ -39,7 +40,10 @@ def _findings(status: AppStatus) -> Iterator[Finding]:
     # The faults of a stopped app affect nobody yet.
     yield from (each for each in status.remarks if each.severity == ADVICE or not status.running)
     for text in status.certificate.trouble if status.certificate else ():
-        yield app_advice(text, kind="certificate")
+        if text == TERMS_NOT_ACCEPTED:
+            yield app_advice(NO_TERMS, ACCEPT_TERMS, kind="certificate")
+        else:
+            yield app_advice(text, kind="certificate")
     if (update := status.update) and update.newer:
         remedy = Remedy("to deploy it", update.command)
         yield app_advice(f"version {update.newer} is available", remedy, kind="newer_version")

@@ -176,7 +176,7 @@ class ReadinessChecker:
         reason = "".join(f", because{finding.cause.removeprefix(LOGGED)}" for finding in logged)
         failure = replace(
             found[-1],
-            cause=found[-1].cause.removesuffix(reason) + reason,  # a restored one has it already
+            cause=found[-1].cause.removesuffix(reason) + reason,  # it may have that already
             evidence=(*(need.cause for need in needs), *await last_logged_error(self._deps, name)),
             remedies=remedies_of([remedy for finding in found for remedy in finding.remedies]),
         )

@@ -28,7 +28,8 @@ from ood.model.remarks import (
     HOME_PAGE_FAILS,
     HOME_PAGE_LOOPS,
 )
-from ood.procmon.core.causes import CrashCause, explain_error_page
+from ood.procmon.core.advice import AppFacts
+from ood.procmon.core.causes import CrashCause, explain_error_page, explain_failed_check
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.crashes.history import early_death_error, see_why
@@ -259,9 +260,11 @@ class FirstStartCheck:
         cause = explain_error_page(name, log)
         if cause is None or cause.kind in (NO_TABLE, NO_COLUMN):
             return cause
+        return explain_error_page(name, log, self._app_facts(name, placed, log), placed.cwd)
+
+    def _app_facts(self, name: str, placed: App, log: Sequence[str]) -> AppFacts:
         source = self._latest_facts(name, placed) or Facts()
-        facts = collect_app_facts(placed, log, source, logins=self._logins(name))
-        return explain_error_page(name, log, facts, placed.cwd)
+        return collect_app_facts(placed, log, source, logins=self._logins(name))
 
     async def _missing_files(self, visitor: PageVisitor) -> list[Finding]:
         """Return a warning if the first page loads scripts or style sheets that the app lacks."""
@@ -298,8 +301,10 @@ class FirstStartCheck:
         lines = await self._logs.tail(name, LINES_READ)
         log = tuple(line.text for line in lines if line.stream != "ood")
         failure = self.failure(name, placed, visit)
+        cause = self.logged_cause(name, placed, log)
+        if cause := cause or explain_failed_check(name, log, self._app_facts(name, placed, log)):
+            text = f"{failure.cause}, because {cause.text}"
+            failure = app_fault(text, *cause.remedies, kind=failure.kind)
         self.findings[name] = [failure]
         message, remedies = f"{name} is running, but {failure.cause}", failure.remedies
-        if cause := self.logged_cause(name, placed, log):
-            message, remedies = f"{message}, because {cause.text}", cause.remedies
         raise VerificationError(message, remedies, log_with_response(log[-LINES_SHOWN:], visit))
