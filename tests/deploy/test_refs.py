@@ -28,9 +28,21 @@ class GitTests(SynchronousTestCase):
             self.assertEqual(resolve_git(pattern, LISTING).version, tag)
 
     def test_pattern_with_only_prereleases_is_refused_with_one_that_works(self):
-        for pattern in ("v3*", "v3.0.0-rc.*", "v4-beta.*"):
+        for pattern in ("v3*", "v3.0.*", "v4*"):
             error = self.assertRaises(ReleaseError, resolve_git, pattern, LISTING)
             self.assertIn("--ref 'v*'", error.hint)
+
+    def test_star_stands_for_a_date_a_v_or_the_numbers_of_a_named_prerelease(self):
+        for pattern, old, new, other in (
+            ("release-*", "release-2026-11-30", "release-2026-12-01", "release-2027-01-01-test"),
+            ("web-*", "web-v0.7.1", "web-v0.10.0", "web-admin-v1.0.0"),
+            ("v*-rc.*", "v1.1.0-rc.9", "v1.1.0-rc.10", "v2.0.0-beta.1"),
+        ):
+            self.assertEqual(tags.highest(pattern, (old, new, other)), new)
+            self.assertEqual((tags.is_higher(new, old), tags.is_higher(old, new)), (True, False))
+
+    def test_hint_names_the_tags_nearest_to_the_pattern(self):
+        self.assertIn("'n8n@*'", self.assertRaises(ReleaseError, resolve_git, "n8n-*", LISTING).hint)
 
     def test_pinned_tag_is_compared_with_tags_of_its_prefix(self):
         resolved = resolve_git("2.5.3", LISTING)

@@ -429,7 +429,7 @@ _REQUIRED = object()
 def _lookup(values: Mapping[str, object], key: str, default: object = _REQUIRED) -> object:
     """Return the value of ``key``, which may name an entry, as ``env.NAME`` does."""
     from ood.model.schema import APP_KEYS
-    from ood.model.schema.key import stored_key
+    from ood.model.schema.key import key_suggestion, stored_key
 
     head, _, entry = stored_key(APP_KEYS, values, key).partition(".")
     entries = values.get(head)
@@ -439,10 +439,7 @@ def _lookup(values: Mapping[str, object], key: str, default: object = _REQUIRED)
         return values[key]
     if default is not _REQUIRED:
         return default
-    import difflib
-
-    near = difflib.get_close_matches(key, values, n=1)
-    hint = f"did you mean {near[0]}?" if near else f"keys: {', '.join(values)}"
+    hint = key_suggestion(key, values) or f"keys: {', '.join(values)}"
     raise NotFoundError(f"there is no setting {key}", hint)
 
 

@@ -15,7 +15,7 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
-    check_crawler_names,
+    with_crawler_names,
     check_files,
     check_same_settings,
     check_user,
@@ -84,7 +84,6 @@ class ConfigCommands:
         def planned(document: Document) -> App:
             app = check_app(name, {"port": self.free_port(document), **values})
             check_new_access_rules({}, to_plain(app))
-            check_crawler_names(app.block_crawlers)
             return normalize_new_app(app)
 
         user = await choose_user(self._deps.data, name, planned(self._store.document))
@@ -209,7 +208,8 @@ class ConfigCommands:
         if app.origins or before.origins:  # keys that are reset get the release's values
             app = self._deployments.access_rules.with_release_settings(document, name, app)
             app = without_unset_variables(before, app, changes)
-        check_crawler_names(sorted({*app.block_crawlers} - {*before.block_crawlers}))
+        if "blockCrawlers" in changes:
+            app = with_crawler_names(app, before.block_crawlers)
         if OWNER_KEYS & set(changes):
             check_user(app)
         if FILE_KEYS & set(changes):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 import grp
 import json
 import os
@@ -22,7 +23,7 @@ from ood.model.document import App, Document
 from ood.model.http.rules import AI_CRAWLERS, index_names
 from ood.model.monitoring.findings import Finding, app_advice
 from ood.model.schema import APP_KEYS, changed_app
-from ood.traffic.routes.clients import unknown_crawlers
+from ood.traffic.routes.crawler_spellings import resolve_crawlers
 
 FILES_NAMED_MAX = 5
 """Maximum number of files to name in an error, which is enough to recognize a wrong deployment."""
@@ -31,10 +32,11 @@ SCRIPT_INTERPRETERS = ("node",)
 
 
 def normalize_new_app(app: App) -> App:
-    """Return a new app with its initial port and running state.
+    """Return a new app with its initial port and running state, and ood's names for crawlers.
 
     Only an app that serves HTTP keeps its port, and only one with a schedule is marked as running.
     """
+    app = app if app.clone_of else with_crawler_names(app)
     port = app.port if app.serves_http else 0
     return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
 
@@ -100,17 +102,9 @@ def check_has_files(name: str, app: App) -> None:
         raise ConflictError(reason, "deploy it on those servers")
 
 
-def check_crawler_names(names: Iterable[str]) -> None:
-    """Check new entries of ``blockCrawlers``, since a mistyped one would block nothing.
-
-    :raises InvalidError: one isn't in the list of crawlers.
-    """
-    crawlers = [name for name in names if name.lower() != AI_CRAWLERS]
-    if crawlers and (unknown := unknown_crawlers(crawlers)):
-        allowed = f"{AI_CRAWLERS}, or names from the table of crawlers in: ood traffic APP"
-        raise InvalidError(
-            [Fault("blockCrawlers", f"{name} is not a known crawler", allowed) for name in unknown]
-        )
+def with_crawler_names(app: App, stored: Collection[str] = ()) -> App:
+    """Spell an app's ``blockCrawlers`` as ood does; see :func:`resolve_crawlers`."""
+    return msgspec.structs.replace(app, block_crawlers=resolve_crawlers(app.block_crawlers, stored))
 
 
 def check_user(app: App) -> None:

@@ -48,7 +48,7 @@ def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
         return ResolvedRef(ref=default, commit=commit, latest=tags.latest_release(tagged))
     if tags.is_pattern(ref):
         if not (tag := tags.highest(ref, tagged)):
-            raise _no_match(ref, tags.latest_release(tagged))
+            raise _no_match(ref, tags.nearest_release(ref, tagged))
         return ResolvedRef(ref=ref, version=tag, commit=tagged[tag], latest=tag)
     if (tag := ref.removeprefix(tags.TAGS)) in tagged and tags.is_release(tag):
         latest = tags.highest(tags.pattern_for(tag), tagged)
@@ -59,11 +59,10 @@ def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
     return ResolvedRef(ref=ref, commit=commit, pinned=not commit and may_be_short_commit(ref))
 
 
-def _no_match(pattern: str, latest: str) -> ReleaseError:
-    hint = "* stands for version numbers, as in 'v*' for v1.2.3; prereleases never match"
-    if latest:
-        hint = f"the latest release is {latest}; use --ref '{tags.pattern_for(latest)}'"
-    return ReleaseError(f"the repository has no stable release tag that matches {pattern}", hint)
+def _no_match(pattern: str, nearest: str) -> ReleaseError:
+    hint = f"to follow tags like {nearest}, use --ref '{tags.pattern_for(nearest)}'" if nearest else ""
+    error = ReleaseError(f"the repository has no stable release tag that matches {pattern}", hint)
+    return error.with_details("* stands for a version or date; write out words, as in 'v*-rc.*'")
 
 
 def resolve_npm(wanted: str, versions: Iterable[str], named: Mapping[str, str]) -> ResolvedRef:

@@ -25,7 +25,7 @@ def plan_ref(situation: Situation, resolved: ResolvedRef | None) -> Plan:
     elif not resolved.version:
         evidence = "your setting ref"
     elif resolved.commit:
-        evidence = f"the highest stable tag that matches {resolved.ref}"
+        evidence = f"the highest tag that matches {resolved.ref}"
     else:
         evidence = f"npm's version for {resolved.ref}"
     entry = PlanEntry(
@@ -40,8 +40,7 @@ def plan_ref(situation: Situation, resolved: ResolvedRef | None) -> Plan:
     if not misses_releases or not resolved.commit or app.clone_of or app.part_of:
         return Plan(entries=(entry,))
     suggestion = Suggestion(
-        text=f"To follow the latest release instead of {entry.value}, give ood init or ood deploy "
-        "a tag pattern:",
+        text=f"To follow the latest release instead of {entry.value}:",
         command=join(("ood", "deploy", situation.name, "--ref", tags.pattern_for(resolved.latest))),
         evidence=f"the latest is {resolved.latest}",
     )

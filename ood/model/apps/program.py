@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ood.model.values.kinds import means_off
 import re
 import signal
 from contextlib import suppress
@@ -116,7 +117,12 @@ INSTANCES = ValueType(
         ]
     },
 )
-SCHEDULE = ValueType(parse_schedule, "a cron expression such as 0 4 * * *", STRING)
+SCHEDULE = ValueType(parse_schedule, "a cron expression such as 0 4 * * *, daily, or 04:00", STRING)
+SCHEDULE_OR_OFF = ValueType(
+    lambda value: None if means_off(value) else parse_schedule(value),
+    f"{SCHEDULE.allowed}; or off",
+    STRING,
+)
 TIMEZONE = ValueType(as_text, "a time zone such as Europe/Vienna or UTC", STRING)
 WATCH = ValueType(
     _watch,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import difflib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -15,14 +15,31 @@ from ood.model.settings.key import Key, declarations, names_by_key
 
 APP_KEYS = declarations(App)
 SETTINGS_KEYS = declarations(Settings)
+SUGGESTIONS_MAX = 3
+"""Keys to suggest because they contain a word; one that is in more of them says too little."""
 
 
 def unknown_key_fault(key: str, table: Mapping[str, Key], prefix: str) -> Fault:
     """Return the error for a key that isn't in ``table``."""
-    near = difflib.get_close_matches(key, table, n=1)
-    allowed = ", ".join(name for name, entry in table.items() if not entry.internal)
-    problem = f"unknown key; did you mean {near[0]}?" if near else "unknown key"
-    return Fault(prefix + key, problem, "" if near else allowed)
+    public = [name for name, entry in table.items() if not entry.internal]
+    hint = key_suggestion(key, public)
+    problem = f"unknown key; {hint}" if hint else "unknown key"
+    return Fault(prefix + key, problem, "" if hint else ", ".join(public))
+
+
+def key_suggestion(key: str, keys: Collection[str]) -> str:
+    """Say what a key that isn't among ``keys`` may mean; empty if nothing is near."""
+    head = key.partition(".")[0]
+    if head not in keys and (head in APP_KEYS) != (head in SETTINGS_KEYS):
+        if head in APP_KEYS:
+            return "it is a setting of an app, so add --app APP"
+        return "it is a setting of the server, so omit --app"
+    word = key.lower().replace("-", "").replace("_", "")
+    longer = [name for name in keys if word in name.lower()]
+    near = [name for name in longer if word == name.lower()] or longer
+    if not 1 <= len(near) <= SUGGESTIONS_MAX:
+        near = difflib.get_close_matches(key, keys, n=1)
+    return f"did you mean {' or '.join(near)}?" if near else ""
 
 
 def stored_key(table: Mapping[str, Key], plain: Mapping[str, Any], key: str) -> str:

@@ -467,7 +467,7 @@ class ProgramSettings(
     cron_restart: Annotated[
         str | None,
         Key(
-            program.SCHEDULE,
+            program.SCHEDULE_OR_OFF,
             "Schedule for graceful restarts of the workers.",
             types=LONG_RUNNING,
             needs=Needs.NOTHING,

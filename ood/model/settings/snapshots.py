@@ -23,7 +23,7 @@ INTERVAL_MS_MIN, INTERVAL_MS_MAX = 300_000, 86_400_000
 
 
 def _backup_interval(value: Any) -> int:
-    milliseconds: int = kinds.DURATION.parse(value)
+    milliseconds: int = kinds.INTERVAL.parse(value)
     if not INTERVAL_MS_MIN <= milliseconds <= INTERVAL_MS_MAX:
         raise ValueError(f"{show_value(value)} is out of range")
     return milliseconds
@@ -136,7 +136,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         Key(
             kinds.ValueType(
                 _backup_interval,
-                "a duration from 5m to 1d, such as 15m",
+                "a duration from 5m to 1d, such as 15m; hourly, or daily for only the nightly backup",
                 {"type": "integer", "minimum": INTERVAL_MS_MIN, "maximum": INTERVAL_MS_MAX},
                 unit="ms",
             ),

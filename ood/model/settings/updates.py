@@ -14,7 +14,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
     update_check: Annotated[
         int,
         Key(
-            kinds.DURATION,
+            kinds.INTERVAL,
             "How often ood looks for a newer release tag or npm version; 0 turns this off.",
             needs=Needs.NOTHING,
             group=Group.UPDATES,
@@ -23,7 +23,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
     update_schedule: Annotated[
         str | None,
         Key(
-            program.SCHEDULE,
+            program.SCHEDULE_OR_OFF,
             "Schedule for automatic updates from git or npm. Each version is tried once.",
             needs=Needs.NOTHING,
             group=Group.UPDATES,

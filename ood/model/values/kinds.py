@@ -183,6 +183,16 @@ def _duration(value: Any) -> int:
     return milliseconds
 
 
+def means_off(value: Any) -> bool:
+    """Whether a value is a word that turns a schedule or an interval off."""
+    return str(value).strip().lower() in {"off", "never", "none", "no", "false", "disabled"}
+
+
+def _interval(value: Any) -> int:
+    words = {"hourly": "1h", "daily": "1d", "nightly": "1d", "weekly": "1w"}
+    return 0 if means_off(value) else _duration(words.get(str(value).strip(" @").lower(), value))
+
+
 def size_parser(lowest: int, highest: int) -> Callable[[Any], int]:
     """Return the parser of sizes from ``lowest`` to ``highest`` bytes."""
 
@@ -268,6 +278,9 @@ DURATION = ValueType(
     "milliseconds, or a number with ms, s, m, h or d, such as 10s",
     {"type": "integer", "minimum": 0, "maximum": DURATION_MS_MAX},
     unit="ms",
+)
+INTERVAL = ValueType(
+    _interval, "a duration such as 6h, hourly, daily, weekly, or off", DURATION.json_schema, unit="ms"
 )
 SIZE = ValueType(
     size_parser(SIZE_BYTES_MIN, SIZE_BYTES_MAX),

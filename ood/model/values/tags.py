@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from os.path import commonprefix
 from fnmatch import fnmatchcase
 
 from ood.model.values import semver
@@ -17,6 +18,7 @@ TAGS = "refs/tags/"
 _RELEASE = re.compile(r"(|.*?[^0-9])([0-9]{1,16}(?:\.[0-9]{1,16})*)(?:\+[0-9A-Za-z.-]+)?")
 _HAS_VERSION = re.compile(r"[0-9]\.[0-9]|^v?[0-9]+[.-]")
 """Matches what precedes the last number of a prerelease, as in ``v2.0.0-rc.1``."""
+_DATE = re.compile(r"[0-9]{4}[-_][0-9]{2}[-_][0-9]{2}")
 
 
 def is_pattern(ref: str | None) -> bool:
@@ -36,20 +38,55 @@ def is_release(tag: str) -> bool:
     return bool(_split(tag)[1])
 
 
+def _numbers(tag: str) -> tuple[int, ...]:
+    return tuple(map(int, re.findall("[0-9]+", tag)))
+
+
+def _is_named_like(tag: str, other: str) -> bool:
+    """Whether a tag differs from another, or from a pattern, only in its version or date."""
+    version = r"v?[0-9*]|[._-]" if _DATE.search(tag) else r"v?[0-9*]|\."
+    is_numbered = bool(REF.fullmatch(tag) and _numbers(tag))
+    return is_numbered and re.sub(version, "", tag) == re.sub(version, "", other)
+
+
+def _has_prefix_of(pattern: str, tag: str) -> bool:
+    return is_release(tag) and pattern.removeprefix(TAGS).startswith(_split(tag)[0])
+
+
 def matches(pattern: str, tag: str) -> bool:
-    """Whether a pattern selects a tag. ``*`` stands only for a part of the version."""
-    pattern, (prefix, numbers) = pattern.removeprefix(TAGS), _split(tag)
-    return bool(numbers) and pattern.startswith(prefix) and fnmatchcase(tag, pattern)
+    """Whether a pattern selects a tag. ``*`` stands only for a version or date, or part of one."""
+    pattern = pattern.removeprefix(TAGS)
+    return fnmatchcase(tag, pattern) and (_has_prefix_of(pattern, tag) or _is_named_like(tag, pattern))
 
 
 def highest(pattern: str, tags: Iterable[str]) -> str:
-    """Return the highest release that a pattern selects; empty if there is none."""
-    selected = (tag for tag in tags if matches(pattern, tag))
-    return max(selected, key=lambda tag: (_split(tag)[1], tag), default="")
+    """Return the highest tag that a pattern selects; empty if there is none.
+
+    Releases whose prefix it spells out go first, so that ``*.*`` stays with 2.5.4 beside v3.0.0.
+    """
+
+    def rank(tag: str) -> tuple[bool, tuple[int, ...], str]:
+        is_exact = _has_prefix_of(pattern, tag)
+        return is_exact, _split(tag)[1] if is_exact else _numbers(tag), tag
+
+    return max((tag for tag in tags if matches(pattern, tag)), key=rank, default="")
+
+
+def nearest_release(pattern: str, tags: Collection[str]) -> str:
+    """Return the release that a pattern without matches most likely means; may be empty."""
+    pattern, latest = pattern.removeprefix(TAGS).lower(), latest_release(tags)
+
+    def rank(tag: str) -> tuple[int, bool, tuple[int, ...]]:
+        return len(commonprefix((pattern, tag.lower()))), tag == latest, _numbers(tag)
+
+    nearest = max(filter(is_release, tags), key=rank, default="")
+    return nearest if rank(nearest)[0] else latest
 
 
 def pattern_for(tag: str) -> str:
     """Return the pattern for all releases that are named like ``tag``."""
+    if date := _DATE.search(tag):
+        return f"{tag[: date.start()]}*"
     prefix, numbers = _split(tag)
     return f"{prefix}*" if prefix or len(numbers) == 1 else "*.*"  # not dates or build numbers
 
@@ -67,4 +104,6 @@ def is_higher(version: str, other: str) -> bool:
     """Compare two release tags or npm versions; false if either is something else."""
     if semver.is_version(version) and semver.is_version(other):
         return semver.sort_key(version) > semver.sort_key(other)
+    if _is_named_like(version, other) and _is_named_like(other, version):
+        return _numbers(version) > _numbers(other)
     return _split(version)[1] > _split(other)[1] > ()

@@ -23,7 +23,6 @@ AI_TAG = "ai-crawler"
 
 _PACKAGE = find_spec("crawleruseragents")
 _LITERAL = re.compile(r"(?:[^\\\[(|^$*+?{]|\\\W)+")
-_EITHER_CASE = re.compile(r"\[(\w)\|?\1\]")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.!-]{0,39}")
 
 
@@ -58,17 +57,6 @@ def identify_crawler(agent: str) -> tuple[str, bool]:
     return "", False
 
 
-def unknown_crawlers(names: Iterable[str]) -> list[str]:
-    """Return the names that aren't in the list of crawlers, ignoring case."""
-    literals, patterns, _ = _crawlers()
-    known = {_name_of(literal).lower() for group in literals.values() for literal in group}
-    for pattern in patterns:
-        text = _EITHER_CASE.sub(r"\1", pattern.pattern.lower()).replace("\\", "")
-        known.update(_NAME.findall(text))
-    anything = re.compile("|".join(pattern.pattern for pattern in patterns), re.IGNORECASE)
-    return [name for name in names if not (name.lower() in known or anything.fullmatch(name))]
-
-
 def _name_of(literal: str) -> str:
     return literal.partition(" (")[0].strip(" /;-")
 
@@ -91,15 +79,20 @@ class _CrawlerIndex(NamedTuple):
     ai: set[str]
 
 
+def crawler_list_path() -> Path:
+    """Return the file with the patterns and examples of all known crawlers."""
+    assert _PACKAGE is not None and _PACKAGE.origin is not None
+    return Path(_PACKAGE.origin).with_name("crawler-user-agents.json")
+
+
 @cache
 def open_crawler_list() -> BinaryIO:
     """Open the list for its first use, by when the process may have dropped its privileges.
 
     Importing the package would keep megabytes of examples and descriptions in memory.
     """
-    assert _PACKAGE is not None and _PACKAGE.origin is not None
     try:
-        return Path(_PACKAGE.origin).with_name("crawler-user-agents.json").open("rb")
+        return crawler_list_path().open("rb")
     except FileNotFoundError:  # a proxy process must also start while ood is being replaced
         return BytesIO(b"[]")
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from crawleruseragents import CRAWLER_USER_AGENTS_DATA
 
-from ood.control.settings.checks import check_crawler_names
+from ood.traffic.routes.crawler_spellings import resolve_crawlers
 from ood.errors import InvalidError
 from ood.proxy.core.localreply import LocalReply
 from ood.traffic.routes.clients import crawler_name
@@ -37,6 +37,24 @@ class BlockCrawlersTests(SiteTestCase):
 
     def test_every_name_that_ood_shows_is_accepted_but_a_typo_is_not(self) -> None:
         agents = (agent for crawler in CRAWLER_USER_AGENTS_DATA for agent in crawler["instances"])
-        check_crawler_names({"AI", *filter(None, map(crawler_name, agents))})
-        for name in ("GTPBot", "GPTBot ai", "curl", ""):
-            self.assertRaises(InvalidError, check_crawler_names, [name])
+        for name in {"AI", *filter(None, map(crawler_name, agents))}:
+            self.assertEqual(resolve_crawlers([name]), (name,))
+        for name in ("GTPBot", "GPTBot bot", "bot", "curl", "Mozilla", ""):
+            self.assertRaises(InvalidError, resolve_crawlers, [name])
+
+    def test_ordinary_spelling_blocks_its_crawler(self) -> None:
+        self.site()
+        for spelling, product in {
+            "ahrefs": "AhrefsBot/7.0",
+            "YandexBot": "YandexBot/3.0; +http://yandex.com/bots",
+            "Semrush": "SemrushBot/7~bl",
+            "Claude": "ClaudeBot/1.0",
+            "ChatGPT": "ChatGPT-User/1.0",
+            "GPTBot AhrefsBot": "AhrefsBot/7.0",
+        }.items():
+            self.set("site", {"blockCrawlers": resolve_crawlers([spelling])})
+            verdict = self.decide("/", f"User-Agent: Mozilla/5.0 (compatible; {product})\r\n")
+            self.assertIsInstance(verdict, LocalReply, spelling)
+
+    def test_unknown_name_that_is_already_stored_may_stay(self) -> None:
+        self.assertEqual(resolve_crawlers(["bot", "ai"], stored=["bot"]), ("bot", "ai"))
