@@ -93,6 +93,7 @@ class OodError(Exception):
     :ivar details: further facts, such as the state that the failure has left.
     :ivar remedies: what to do about it, the likeliest first.
     :ivar packages: Debian packages that would help; the first available one is enough.
+    :ivar is_transient: whether a download has failed in a way that may pass by itself.
     :cvar code: a stable, machine-readable identifier.
     :cvar http_status: the status of the API's response.
     """
@@ -101,6 +102,7 @@ class OodError(Exception):
     http_status = 500
     packages: tuple[str, ...] = ()
     details: tuple[str, ...] = ()
+    is_transient = False
 
     def __init__(self, message: str, hint: Hint = "") -> None:
         self.message = mask_credentials(message)

@@ -49,7 +49,7 @@ def scan(order: ScanRequest) -> ScanResult:
     affected: list[AffectedPackage] = []
     skipped: set[str] = set()
     unanswered: set[str] = set()
-    fault = ""
+    fault, is_unsupported = "", False
     for registry, own in by_registry.items():
         try:
             found, failure = _check(client, registry, own, present)
@@ -58,7 +58,7 @@ def scan(order: ScanRequest) -> ScanResult:
             if isinstance(error, NoAdvisoriesError) and registry != main_registry:
                 skipped |= {name.partition("/")[0] for name, _ in own}
             else:
-                fault = str(error)
+                fault, is_unsupported = str(error), isinstance(error, NoAdvisoriesError)
                 unanswered |= {"@".join(package) for package in own}
     return ScanResult(
         packages=len(present or packages),
@@ -66,6 +66,7 @@ def scan(order: ScanRequest) -> ScanResult:
         unanswered=frozenset(unanswered),
         skipped=tuple(sorted(skipped)),
         fault=fault,
+        is_unsupported=is_unsupported,
     )
 
 

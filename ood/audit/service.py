@@ -21,7 +21,7 @@ from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.common.recordfile import RecordFile
 from ood.deploy.archives.unpack import downloader_environment
 from ood.detect.facts import Facts
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.events.bus import Event, EventBus
 from ood.interfaces import IAudits
 from ood.model.deployment.release import cache_directory, release_directory, resolve_app
@@ -180,6 +180,7 @@ class VulnerabilityScanner(TaskService):
             checked=record.checked,
             fault="a scan of the current packages is pending" if is_due else record.scan.fault,
             pending=is_due,
+            unsupported=record.scan.is_unsupported and not is_due,
             packages=record.scan.packages,
             skipped=record.scan.skipped,
             holes=vulnerabilities,
@@ -189,7 +190,7 @@ class VulnerabilityScanner(TaskService):
     def _enabled(self, name: str) -> App:
         app = self._document.app(name)
         if not self._document.settings.audit:
-            hint = "to turn them on: ood config -s audit true"
+            hint = Remedy("to turn them on", "ood config -s audit true")
             raise ConflictError("vulnerability scans are turned off", hint)
         return app
 

@@ -58,7 +58,7 @@ class CloneSubsystem:
             clones=self.clones,
             storage=storage,
             reports=PreviewReporter(
-                store, base.clock, records.actions, sender, records.logs.notice
+                store, base.clock, records.actions, sender, records.logs.notice, records.failures
             ),
             url_of=public_url,
         )

@@ -126,6 +126,7 @@ class ControlSubsystem:
                 watch_tables=LossDetector(
                     base.home.apps, runtime.databases, base.clock, deferToThread
                 ).watch,
+                failures=records.failures,
                 interruptions=self.interruptions,
                 facts=runtime.analyzer.of,
             )
@@ -136,6 +137,7 @@ class ControlSubsystem:
                 clock=base.clock,
                 events=base.events,
                 versions=versions,
+                failures=records.failures,
                 leads=self.controller.machines.updates_here,
                 lock=self.controller.deployments.cache_lock,
                 resolve_ref=runtime.releases.resolve,

@@ -13,6 +13,7 @@ from ood.composition.records import RecordsSubsystem
 from ood.control.controller import Controller
 from ood.control.previews.queue import PreviewQueue
 from ood.control.pushes import PushHooks
+from ood.control.records.failures import DEPLOY
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.files import ReleaseFiles
 from ood.interfaces import IStore
@@ -65,6 +66,7 @@ class NetworkSubsystem:
             records.logs.notice,
             actions=records.actions,
             preview=lambda *event: preview_queue().add(*event),
+            dropped=lambda app, error: records.failures.add(app, DEPLOY, error),
         )
         self.loops = RedirectLoopSource(store, records.traffic, records.problems)
         deps = ProxyDependencies(

@@ -6,15 +6,23 @@ from collections.abc import Callable, Collection
 
 from twisted.internet.threads import deferToThread
 
-from ood.common.paths import ACTIONS_FILE, HOME_PAGES_FILE, PROBLEMS_FILE, RENAMES_FILE
+from ood.common.paths import (
+    ACTIONS_FILE,
+    FAILURES_FILE,
+    HOME_PAGES_FILE,
+    PROBLEMS_FILE,
+    RENAMES_FILE,
+)
 from ood.common.speed import monitoring_clock
 from ood.composition.foundation import SharedResources
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
+from ood.control.records.failures import FailureRecords
 from ood.control.renames.journal import RenameJournal
 from ood.control.verification.history import HomePageHistory
 from ood.events.action_log import ActionLog
 from ood.interfaces import IStore
+from ood.notify.core.secrets import mask
 from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs
 from ood.traffic.access import AccessLogs
@@ -48,6 +56,11 @@ class RecordsSubsystem:
             closed=self._closed,
             temporary=self.unfinished_clones,
         )
+        self.failures = FailureRecords(
+            base.home.path / FAILURES_FILE, store, lambda app, text: mask(text, secrets(app))
+        )
+        store.subscribe(self.failures.converge)
+        base.events.subscribe(self.failures.follow)
         self.home_pages = HomePageHistory(base.home.path / HOME_PAGES_FILE)
         self.actions = ActionLog(base.home.path / ACTIONS_FILE, deferToThread)
         base.events.subscribe(self.actions.follow)

@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
 from ood.control.records.builds import BuildRecorder
+from ood.control.records.failures import FailureRecords
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.verification.first_start import FirstStartCheck
 from ood.detect.facts import Facts
@@ -124,6 +125,7 @@ class Dependencies:
     problems: Callable[[str], tuple[Problem, ...]]
     facts: Callable[[str, App], Awaitable[Facts]]
     watch_tables: Callable[[str, App, bool], Awaitable[LossWatch]]
+    failures: FailureRecords
     interruptions: InterruptedDeployments
     building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]]
 

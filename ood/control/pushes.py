@@ -18,7 +18,15 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.common.background import Background
-from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
+from ood.control.records.failures import TRIES_MAX
+from ood.errors import (
+    ConflictError,
+    NotFoundError,
+    OodError,
+    Remedy,
+    SnapshotFailedError,
+    UnavailableError,
+)
 from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
 from ood.model.deployment.forges import is_repository
@@ -33,6 +41,8 @@ BUSY_SECONDS = 5.0
 """Retry interval while another deployment of the app is in progress."""
 BUSY_TRIES_MAX = 720
 """Enough retries for an hour: no deployment takes longer."""
+HICCUP_SECONDS = 30.0
+"""Pause before another try after a network error: a git server's restart takes less."""
 REPOSITORY_LENGTH_MAX = 200
 """Characters of a repository's name to log: a message may have megabytes."""
 
@@ -64,6 +74,7 @@ class PushHooks(Service):
     :param remark: writes to an app's log.
     :param actions: the history in which deployments are recorded.
     :param preview: queues an event for an app's previews; returns whether there was room.
+    :param dropped: called when ood gives up on a push, perhaps before its deployment began.
     :ivar others: reaches the cluster's other machines; None without a cluster.
     """
 
@@ -79,7 +90,9 @@ class PushHooks(Service):
         *,
         actions: ActionLog | None = None,
         preview: Callable[[str, BranchEvent], bool] = lambda *_: False,
+        dropped: Callable[[str, OodError], None] = lambda *_: None,
     ) -> None:
+        self._dropped = dropped
         self._actions = actions
         self._preview = preview
         self._store = store
@@ -175,17 +188,21 @@ class PushHooks(Service):
 
     async def _deploy_once(self, app: str, order: PushOrder) -> None:
         self._remark(app, "received a push: looking for changes")
-        for _ in range(BUSY_TRIES_MAX):
+        for tries_left in reversed(range(BUSY_TRIES_MAX)):
             try:
                 if not await self._pass_on(app, order):
                     await self.deploy_if_new(app, order, by=Actor(PUSH))
-            except ConflictError:
-                await deferLater(self._clock, BUSY_SECONDS, lambda: None)
-                continue
             except NotFoundError:
                 return  # it was deleted meanwhile
             except OodError as error:
+                is_busy = isinstance(error, ConflictError) and not isinstance(
+                    error, SnapshotFailedError
+                )
+                if is_busy and tries_left:
+                    await deferLater(self._clock, BUSY_SECONDS, lambda: None)
+                    continue
                 self._remark(app, f"after a push: {error}")
+                self._dropped(app, error)
             return
 
     async def _pass_on(self, app: str, order: PushOrder) -> bool:
@@ -212,6 +229,20 @@ class PushHooks(Service):
 
     async def deploy_if_new(
         self, app: str, order: PushOrder, on_step: Callable[[], None] = lambda: None, *, by: Actor
+    ) -> None:
+        """Deploy, and try again after a network error."""
+        for tries_left in reversed(range(TRIES_MAX)):
+            try:
+                await self._deploy_recorded(app, order, on_step, by)
+            except OodError as error:
+                if not (error.is_transient and tries_left):
+                    raise
+            else:
+                return
+            await deferLater(self._clock, HICCUP_SECONDS, lambda: None)
+
+    async def _deploy_recorded(
+        self, app: str, order: PushOrder, on_step: Callable[[], None], by: Actor
     ) -> None:
         """Deploy; add a line to the history if there is something new."""
 
@@ -254,7 +285,7 @@ def webhook_config(secret: PushSecret, name: str, app: App, urls: Sequence[str])
     """
     if app.source is None or not may_be_git(app.source, app.ref):
         where = f"comes from {app.source}" if app.source else "has no source"
-        hint = f"set one with: ood config -a {quote(name)} -s source GIT-URL"
+        hint = Remedy("set one with", f"ood config -a {quote(name)} -s source GIT-URL")
         raise ConflictError(f"{name} {where}, which is not a git repository", hint)
     public = [url for url in urls if "//127.0.0.1" not in url]
     if not public:

@@ -35,7 +35,7 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.planning.migrationplan import UndecidedMigrationError
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.dependencies import BuildDependencies
-from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
+from ood.deploy.releases.deploykeys import KEYS_DIRECTORY, TokenRefusedError
 from ood.deploy.releases.failed_build_cache import FailedBuildCache
 from ood.deploy.releases.fetch import SourceFetcher, resolve_source
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
@@ -70,6 +70,7 @@ T = TypeVar("T")
 
 TIDY_SECONDS = 3600.0
 """Interval between cleanups of the remains of failed builds."""
+CLEANING_UP = "removing the unfinished release"
 ONCE_MORE = "the build failed with cached files: retrying without them"
 
 
@@ -290,9 +291,8 @@ class ReleaseStore(TaskService):
             if not isinstance(source, releases.GitSource):  # an https:// URL without .git
                 source = releases.GitSource(source.path, None)
             with steps.fetching(*releases.local_paths(source)):
-                return await SourceFetcher(steps, "", self._apps.parent / KEYS_DIRECTORY).check(
-                    source
-                )
+                fetcher = SourceFetcher(steps, "", self._apps.parent / KEYS_DIRECTORY)
+                return await fetcher.check(source)
 
     # -- building a release
 
@@ -328,6 +328,10 @@ class ReleaseStore(TaskService):
             if record is not None and self.others is not None:
                 await self.others.publish(name, app, record, progress)
         except BaseException as error:
+            if isinstance(error, TokenRefusedError) and app.release and order.source == app.source:
+                error.offer_replacement(name, then_update=True)
+            if isinstance(error, ReleaseError):
+                progress(CLEANING_UP, "")
             with suppress(OodError):  # the rest is incomplete, and removed with the next one
                 await run_shielded(self._remove(name, release))
             if isinstance(error, ReleaseError):

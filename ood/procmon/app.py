@@ -416,6 +416,7 @@ class NodeApp(BaseApp):
         text = f"could not be restarted{by}: {reason}" if error else f"was restarted{by}"
         data = {"done": 0 if error else count, "workers": count, "reason": reason, "doing": ""}
         data |= {"cause": cause} if cause else {}
+        data |= error.advice_fields() if error else {}
         self.publish("restart", f"{self.name} {text}", phase="failed" if error else "ended", **data)
 
     async def _replace(self, worker: Worker, why: str) -> None:

@@ -58,8 +58,8 @@ class InterruptionTests(SynchronousTestCase):
                 await Deferred()
 
         document = Document().with_app("shop", replace(SHOP, forge_token="t" * 8))
-        parts: Any = SimpleNamespace(document=document, call=call)
-        reporter = PreviewReporter(parts, clock := Clock(), parts, parts, lambda *_: None)
+        parts: Any = SimpleNamespace(document=document, call=call, clear=lambda *_: None)
+        reporter = PreviewReporter(parts, clock := Clock(), parts, parts, lambda *_: None, parts)
         work = Deferred.fromCoroutine(deploy())
         work.cancel()
         self.assertNoResult(work)

@@ -16,7 +16,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.pushes import BUSY_SECONDS, PushHooks
-from ood.errors import ConflictError, ReleaseError
+from ood.errors import ConflictError, ReleaseError, SnapshotFailedError
 from ood.events.action_log import ActionLog
 from ood.model.deployment.pushes import derive_push_secret
 from ood.model.deployment.release import DeployOrder, PushOrder, Step
@@ -70,6 +70,15 @@ class PushTests(SynchronousTestCase):
     def push(self, **message: Any) -> int:
         body = json.dumps({**PUSH, **message}).encode()
         return int(self.hooks.take(NAME, signed(body), body)[0])
+
+    def test_push_is_repeated_after_a_network_error_but_not_after_a_failed_snapshot(self) -> None:
+        hiccup = ReleaseError("unreachable")
+        hiccup.is_transient = True
+        for error, tries in ((hiccup, 3), (SnapshotFailedError("full"), 1)):
+            self.failure, self.orders = error, []
+            self.push()
+            self.clock.pump([60] * 5)
+            self.assertEqual(len(self.orders), tries)
 
     def test_webhook_for_previews_does_not_deploy_the_app(self) -> None:
         self.keep(on_push=False, preview_branches=("*",))

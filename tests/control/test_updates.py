@@ -10,10 +10,11 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.dependencies import with_app_values
+from ood.control.records.failures import DEPLOY, FailureRecords
 from ood.control.updates.service import ATTEMPTS_MAX, Updater, UpdaterDependencies
 from ood.control.updates.versions import KnownVersions
 from ood.deploy.core.refs import resolve_git
-from ood.errors import ConflictError, ReleaseError
+from ood.errors import ConflictError, ReleaseError, Remedy
 from ood.events.bus import EventBus
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
@@ -61,12 +62,15 @@ class UpdaterTests(SynchronousTestCase):
         self.versions = KnownVersions(
             self.store, Path(self.directory.name), lambda _, tag: Revision(version=tag), self.wall
         )
+        path = Path(self.directory.name, "failures.json")
+        self.failures = FailureRecords(path, self.store, lambda _, text: text)
         self.updater = Updater(
             UpdaterDependencies(
                 store=self.store,
                 clock=self.clock,
                 events=self.events,
                 versions=self.versions,
+                failures=self.failures,
                 leads=lambda _: self.leads,
                 lock=self.lock,
                 resolve_ref=self.resolve,
@@ -94,12 +98,18 @@ class UpdaterTests(SynchronousTestCase):
             raise ReleaseError("unreachable")
         return resolve_git(app.ref, [f"{'a' * 40} refs/tags/{self.tag}"])
 
-    async def deploy(self, _name, _order, on_step):
+    async def deploy(self, name, order, on_step):
         if self.refusals:
             raise self.refusals.pop()
         on_step()
         self.deployed.append(self.tag)
-        raise ReleaseError("the build failed")
+        with self.failures.deploying(name, order):
+            raise ReleaseError("the build failed", Remedy("", "ood deploy APP"))
+
+    def listed(self, severity="problem"):
+        return [
+            each for each in self.failures() if each.severity == severity and not each.has_expired
+        ]
 
     def change(self, **values):
         self.store.document = with_app_values(self.store.document, "a", **values)
@@ -119,6 +129,54 @@ class UpdaterTests(SynchronousTestCase):
         self.hours(12)
         self.assertEqual((self.checks, self.published), (2, []))
         self.assertEqual(self.versions.status("a").error, "unreachable")
+        self.assertEqual((self.listed(), self.listed("advice")[0].cause), ([], "unreachable"))
+
+    def test_hiccup_at_the_scheduled_time_only_delays_the_update(self):
+        self.change(update_schedule="0 1 * * *")
+        self.tag = ""
+        self.hours(1)
+        self.assertEqual(self.listed(), [])
+        self.tag = "v2.1"
+        self.clock.advance(60)
+        self.assertEqual(self.deployed, ["v2.1"])
+
+    def test_source_that_stays_away_is_one_problem_for_all_apps_until_it_answers(self):
+        self.change(update_schedule="0 1 * * *")
+        self.store.document = self.store.document.with_app("b", self.store.document.app("a"))
+        self.tag = ""
+        self.clock.pump([3600, 60, 60])
+        self.restart()
+        self.assertEqual([problem.apps for problem in self.listed()], [("a", "b")])
+        self.tag = "v2.1"
+        self.hours(1)
+        self.assertEqual(list(self.failures()), [])
+
+    def test_failed_update_is_a_problem_while_the_schedule_skips_its_version(self):
+        self.hours(1)
+        order = DeployOrder(source=APP.source, ref=APP.ref)
+        self.failureResultOf(self.deploy("a", order, lambda: self.versions.deploying("a", order)))
+        self.change(update_schedule="0 * * * *")
+        self.assertEqual((self.listed(), len(self.listed("advice"))), ([], 1))
+        self.hours(1)
+        self.assertEqual([problem.command for problem in self.listed()], ["ood deploy a"])
+        self.change(update_schedule=None)
+        self.assertEqual(self.listed(), [])
+
+    def test_another_cause_continues_the_problem_and_only_an_update_ends_it(self):
+        self.change(update_schedule="0 * * * *")
+        self.hours(1)
+        [first] = self.listed()
+        self.failures.add("a", DEPLOY, ReleaseError("another cause"), automatic=False)
+        for order, left in ((DeployOrder(security=True), [first.topic]), (DeployOrder(), [])):
+            with self.failures.deploying("a", order):
+                self.change(release="v2.1")
+                self.failures.converge(self.store.document)
+            self.assertEqual([problem.topic for problem in self.listed()], left)
+
+    def test_deleted_branch_is_a_problem(self):
+        self.change(update_schedule="0 * * * *", ref="master")
+        self.hours(3)
+        self.assertIn("no longer has master", self.listed()[0].cause)
 
     def test_checks_can_be_turned_off(self):
         self.change(update_check=0)

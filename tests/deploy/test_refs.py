@@ -42,7 +42,9 @@ class GitTests(SynchronousTestCase):
             self.assertEqual((tags.is_higher(new, old), tags.is_higher(old, new)), (True, False))
 
     def test_hint_names_the_tags_nearest_to_the_pattern(self):
-        self.assertIn("'n8n@*'", self.assertRaises(ReleaseError, resolve_git, "n8n-*", LISTING).hint)
+        self.assertIn(
+            "'n8n@*'", self.assertRaises(ReleaseError, resolve_git, "n8n-*", LISTING).hint
+        )
 
     def test_pinned_tag_is_compared_with_tags_of_its_prefix(self):
         resolved = resolve_git("2.5.3", LISTING)

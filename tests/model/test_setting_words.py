@@ -27,5 +27,7 @@ class WordTests(SynchronousTestCase):
         self.assertIn("extraPackages or systemPackages", error.message)
 
     def test_key_of_an_app_is_not_taken_for_a_typo(self):
-        error = self.assertRaises(InvalidError, changed_settings, Settings(), {"backupInterval": "1h"})
+        error = self.assertRaises(
+            InvalidError, changed_settings, Settings(), {"backupInterval": "1h"}
+        )
         self.assertIn("--app", error.message)

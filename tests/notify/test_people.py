@@ -126,6 +126,11 @@ class SelectionTests(NotifierCase):
         self.deploying.clear()
         self.assertEqual(self.told(PERSON), ["failed"])
 
+    def test_failed_automatic_update_is_one_message_on_each_channel(self) -> None:
+        self.events.publish("deploy", "it failed", "shop", outcome="failed", automatic=True)
+        self.announce("began", "update", "shop")
+        self.assertEqual((self.told(PERSON), self.told(RELEASED)), (["began"], ["failed"]))
+
     def test_update_that_finds_nothing_new_notifies_no_person(self) -> None:
         result = {"action": "deploy", "outcome": "succeeded", "before": "1"}
         self.events.publish("deploy", "up to date", "shop", release="1", **result)

@@ -13,6 +13,7 @@ from twisted.internet.task import Clock
 
 from ood.control.dependencies import Dependencies
 from ood.control.records.builds import BuildRecorder
+from ood.control.records.failures import FailureRecords
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.verification.first_start import FirstStartCheck
 from ood.control.verification.history import HomePageHistory
@@ -111,6 +112,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         problems=lambda _: (),
         facts=lambda *_: succeed(Facts()),
         watch_tables=lambda *_: succeed(LossWatch()),
+        failures=FailureRecords(home / "failures.json", store, lambda _, text: text),
         interruptions=InterruptedDeployments(
             home / "deployments.json", store, snapshots.list_snapshots
         ),

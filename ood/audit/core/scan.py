@@ -78,6 +78,7 @@ class ScanResult(msgspec.Struct, frozen=True, kw_only=True):
     :ivar unanswered: the packages, as ``NAME@VERSION``, for which a registry failed.
     :ivar skipped: scopes whose own registry has no advisories.
     :ivar fault: why the result is incomplete.
+    :ivar is_unsupported: whether the reason is a registry without advisories.
     """
 
     packages: int = 0
@@ -85,3 +86,4 @@ class ScanResult(msgspec.Struct, frozen=True, kw_only=True):
     unanswered: frozenset[str] = frozenset()
     skipped: tuple[str, ...] = ()
     fault: str = ""
+    is_unsupported: bool = False

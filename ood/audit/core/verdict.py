@@ -162,8 +162,8 @@ def list_findings(
             kind=UNCHECKED,
             subject="packages",
             since=report.checked or failing_since,
-            cause=f"{report.unchecked}.",
-            command=f"ood audit {quote(report.app)}",
+            cause=f"not scanned for vulnerabilities: {report.fault}.",
+            command="" if report.unsupported else f"ood audit {quote(report.app)}",
             urgent=False,
         )
         found.append(unchecked)

@@ -731,6 +731,7 @@ if TYPE_CHECKING:
         holes: list[Vulnerability]
         fixes: list[Fix]
         pending: NotRequired[bool]
+        unsupported: NotRequired[bool]
 
     class Vulnerability(TypedDict):
         package: str

@@ -152,6 +152,14 @@ def ask_secret(prompt: str) -> str:
     return secret
 
 
+def read_token(prompt: str) -> str:
+    """Prompt for a token without showing it; without a terminal, read it from stdin."""
+    from ood.cli.console.input import STDIN, read_line
+
+    is_typed = sys.stdin is not None and sys.stdin.isatty()
+    return (ask_secret(prompt) if is_typed else read_line(STDIN)).strip()
+
+
 def read_password(user: str) -> str:
     """Prompt twice for a user's new password; without a terminal, read it from stdin.
 

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from shlex import quote
 from typing import Any
 
 import click
 
 from ood.cli.connection import responses, routes
-from ood.cli.console.input import STDIN, read_line
-from ood.cli.console.prompts import ask_secret, confirm, is_interactive
+from ood.cli.console.prompts import confirm, is_interactive, read_token
 from ood.cli.console.text import format_time
 from ood.cli.deploying.deploy import show_webhook, unisolated_option
 from ood.cli.names import APP
@@ -101,8 +99,7 @@ async def enable(session: CommandContext, app: str, *, forge_token: bool, **opti
         f"preview{key.title()}": value for key, value in options.items() if value is not None
     }
     if forge_token:
-        is_typed = sys.stdin is not None and sys.stdin.isatty()
-        changes["forgeToken"] = (ask_secret("Token: ") if is_typed else read_line(STDIN)).strip()
+        changes["forgeToken"] = read_token("Token: ")
     config = await _change(session, app, changes)
     if output.json:
         output.value({**hook, **_login(config), "changed": config["changed"]})

@@ -22,6 +22,7 @@ from ood.cli.names import APP, KEY, KeyAndValue
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.env_file import read_env_file
+from ood.cli.settings.git_token import replace_git_token
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
@@ -33,6 +34,9 @@ from ood.model.values.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
 """Matches the start of ``KEY=VALUE``; a redirect's path may also contain an equals sign."""
+
+NPM_VERSION = re.compile(r"npm:.+@(.+)")
+"""Matches a source that includes its ref."""
 
 BACKUP_SUFFIX = "~"
 """Suffix for the backup of a file that ``--export`` overwrites."""
@@ -117,6 +121,12 @@ class ConfigCommand(OodCommand):
     flag_value="ood.json",
     help="Write an app's settings to ood.json, for its repository.",
 )
+@click.option(
+    "--git-token",
+    is_flag=True,
+    help="Replace the token in an app's source URL. Asks for TOKEN or USER:TOKEN, or reads it "
+    "from standard input.",
+)
 @click.option("--reload", is_flag=True, help="Apply edits made in config.json.")
 @click.option(
     "--overwrite",
@@ -132,6 +142,7 @@ def config_command(
     *,
     env_file: str | None,
     export: str | None,
+    git_token: bool,
     reload: bool,
     overwrite: bool,
 ) -> None:
@@ -150,25 +161,27 @@ def config_command(
     wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
     if overwrite and (app is None or "machines" not in wanted):
         raise click.UsageError("--overwrite applies only when you change an app's machines setting")
-    if reload:
+    if git_token:
+        if app is None or wanted or reload or not (get is export is None):
+            raise click.UsageError("--git-token requires --app, and takes no other options")
+        invocation.run(lambda session: replace_git_token(session, app))
+    elif reload:
         if wanted or not (get is app is export is None):
             raise click.UsageError(
                 "--reload can't be combined with other options: it applies the whole file"
             )
         reload_config(invocation)
-        return
-    if export is not None:
+    elif export is not None:
         if wanted or get is not None or app is None:
             raise click.UsageError(
                 "--export requires --app, and can't be combined with other options"
             )
         invocation.run(lambda session: export_config(session, app, export))
-        return
-    if wanted and get is not None:
+    elif wanted and get is not None:
         raise click.UsageError("--get can't be combined with --set and --unset")
-    if len(wanted) < len(changes) + len(unset) + len(secret):
+    elif len(wanted) < len(changes) + len(unset) + len(secret):
         raise click.UsageError("a key is given twice")
-    if wanted and app is None:
+    elif wanted and app is None:
         set_settings(invocation, wanted)
     elif wanted:
         invocation.run(lambda session: set_config(session, app, wanted, secret, overwrite))
@@ -184,6 +197,8 @@ async def get_config(session: CommandContext, app: str | None, key: str) -> None
     values = await session.client.ask(request)
     if key:
         value = _lookup(values, key)
+        if key == "ref" and (npm := NPM_VERSION.fullmatch(str(values.get("source")))):
+            value = value or npm[1]
         session.output.result(value, format_value(value))
     else:
         _show_values(session.output, values, values, _defaults(app=bool(app)))

@@ -87,7 +87,6 @@ def _update_details(update: responses.UpdateStatus | None) -> Iterable[tuple[str
     if update["nextUpdate"]:
         skipped = f"; it skips {update['skipped']}" if update["skipped"] else ""
         yield "next update", _in_schedule_zone(update["nextUpdate"]) + skipped
-    yield "updates", update["error"]
 
 
 def _traffic(app: responses.AppStatus) -> str:

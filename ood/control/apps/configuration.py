@@ -15,15 +15,17 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
-    with_crawler_names,
     check_files,
     check_same_settings,
     check_user,
     normalize_new_app,
+    with_crawler_names,
 )
 from ood.control.settings.generated_secrets import with_rotated_secrets
 from ood.control.settings.provenance import with_user_changes, without_unset_variables
 from ood.control.settings.users import NEW, choose_user
+from ood.control.updates.versions import schedule_advice
+from ood.deploy.core.releases import without_version
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.weak_rules import check_new_access_rules, rule_change_warnings
@@ -149,6 +151,12 @@ class ConfigCommands:
             present = self._store.document.app(name)
             if present.serves_http and changes.get("port", "") is None:
                 changes = {**changes, "port": self.free_port(self._store.document)}
+            if (
+                "ref" in changes
+                and (source := present.source)
+                and source != without_version(source)
+            ):
+                changes = {"source": without_version(source), **changes}
             if changes.get("type") == PROXY:
                 changes = {"user": None, "confine": None, **changes}  # ood may have chosen them
             app = changed_app(name, present, changes)
@@ -179,6 +187,10 @@ class ConfigCommands:
         if name is not None and OWNER_KEYS & set(changes):
             with suppress(OodError):  # the settings are saved; the app's status shows the rest
                 await self._machines.settled(name, again=True)
+        if name is not None and "updateSchedule" in changes:
+            warnings += map(
+                str, schedule_advice(name, after.app(name), self._deps.update_status(name))
+            )
         shown = self.show(name)
         warnings += [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]
         return _with_warnings({**shown, "changed": after != before}, warnings)

@@ -15,6 +15,7 @@ from ood.common.clock import to_rfc3339
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
+from ood.control.updates.versions import schedule_advice
 from ood.errors import Remedy
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
@@ -70,6 +71,8 @@ class AppStatuses:
         app = self._store.document.app(name)
         certificate, node = self._deps.certificate(name), app.node_choice
         placed = self._deps.releases.placed(name, app) if app.cache else app
+        update = self._deps.update_status(name)
+        is_package = (app.source or "").startswith("npm:")
         unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
         return msgspec.structs.replace(
             status,
@@ -80,7 +83,8 @@ class AppStatuses:
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.components(name),
             node=self._deps.nodes.number(app.node_version()) if app.is_program else "",
-            update=self._deps.update_status(name),
+            update=update,
+            version=status.version or (update.current if update and is_package else ""),
             clone_of=app.clone_of or "",
             preview_of=app.preview_of or "",
             preview_branch=app.preview_branch,
@@ -98,6 +102,7 @@ class AppStatuses:
             *self._deps.snapshots.trouble(name),
             *([f"it runs on {node}"] if node is not None and node.lacking else []),
             *unprotected_tool_advice(name, app),
+            *schedule_advice(name, app, update),
             *nextjs_cache_advice(name, placed),
         )
 

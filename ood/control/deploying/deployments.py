@@ -32,7 +32,7 @@ from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapsho
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
-from ood.control.deploying.verdicts import RolledBackError, Switch
+from ood.control.deploying.verdicts import Switch
 from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
@@ -226,7 +226,10 @@ class Deployments:
 
     @asynccontextmanager
     async def _recording(self, name: str, order: DeployOrder) -> AsyncIterator[RecordProgress]:
-        with self._interruptions.recording(name, order) as record:
+        with (
+            self._deps.failures.deploying(name, order),
+            self._interruptions.recording(name, order) as record,
+        ):
             yield record
 
     def _opened(self, before: Document, *names: str) -> list[str]:
@@ -343,7 +346,7 @@ class Deployments:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
         with (
-            publishing_outcome(self._deps, name, "deploy", "deployment"),
+            publishing_outcome(self._deps, name, "deploy", "deployment", order=order),
             retried_by(self._deps, name, retry, "restart", "deploy", "update"),
         ):
             await self._deps.snapshots.resumed(name)
@@ -363,8 +366,6 @@ class Deployments:
             )
             try:
                 await Pipeline(self._releases, target, progress).run()
-            except RolledBackError as held:
-                progress.note(str(held))
             except NothingNewError as reason:
                 for text in nothing_new_notes(name, order, reason, self._deps.update_status(name)):
                     progress.note(text)

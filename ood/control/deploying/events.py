@@ -7,12 +7,18 @@ from contextlib import contextmanager
 
 from ood.control.dependencies import Dependencies
 from ood.errors import OodError
-from ood.model.deployment.release import OWN_DIRECTORY
+from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder
 
 
 @contextmanager
 def publishing_outcome(
-    deps: Dependencies, name: str, action: str, noun: str, *, automatic: bool = False
+    deps: Dependencies,
+    name: str,
+    action: str,
+    noun: str,
+    *,
+    automatic: bool = False,
+    order: DeployOrder | None = None,
 ) -> Iterator[None]:
     """Publish the result of a block as an event.
 
@@ -38,6 +44,7 @@ def publishing_outcome(
     except OodError as error:
         text = f"the {noun} of {name} failed; {release()} stays in use: {error.message}"
         error.name_app(name)
+        automatic |= order is not None and deps.failures.will_announce(name, order, error)
         publish("failed", text, error.message, **error.advice_fields())
         raise
     except BaseException:

@@ -38,10 +38,6 @@ class NoVerdictError(OodError):
     http_status = 409
 
 
-class RolledBackError(NothingNewError):
-    """An update has fetched the source code that was rolled back automatically."""
-
-
 @dataclass(frozen=True, kw_only=True)
 class Switch:
     """A completed deployment.
@@ -95,7 +91,7 @@ def rolled_back_digests(deps: Dependencies, name: str) -> set[str]:
 def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, digest: str) -> None:
     """Keep a periodic ``ood update`` from undoing an automatic rollback.
 
-    :raises RolledBackError: it would.
+    :raises NothingNewError: it would.
     :raises RegressionError: the same, if the order asks for a verdict.
     """
     if not order.if_new or digest not in rolled_back_digests(deps, name):
@@ -108,7 +104,7 @@ def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, dig
     remedy = Remedy("to deploy it anyway", join(("ood", "deploy", app.part_of or name)))
     if order.wait:
         raise RegressionError(text, remedy)
-    raise RolledBackError(f"{text}; {remedy.text}: {remedy.command}")
+    raise NothingNewError(text, remedy)
 
 
 async def wait_for_verdict(

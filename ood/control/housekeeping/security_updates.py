@@ -15,8 +15,10 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines
+from ood.control.records.failures import NODE, PATCH, SCAN, Work
 from ood.errors import (
     ConflictError,
+    LossyRemedy,
     NotFoundError,
     OodError,
     ReleaseError,
@@ -57,13 +59,22 @@ class SecurityUpdates:
         self._deps, self._machines, self._deployments = deps, machines, deployments
         self._nodes, self._deploy = nodes, deploy
         self._audits = deps.audits
+        self._failures = deps.failures
 
     @deferred
     async def audit(self, name: str, *, now: bool) -> AuditReport:
         """Return an app's known vulnerabilities."""
         self._deps.store.document.app(name)
         self._machines.check_here(name)
-        return await self._audits.check(name) if now else self._audits.report(name)
+        found = await self._audits.check(name) if now else self._audits.report(name)
+        self._note_success(name, found)
+        return found
+
+    def _note_success(self, name: str, found: AuditReport) -> None:
+        if not found.fault:
+            self._failures.clear(name, SCAN)
+            if not any(vulnerability.is_urgent for vulnerability in found.holes):
+                self._failures.clear(name, PATCH)
 
     async def update(self, name: str, order: DeployOrder, report: OnStep) -> None:
         """Patch an app and its components. If one fails, the others are still patched.
@@ -150,6 +161,9 @@ class SecurityUpdates:
 
     async def _patch_critical(self, name: str) -> None:
         found = self._audits.report(name)
+        self._note_success(name, found)
+        if found.fault and not found.pending:
+            self._failures.add(name, SCAN, _scan_error(found), may_pass=not found.unsupported)
         vulnerabilities = [
             vulnerability
             for vulnerability in found.holes
@@ -161,28 +175,37 @@ class SecurityUpdates:
             order = SecurityFixOrder(security=True, fixes=found.fixes)
             await self._attempt(
                 name,
+                PATCH,
                 list(self._updates(name, found.fixes)),
                 f"the security update of {what}",
                 lambda: self._deploy(name, order, lambda _: None),
-                f". Now {malware_advice(name)}"
+                advice=f". Now {malware_advice(name)}"
                 if any(vulnerability.malware for vulnerability in vulnerabilities)
                 else "",
             )
 
     async def _patch_node(self, name: str) -> None:
         app = self._deps.releases.placed(name, self._deps.store.document.app(name))
-        with suppress(UnavailableError):  # the next check asks again
-            if app.is_program and (version := await self._deps.nodes.patch_for(app)):
-                key = f"the update to Node {version}"  # stored with the number of attempts
-                what = f"the update to Node.js {version}"
-                await self._attempt(name, [key], what, lambda: self._nodes.update(name))
+        try:
+            version = await self._deps.nodes.patch_for(app) if app.is_program else ""
+        except UnavailableError as error:  # the next check asks again
+            self._failures.add(name, NODE, error, may_pass=True)
+            return
+        if version:
+            key = f"the update to Node {version}"  # stored with the number of attempts
+            what = f"the update to Node.js {version}"
+            await self._attempt(name, NODE, [key], what, lambda: self._nodes.update(name))
+        else:
+            self._failures.clear(name, NODE)
 
     async def _attempt(
         self,
         name: str,
+        kind: Work,
         updates: Sequence[str],
         what: str,
         work: Callable[[], Awaitable[object]],
+        *,
         advice: str = "",
     ) -> None:
         """Make an update unless it was made, or has failed too often; publish the result."""
@@ -196,7 +219,9 @@ class SecurityUpdates:
         except OodError as error:
             text = f"{name}: {what} failed: {error}"
             self._deps.events.publish("security", text, name, outcome="failed")
+            self._failures.add(name, kind, error, may_pass=isinstance(error, UnavailableError))
         else:
+            self._failures.clear(name, kind)
             self._deps.events.publish(
                 "security", f"{name}: {what} is done{advice}", name, outcome="done"
             )
@@ -211,6 +236,19 @@ class SecurityUpdates:
     def _count(self, name: str, update: str, number: int) -> None:
         others = [item for item in self._audits.attempts(name).items() if item[0] != update]
         self._audits.set_attempts(name, dict([*others, (update, number)][-UPDATES_KEPT:]))
+
+
+def _scan_error(found: AuditReport) -> OodError:
+    quoted = quote(found.app)
+    scan = f"ood audit {quoted}"
+    remedy = Remedy("to scan again", scan)
+    if found.unsupported:
+        choose = f"ood config -a {quoted} -s env.npm_config_registry URL"
+        remedy = Remedy("to install from a registry that has them", f"{choose} && {scan}")
+    off = LossyRemedy(
+        "to do without security updates", f"ood config -a {quoted} --unset securityUpdates"
+    )
+    return OodError(f"not scanned for vulnerabilities: {found.fault}", (remedy, off))
 
 
 def _is_patched_by(vulnerability: Vulnerability, fixes: Sequence[PackageFix]) -> bool:

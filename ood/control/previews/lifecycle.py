@@ -19,6 +19,8 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.storage import KINDS, StorageReports
 from ood.control.previews.reports import PreviewReporter
+from ood.control.records.failures import PREVIEW
+from ood.deploy.releases.deploykeys import RepositoryAccessError, TokenRefusedError
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.apps.program import REF
 from ood.model.deployment import forges
@@ -80,13 +82,21 @@ class PreviewLifecycle:
                 async with self.reports.pending(name, event):
                     with self.reports.recorded(name, event):
                         url = await self._deploy(name, event.branch)
+                self.deps.failures.clear(name, PREVIEW)
                 self.reports.remark(name, f"preview of {event.branch}: ready at {url}")
                 await self.reports.post_status(name, event, forges.SUCCESS, url)
             elif preview:
                 with self.reports.recorded(name, event):
                     await self._remove(name, event.branch, "its branch was deleted")
         except OodError as error:
+            if isinstance(error, TokenRefusedError):
+                error.offer_replacement(name, then_update=False)
             self.reports.log_failure(name, f"preview of {event.branch}", error)
+            # Any other error may be due to this one branch.
+            is_general = isinstance(
+                error, PreviewLimitError | UnisolatedError | RepositoryAccessError
+            )
+            self.deps.failures.add(name, PREVIEW, error, may_pass=not is_general)
             state = forges.OVER_LIMIT if isinstance(error, PreviewLimitError) else forges.FAILURE
             await self.reports.post_status(name, event, state)
 
@@ -189,6 +199,7 @@ class PreviewLifecycle:
     async def _remove(self, name: str, branch: str, reason: str) -> None:
         if preview := await self._unlocked(name, branch):
             await self.clones.remove(preview)
+            self.deps.failures.expire(name, PREVIEW)
             self.reports.remark(name, f"preview of {branch}: removed, because {reason}")
 
 

@@ -12,7 +12,8 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.common.background import with_timeout
-from ood.errors import OodError, WorkerError
+from ood.control.records.failures import STATUS, FailureRecords
+from ood.errors import OodError, Remedy, WorkerError
 from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
 from ood.model.deployment.forges import INTERRUPTED, PENDING, status_body, status_url
@@ -39,6 +40,7 @@ class PreviewReporter:
     actions: ActionLog
     sender: NotificationSender
     notice: Callable[[str, str], None]
+    failures: FailureRecords
 
     def remark(self, name: str, text: str) -> None:
         if name in self.store.document.apps:
@@ -75,7 +77,7 @@ class PreviewReporter:
             raise
 
     async def post_status(self, name: str, event: BranchEvent, state: str, link: str = "") -> None:
-        """Post a commit's status if the app has a token; a failure is only logged."""
+        """Post a commit's status if the app has a token; a failure doesn't stop the preview."""
         app = self.store.document.apps.get(name)
         status = status_body(event.forge, name, event.branch, state, link)
         if app is None or not app.forge_token or event.deleted or not status:
@@ -93,4 +95,11 @@ class PreviewReporter:
                     await deferLater(self.clock, pause)
                     continue
                 self.remark(name, f"can't post to {url}: {error}; check forgeToken and forgeUrl")
+                replace = Remedy("to replace the token", "ood preview enable APP --forge-token")
+                cause = OodError(
+                    f"the git server didn't take one: {error}", () if error.retryable else replace
+                )
+                self.failures.add(name, STATUS, cause, may_pass=error.retryable)
+            else:
+                self.failures.clear(name, STATUS)
             return

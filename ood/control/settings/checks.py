@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
 import grp
 import json
 import os
 import pwd
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from shlex import quote
 from typing import Any
 
@@ -20,7 +19,7 @@ from ood.detect.runtime.scaling import nextjs_fault, scaling_limits
 from ood.errors import ConflictError, Fault, InvalidError, LossyRemedy, NotFoundError, Remedy
 from ood.model.apps.types import JOB, PROXY, STATIC
 from ood.model.document import App, Document
-from ood.model.http.rules import AI_CRAWLERS, index_names
+from ood.model.http.rules import index_names
 from ood.model.monitoring.findings import Finding, app_advice
 from ood.model.schema import APP_KEYS, changed_app
 from ood.traffic.routes.crawler_spellings import resolve_crawlers
@@ -36,7 +35,7 @@ def normalize_new_app(app: App) -> App:
 
     Only an app that serves HTTP keeps its port, and only one with a schedule is marked as running.
     """
-    app = app if app.clone_of else with_crawler_names(app)
+    app = with_crawler_names(app)
     port = app.port if app.serves_http else 0
     return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
 
@@ -132,6 +131,8 @@ def check_same_settings(name: str, app: App, values: Mapping[str, Any]) -> None:
     :raises ConflictError: they differ.
     """
     wanted = changed_app(name, app, values)
+    if wanted.block_crawlers != app.block_crawlers:
+        wanted = with_crawler_names(wanted, app.block_crawlers)
     fields = {field.name: field.encode_name for field in msgspec.structs.fields(App)}
     other = [key for one, key in fields.items() if getattr(wanted, one) != getattr(app, one)]
     if other:

@@ -13,8 +13,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background
 from ood.common.clock import PeriodicCall, wall_time
+from ood.control.records.failures import DEPLOY, SOURCE, FailureRecords
 from ood.control.updates.versions import KnownVersions, follows_parent
-from ood.errors import ConflictError, OodError
+from ood.deploy.releases.deploykeys import RepositoryAccessError, TokenRefusedError
+from ood.errors import ConflictError, OodError, Remedy
 from ood.events.bus import EventBus
 from ood.interfaces import IStore
 from ood.model.deployment.release import PushOrder
@@ -26,6 +28,8 @@ LOOK_SECONDS = 60.0
 """Interval between looks for apps that are due: the resolution of a schedule."""
 ATTEMPTS_MAX = 60
 """Looks for which a scheduled update waits for other commands: no deployment takes longer."""
+RECHECK = timedelta(minutes=15)
+"""Interval between checks while their failure is a problem, so that it ends soon after a repair."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -43,6 +47,7 @@ class UpdaterDependencies:
     clock: IReactorTime
     events: EventBus
     versions: KnownVersions
+    failures: FailureRecords
     leads: Callable[[str], bool]
     lock: Callable[[str], AbstractAsyncContextManager[None]]
     resolve_ref: Callable[[str, App], Awaitable[ResolvedRef]]
@@ -58,6 +63,7 @@ class Updater(Service):
 
     def __init__(self, deps: UpdaterDependencies) -> None:
         self._deps, self._versions = deps, deps.versions
+        self._failures = deps.failures
         self._looked = deps.wall()
         self._scheduled: dict[str, int] = {}  # attempts left
         self._is_sweeping = False
@@ -99,12 +105,19 @@ class Updater(Service):
         attempts = self._scheduled.pop(name, 0)
         is_scheduled = attempts > 0 and _takes_updates(app)
         is_watched = app.update_check and app.running and not app.clone_of
-        if not (self.running and (is_scheduled or is_watched) and self._is_ours(name, app)):
+        is_failing = self._failures.last(name, SOURCE) is not None
+        if not (self.running and (is_scheduled or is_watched or is_failing)):
+            return
+        if not self._is_ours(name, app):
+            self._failures.clear(name, SOURCE)
             return
         try:
             if is_scheduled or self._is_check_due(name, app):
                 await self._check(name, app)
-            if is_scheduled:
+            failure = self._failures.last(name, SOURCE)
+            if is_scheduled and failure and failure.is_automatic and failure.tries_left:
+                self._scheduled.setdefault(name, attempts - 1)
+            elif is_scheduled:
                 await self._update(name)
         except ConflictError:  # another command has the app, so it waits for the next look
             if is_scheduled:
@@ -121,19 +134,35 @@ class Updater(Service):
         check = self._versions.last_check(name)
         if check.asked is None:
             return True
-        if check.resolved is not None and not check.resolved.version:  # a branch or a commit
+        interval = timedelta(milliseconds=app.update_check) or timedelta.max
+        if failure := self._failures.last(name, SOURCE):
+            interval = min(interval, RECHECK) if failure.is_automatic else interval
+        elif check.resolved is not None and not check.resolved.version:  # a branch or a commit
             return False
         age = self._deps.wall() - check.asked  # negative if the clock was set back
-        return not timedelta() <= age < timedelta(milliseconds=app.update_check)
+        return not timedelta() <= age < interval
 
     async def _check(self, name: str, app: App) -> None:
         async with self._deps.lock(name):
             try:
-                self._versions.answered(name, app, await self._deps.resolve_ref(name, app))
+                resolved = await self._deps.resolve_ref(name, app)
+                _check_exists(resolved)
+                self._versions.answered(name, app, resolved)
             except OodError as error:
-                self._versions.failed(name, error.message)
+                self._failed(name, app, error)
             except OSError as error:  # a full disk must not keep the other apps from their turn
-                self._versions.failed(name, f"the check for a newer version failed: {error}")
+                self._failed(name, app, OodError(f"the check for a newer version failed: {error}"))
+            else:
+                self._failures.clear(name, SOURCE)
+
+    def _failed(self, name: str, app: App, error: OodError) -> None:
+        resolved = self._versions.last_check(name).resolved
+        automatic = bool(SOURCE.is_automated(app)) and not (resolved and resolved.pinned)
+        if isinstance(error, TokenRefusedError):
+            error.offer_replacement(name, then_update=automatic)
+        self._versions.failed(name, error.message)
+        may_pass = not isinstance(error, RepositoryAccessError)
+        self._failures.add(name, SOURCE, error, automatic=automatic, may_pass=may_pass)
 
     async def _update(self, name: str) -> None:
         versions, app = self._versions, self._deps.store.document.app(name)
@@ -141,7 +170,13 @@ class Updater(Service):
         resolved = check.resolved
         if check.error or resolved is None or deployed is None or not _takes_updates(app):
             return
-        if not resolved.is_update_of(deployed) or versions.was_tried(name, resolved):
+        failure = self._failures.last(name, DEPLOY)
+        if not resolved.is_update_of(deployed):
+            if failure and failure.is_automatic:  # the version that failed was withdrawn
+                self._failures.clear(name, DEPLOY)
+            return
+        if versions.was_tried(name, resolved) and not (failure and failure.is_transient):
+            self._failures.confirm(name, DEPLOY)
             return
 
         def mark_tried() -> None:  # not at the end, because ood may be killed
@@ -162,6 +197,14 @@ class Updater(Service):
                 newer=status.newer,
                 command=status.command,
             )
+
+
+def _check_exists(resolved: ResolvedRef) -> None:
+    if not (resolved.label or resolved.pinned):
+        raise OodError(
+            f"the repository no longer has {resolved.ref or 'a default branch'}",
+            Remedy("to follow another branch or tag", "ood deploy APP --ref REF"),
+        )
 
 
 def _takes_updates(app: App) -> bool:

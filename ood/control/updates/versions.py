@@ -12,11 +12,15 @@ import msgspec
 
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordFile
+from ood.deploy.core.releases import may_be_short_commit
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.deployment.pushes import may_be_git
 from ood.model.deployment.release import DeployOrder, NothingNewError, PushOrder
 from ood.model.document import App, Document
-from ood.model.values.revisions import ResolvedRef, Revision, UpdateStatus
+from ood.model.monitoring.findings import Finding, app_advice
+from ood.model.values import tags
+from ood.model.values.revisions import COMMIT_DIGITS, ResolvedRef, Revision, UpdateStatus
 from ood.procmon.jobs.timetable import find_time_zone, next_time
 
 VERSIONS_KEPT = 20
@@ -176,17 +180,40 @@ class KnownVersions:
         )
 
 
+def schedule_advice(name: str, app: App, status: UpdateStatus | None) -> Iterator[Finding]:
+    """Say so if an app's ``updateSchedule`` can never deploy anything."""
+    if not app.update_schedule or status is None:
+        return
+    config, is_package = ("ood", "config", "-a", name), (app.source or "").startswith("npm:")
+    off = Remedy("to remove the schedule", join((*config, "--unset", "updateSchedule")))
+    if status.pinned:
+        tag = status.ref.removeprefix(tags.TAGS)
+        followed, change = "new versions", ["--unset", "ref"]
+        if may_be_short_commit(tag[:COMMIT_DIGITS]):
+            followed = "the default branch"
+        elif not is_package:
+            change = ["-s", "ref", tags.pattern_for(tag)]
+        unpin = Remedy(f"to follow {followed}", join((*config, *change)))
+        yield app_advice(
+            f"updateSchedule has no effect while the app is pinned to {tag}", unpin, off
+        )
+    elif not (status.current or is_package or (app.source and may_be_git(app.source, app.ref))):
+        yield app_advice(NO_VERSIONS, off)
+
+
 def nothing_new_notes(
     name: str, order: DeployOrder, reason: NothingNewError, status: UpdateStatus | None
-) -> Iterator[str]:
+) -> Iterator[str | Remedy]:
     """Explain why an update has deployed nothing."""
     if str(reason):
-        yield str(reason)
+        yield reason.note
     elif not isinstance(order, PushOrder):  # that may have been held back
         where = f" in {order.ref}" if order.ref else ""
         yield f"there is nothing new{where}: {name} already runs this version"
         if status is not None and status.pinned and status.newer:
-            yield f"it is pinned, but {status.newer} is available; to deploy it: {status.command}"
+            yield Remedy(
+                f"it is pinned, but {status.newer} is available; to deploy it", status.command
+            )
 
 
 def with_parents_paths(document: Document, app: App) -> App:

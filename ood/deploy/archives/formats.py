@@ -161,7 +161,7 @@ def _decompressed(file: IO[bytes], head: bytes, *, direct: bool) -> Any:
     path = shutil.which(program)
     if path is None:
         raise ArchiveError(
-            f"it is compressed with {program}", f"install it (apt install {program})"
+            f"it is compressed with {program}", f"install the Debian package {program}"
         )
     os.lseek(file.fileno(), 0, os.SEEK_SET)
     return _Output([path, "-dc"], file)

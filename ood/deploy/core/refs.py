@@ -60,7 +60,9 @@ def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
 
 
 def _no_match(pattern: str, nearest: str) -> ReleaseError:
-    hint = f"to follow tags like {nearest}, use --ref '{tags.pattern_for(nearest)}'" if nearest else ""
+    hint = (
+        f"to follow tags like {nearest}, use --ref '{tags.pattern_for(nearest)}'" if nearest else ""
+    )
     error = ReleaseError(f"the repository has no stable release tag that matches {pattern}", hint)
     return error.with_details("* stands for a version or date; write out words, as in 'v*-rc.*'")
 

@@ -24,7 +24,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.nodes.pip import PipIndex
 from ood.deploy.nodes.releases import NodeReleases
 from ood.deploy.nodes.wheel import link_programs, unpack
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.model.values.node_versions import Version, format_version, parse_version
 from ood.system.accounts import account_for_program, find_account
 from ood.system.command import ResolvedCommand
@@ -96,8 +96,8 @@ class NodeInstaller:
         reason = f"Node.js {format_version(version)} doesn't run on this server"
         if library := _LIBRARY.search(output):
             name, number = library.groups()
-            hint = f"install it: apt install {quote(name + number)}"
-            raise UnusableNodeError(f"{reason}: it needs the library {name}.so.{number}", hint)
+            remedy = Remedy("install it", f"apt install {quote(name + number)}")
+            raise UnusableNodeError(f"{reason}: it needs the library {name}.so.{number}", remedy)
         why = output.replace(f"{node}: ", "")
         hint = "choose an older version, or install it yourself and set node to system"
         raise UnusableNodeError(f"{reason}: {why}" if why else reason, hint)

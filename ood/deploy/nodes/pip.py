@@ -13,9 +13,10 @@ import shutil
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+from shlex import quote
 
 from ood.common.system import SYSTEM_PATH
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.model.values.node_versions import Version, format_version, parse_version
 from ood.system.accounts import blocking_path, find_account, temporary_user
 from ood.system.command import ResolvedCommand
@@ -75,7 +76,10 @@ class PipIndex:
 
     async def _pip(self, scratch: Path, seconds: float, *arguments: str) -> list[str]:
         if _pip_file() is None:
-            hint = f"{sys.executable} -m ensurepip, or: apt install python3-pip"
+            hint = (
+                Remedy("install it", f"{quote(sys.executable)} -m ensurepip"),
+                Remedy("for Debian's own Python", "apt install python3-pip"),
+            )
             raise UnavailableError("can't download Node.js: ood's Python has no pip", hint)
         lines: list[str] = []
         argv = (*_as_nobody(scratch), sys.executable, "-m", "pip", *arguments, *_QUIET)

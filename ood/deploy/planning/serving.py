@@ -34,7 +34,7 @@ from ood.detect.building.facts import (
 from ood.detect.core.plan import Copy, Server, Site
 from ood.detect.core.project import PACKAGE
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.errors import ReleaseError
+from ood.errors import LossyRemedy, ReleaseError
 from ood.model.apps.types import STATIC, WORKER
 from ood.model.document import BY_HAND
 from ood.model.plan import (
@@ -81,7 +81,10 @@ def require_servable(situation: Situation, facts: ServingFacts) -> ServingFacts:
     quoted, source = quote(situation.name), situation.order.source or situation.app.cwd
     raise ReleaseError(
         f"the app is not a static site: {facts.title} must run on the server",
-        f"to run it: ood delete {quoted} && ood init {quoted} {quote(source)}",
+        LossyRemedy(
+            "to run it, create it anew, which loses its settings",
+            f"ood delete {quoted} && ood init {quoted} {quote(source)}",
+        ),
     )
 
 

@@ -14,9 +14,9 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.deploy.core.releases import is_ssh, ssh_address
+from ood.deploy.core.releases import is_ssh, remote_url, ssh_address
 from ood.deploy.releases.steps import StepRunner
-from ood.errors import ReleaseError, mask_credentials
+from ood.errors import ReleaseError, Remedy, mask_credentials
 from ood.system.accounts import find_account
 from ood.system.usertree import UserTree
 
@@ -29,7 +29,27 @@ OWN_KEYS = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")
 LENT = "deploy-key"
 """Name of the key in the cache of the app's user."""
 REFUSALS = ("Permission denied (publickey", "Permission denied, please try again")
-ASKS_NAME = ("could not read Username", "terminal prompts disabled", "Authentication failed")
+ASKS_NAME = (
+    "could not read Username",
+    "terminal prompts disabled",
+    "Authentication failed",
+    "returned error: 403",
+)
+
+
+class RepositoryAccessError(ReleaseError):
+    """A git server refuses ood's key or token."""
+
+
+class TokenRefusedError(RepositoryAccessError):
+    """A git server wants a token, or another one than that in the source's URL."""
+
+    def offer_replacement(self, app: str, *, then_update: bool) -> None:
+        """Replace the remedies, for an app that has this URL as its setting ``source``."""
+        text = "create a token with read access on the git server, and enter it here"
+        command = f"ood config -a {shlex.quote(app)} --git-token"
+        update = f" && ood update {shlex.quote(app)}" if then_update else ""
+        self.set_remedies(Remedy(text, command + update))
 
 
 def key_path(directory: Path, url: str) -> Path:
@@ -79,16 +99,30 @@ class DeployKey:
         shown = mask_credentials(self._url)
         if is_ssh(self._url) and any(phrase in output for phrase in REFUSALS):
             key = await self._public()
-            hint = (
-                "add the key above to the repository's deploy keys (read access is enough), "
-                "then run this command again"
+            where = "to the repository's deploy keys (read access is enough)"
+            hint = Remedy(f"add the key above {where}, then run this command again")
+            if not self._steps.context.is_first:  # an alert has no lines above
+                hint = Remedy(f'add "{key}" {where}, then', "ood update APP")
+            return RepositoryAccessError(
+                f"{shown} is private, and ood has no access yet", hint, (key,)
             )
-            return ReleaseError(f"{shown} is private, and ood has no access yet", hint, (key,))
+        if "http" not in self._url.partition(":")[0] or not any(
+            text in output for text in ASKS_NAME
+        ):
+            return error
+        if (plain := remote_url(self._url)) != self._url:
+            return TokenRefusedError(
+                f"{plain.split('/')[2]} refuses the git token, which may have expired",
+                "repeat the command with a valid token in the URL",
+                error.log,
+            )
         address = ssh_address(self._url)
-        if address and any(phrase in output for phrase in ASKS_NAME):
-            hint = f"use {address} instead: ood then creates a key for it"
-            return ReleaseError(f"{shown} is private or doesn't exist", hint)
-        return error
+        return TokenRefusedError(
+            f"{shown} is private or doesn't exist",
+            f"use {address} instead: ood then creates a key for it"
+            if address
+            else "repeat the command with USER:TOKEN@ before the URL's host",
+        )
 
     async def _public(self) -> str:
         """Return the public key, created if necessary."""

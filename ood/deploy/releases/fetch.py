@@ -231,9 +231,13 @@ class SourceFetcher:
         account = self._steps.context.account
         if locked := _locked_repository(account, source.url):
             return await self._resolve(source, {}, CHECK_SECONDS_MAX, _reader(account, locked))
-        with DeployKey(self._keys, source.url, self._steps).lend() as ssh:
+        key = DeployKey(self._keys, source.url, self._steps)
+        with key.lend() as ssh:
             env = core.git_environment(source.url) | ssh | await self._allow_local(source.url)
-            return await self._resolve(source, env, CHECK_SECONDS_MAX)
+            try:
+                return await self._resolve(source, env, CHECK_SECONDS_MAX)
+            except ReleaseError as error:
+                raise await key.explain(error) from None
 
     async def _resolve(
         self,

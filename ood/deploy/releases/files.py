@@ -24,7 +24,7 @@ from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.layout import PACKAGES_CACHE, layout_of, package_directories
 from ood.deploy.core.releases import newest_first
-from ood.errors import ConflictError, ReleaseError
+from ood.errors import ConflictError, ReleaseError, Remedy
 from ood.model.data.persistent_files import PACKAGES
 from ood.model.deployment.release import FACTS, Release, data_directory, release_directory
 from ood.system import readonly
@@ -177,7 +177,9 @@ class ReleaseFiles:
                 f"can't make the code of {name} read-only: the app has {error.args[0]!r} open for "
                 "writing"
             )
-            hint = f"add that file to the setting shared, then: ood update {quote(name)} --fresh"
+            hint = Remedy(
+                "add that file to the setting shared, then", f"ood update {quote(name)} --fresh"
+            )
             raise ConflictError(reason, hint) from None
         except OSError as error:
             reason = f"can't make release {release} read-only: {error.strerror}"

@@ -22,7 +22,7 @@ from ood.deploy.releases.fetch import Comparison, resolve_source
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import AppliedFixes, SecurityFixer
 from ood.deploy.releases.npm import package_version
-from ood.errors import InvalidError, ReleaseError, SourcesChangedError, mask_credentials
+from ood.errors import InvalidError, ReleaseError, Remedy, SourcesChangedError, mask_credentials
 from ood.model.data.engines import SQL
 from ood.model.deployment.build_variables import build_variables_digest
 from ood.model.deployment.release import (
@@ -132,15 +132,15 @@ class InheritedState:
             is_same_ref = current.source == "@".join(filter(None, (order.source, order.ref)))
         if not (is_automatic or (order.if_new and is_same_ref)):
             return
-        anyway = f"to deploy it anyway: ood deploy {quote(self._name)}"
+        anyway = Remedy("to deploy it anyway", f"ood deploy {quote(self._name)}")
         later = {release.version for release in releases if release.name > current.name}
         if is_automatic and new in later - {old}:
-            raise NothingNewError(f"{new} was rolled back; {anyway}")
+            raise NothingNewError(f"{new} was rolled back", anyway)
         if not old:  # it comes from a branch
             old = package_version(self._files.directory(self._name, current.name))
             new = package_version(fetched)
         if tags.is_higher(old, new):
-            raise NothingNewError(f"{new} is older than the deployed {old}; {anyway}")
+            raise NothingNewError(f"{new} is older than the deployed {old}", anyway)
 
     def check_sources(
         self,
@@ -171,11 +171,12 @@ class InheritedState:
             used = {*engines} & {*SQL} - {*current.unused_databases}
             is_prepared = all(map(current.is_prepared_for, used))
             if self.order.if_new and is_same and is_prepared and not self.order.fresh:
-                elsewhere = (
-                    f"nothing has changed in {', '.join(self._app.deploy_paths)} (deployPaths); "
-                    f"to deploy anyway: ood deploy {quote(self._name)}"
+                if is_identical:
+                    raise NothingNewError
+                raise NothingNewError(
+                    f"nothing has changed in {', '.join(self._app.deploy_paths)} (deployPaths)",
+                    Remedy("to deploy anyway", f"ood deploy {quote(self._name)}"),
                 )
-                raise NothingNewError("" if is_identical else elsewhere)
         elif digest != current.digest and not isinstance(source, GitSource | NpmSource):
             serves = self._app.running and not current.missing_databases
             if self.order.security or serves:
@@ -186,8 +187,10 @@ class InheritedState:
         return (ReleaseError if self.order.security else SourcesChangedError)(
             f"can't rebuild the same source code: {current.source} {what} since release "
             f"{current.name}",
-            f"deploy the current source code (ood deploy {quote(self._name)}), then repeat this "
-            "command",
+            Remedy(
+                "deploy the current source code, then repeat this command",
+                f"ood deploy {quote(self._name)}",
+            ),
         )
 
     async def fix(self, fixer: SecurityFixer) -> AppliedFixes:
@@ -209,7 +212,10 @@ class InheritedState:
             raise ReleaseError(
                 f"the package manager can't replace {names}, which may be bundled with another "
                 "package, or missing from the lock file",
-                f"a developer has to update it; for the versions: ood audit {quote(self._name)}",
+                Remedy(
+                    "a developer has to update it; for the versions",
+                    f"ood audit {quote(self._name)}",
+                ),
             )
         self._fixed = replace(fixed, fixes=tuple(dict.fromkeys((*fixed.fixes, *self._ordered))))
         return self._fixed

@@ -12,6 +12,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from io import StringIO
 from pathlib import Path
+from shlex import quote
 
 from ood.common.cgroups import builds_cgroup
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
@@ -56,6 +57,12 @@ cut off has no cc or c++: dpkg links these last.
 """
 PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
 """The only system packages that a release can cause to be installed, whatever it runs or prints."""
+_HICCUP = re.compile(
+    r"not resolve host|EAI_AGAIN|ENOTFOUND|ECONN|TIMEDOUT|Connection (?:refused|reset|timed out)"
+    r"|Failed to connect|is unreachable|No route to host|Empty reply|early EOF|RPC failed"
+    r"|(?:returned error: |code E|FETCH_)(?:429|5\d\d)"
+)
+"""A network's or a remote server's failure, which may pass by itself."""
 
 Progress = Callable[[str, str], None]
 """``progress(step, line)``: called with the current step, and with a line of output, if any."""
@@ -174,7 +181,7 @@ class StepRunner:
         reason = f"there is no program {program}"
         if program in PACKAGES:
             raise MissingProgramError(reason, PACKAGES[program])
-        raise ReleaseError(reason, f"install it (apt install {os.path.basename(program)})")
+        raise ReleaseError(reason)
 
     def write(self, name: str, text: str) -> None:
         """Write a file into the release for the app's user, unless it already exists.
@@ -286,6 +293,9 @@ class StepRunner:
             if seconds is None and outcome.timed_out:
                 minutes = math.ceil(2 * context.build_seconds / 60)
                 longer = f"ood config -s buildTimeout {minutes:d}m"
+                longer += (
+                    "" if context.is_first else f" && ood update {quote(context.env['OOD_APP'])}"
+                )
                 why = Explanation("", Remedy("to give it more time", longer))
             may_be_refused = not why.cause or why.kind in {
                 FailureKind.UNSET_VARIABLE,
@@ -298,7 +308,10 @@ class StepRunner:
             for name, package in COMPILERS.items() if why.kind is FailureKind.NO_COMPILER else ():
                 if shutil.which(name, path=path) is None:
                     raise MissingProgramError(message, package, errors.lines)
-            raise CommandFailedError(message, why, errors.lines)
+            error = CommandFailedError(message, why, errors.lines)
+            is_download = (installing or seconds is not None) and not self.has_migrated
+            error.is_transient = is_download and any(map(_HICCUP.search, errors.lines))
+            raise error
         if was_refused and self.reuse.has_links and not self.has_migrated:
             # A script may go on after an error. The build is repeated with packages of its own.
             raise ReleaseError(f"{self._step} failed: it couldn't change a reused package")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ood.model.values.kinds import means_off
 import re
 import signal
 from contextlib import suppress
@@ -23,6 +22,7 @@ from ood.model.values.kinds import (
     checked_text,
     choice,
     list_of,
+    means_off,
     port,
     show_value,
 )

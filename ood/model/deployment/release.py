@@ -58,6 +58,10 @@ SNAPSHOT_CHOICES = (SNAPSHOT_REQUIRED, SNAPSHOT_OPTIONAL, NO_SNAPSHOT_WANTED)
 class NothingNewError(Exception):
     """The new release would be the same as the current one, unless a message says otherwise."""
 
+    def __init__(self, reason: str = "", anyway: Remedy | None = None) -> None:
+        self.note = Remedy(f"{reason}; {anyway.text}", anyway.command) if anyway else Remedy(reason)
+        super().__init__(str(self.note))
+
 
 class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Parameters of a new release.

@@ -86,6 +86,7 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar fault: why the last check failed, so that vulnerabilities may be missing; empty if it
         didn't.
     :ivar pending: whether the fault is only that the current packages await their scan.
+    :ivar unsupported: whether the fault is a registry without advisories, so that no retry helps.
     :ivar packages: number of packages that were found.
     :ivar skipped: scopes whose own registry has no advisories.
     :ivar holes: the vulnerabilities, the gravest first.
@@ -100,6 +101,7 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     holes: tuple[Vulnerability, ...] = ()
     fixes: tuple[PackageFix, ...] = ()
     pending: bool = False
+    unsupported: bool = False
 
     @property
     def unchecked(self) -> str:

@@ -136,7 +136,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         Key(
             kinds.ValueType(
                 _backup_interval,
-                "a duration from 5m to 1d, such as 15m; hourly, or daily for only the nightly backup",
+                "a duration from 5m to 1d, such as 15m; hourly, or daily (only at night)",
                 {"type": "integer", "minimum": INTERVAL_MS_MIN, "maximum": INTERVAL_MS_MAX},
                 unit="ms",
             ),

@@ -280,7 +280,10 @@ DURATION = ValueType(
     unit="ms",
 )
 INTERVAL = ValueType(
-    _interval, "a duration such as 6h, hourly, daily, weekly, or off", DURATION.json_schema, unit="ms"
+    _interval,
+    "a duration such as 6h, hourly, daily, weekly, or off",
+    DURATION.json_schema,
+    unit="ms",
 )
 SIZE = ValueType(
     size_parser(SIZE_BYTES_MIN, SIZE_BYTES_MAX),

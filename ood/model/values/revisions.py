@@ -21,7 +21,7 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar newer_ref: the ``ref`` with which to deploy ``newer``; empty if an update deploys it.
     :ivar command: deploys ``newer``.
     :ivar checked: when the source last answered, RFC 3339 in UTC; empty if it hasn't yet.
-    :ivar error: why the last check failed; empty if it didn't. It raises no problem.
+    :ivar error: why the last check failed; empty if it didn't.
     :ivar next_update: the next time of ``updateSchedule``, RFC 3339; empty without one.
     :ivar skipped: a version that was tried, so that the schedule leaves it out.
     """

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterable
-from os.path import commonprefix
 from fnmatch import fnmatchcase
 
 from ood.model.values import semver
@@ -56,7 +55,9 @@ def _has_prefix_of(pattern: str, tag: str) -> bool:
 def matches(pattern: str, tag: str) -> bool:
     """Whether a pattern selects a tag. ``*`` stands only for a version or date, or part of one."""
     pattern = pattern.removeprefix(TAGS)
-    return fnmatchcase(tag, pattern) and (_has_prefix_of(pattern, tag) or _is_named_like(tag, pattern))
+    return fnmatchcase(tag, pattern) and (
+        _has_prefix_of(pattern, tag) or _is_named_like(tag, pattern)
+    )
 
 
 def highest(pattern: str, tags: Iterable[str]) -> str:
@@ -77,7 +78,8 @@ def nearest_release(pattern: str, tags: Collection[str]) -> str:
     pattern, latest = pattern.removeprefix(TAGS).lower(), latest_release(tags)
 
     def rank(tag: str) -> tuple[int, bool, tuple[int, ...]]:
-        return len(commonprefix((pattern, tag.lower()))), tag == latest, _numbers(tag)
+        shared = sum(pattern.startswith(tag[: end + 1].lower()) for end in range(len(tag)))
+        return shared, tag == latest, _numbers(tag)
 
     nearest = max(filter(is_release, tags), key=rank, default="")
     return nearest if rank(nearest)[0] else latest

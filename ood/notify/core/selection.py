@@ -26,6 +26,7 @@ PROBLEM_TOPICS = {
     **dict.fromkeys(("crash", "cluster", "task"), "errored"),
     **dict.fromkeys(("hole", "intrusion"), "security"),
     "certificate": "certificate",
+    "update": "deploy",
     **dict.fromkeys(("backup", "data"), "backup"),
 }
 """The kind of event that also tells of each kind of problem."""
@@ -65,7 +66,7 @@ def wants_event(target: NotifyTarget, event: Event, *, is_duplicate: bool = Fals
     if ALL in selected or event.kind in selected:
         return covers_event(target, event)
     if ATTENTION in selected:
-        is_update = event.kind == "security" and "outcome" in event.data
+        is_update = event.kind == "security" and event.data.get("outcome") == "done"
         wanted = event.kind in {"problem", "outage"} or _is_deployment_news(event) or is_update
     else:
         wanted = not selected and _is_default(event) and not is_duplicate
@@ -107,7 +108,7 @@ class DuplicateDetector:
         if problem is None:
             topic = EVENT_TOPICS.get(event.kind, event.kind)
             if topic in PROBLEM_TOPICS.values() and _is_default(event):
-                is_good = "recovered" in {event.kind, event.data.get("outcome")}
+                is_good = bool({"recovered", "succeeded"} & {event.kind, event.data.get("outcome")})
                 self._latest[topic, event.app] = is_good, now
             return False
         topic, outcome = PROBLEM_TOPICS.get(problem.kind, ""), event.data["outcome"]

@@ -54,10 +54,10 @@ def _meanings(spelling: str) -> list[str]:
     names, products = _known()
     if wanted in names:
         return [spelling]
+    if len(wanted) < PREFIX_LENGTH_MIN:
+        return []
     longer = [names[name] for name in sorted(names) if name.startswith(wanted)]
-    if longer and len(wanted) >= PREFIX_LENGTH_MIN:
-        return longer
-    return [products[wanted]] if wanted in products else []
+    return longer or ([products[wanted]] if wanted in products else [])
 
 
 def _unknown(word: str) -> InvalidError:

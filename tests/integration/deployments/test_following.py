@@ -63,5 +63,13 @@ class FollowingTests(RepositoryCase):
         env = [f"--env={name}={value}" for name, value in FOR_REGISTRY.items()]
         self.ood("init", NAME, "npm:servor@4.0.0", *env)
         self.assertIn(f"ood deploy {NAME} --ref 4.0.2", self.ood("status", NAME))
+        self.assertRegex(self.ood("status", NAME), r"version:? 4\.0\.0")
+        self.assertEqual(self.ood("config", "-a", NAME, "-g", "ref"), "4.0.0")
+        said = self.ood("config", "-a", NAME, "-s", "updateSchedule", "weekly")
+        for text in (said, self.ood("status", NAME)):
+            self.assertRegex(text, f"no effect .* ood config -a {NAME} --unset ref")
+        self.ood("config", "-a", NAME, "--unset", "ref")
+        self.ood("update", NAME)
+        self.assertIn("latest, now at 4.0.2", self.ood("status", NAME))
         self.ood("deploy", NAME, "--ref", "4.*")
         self.assertIn("4.*, now at 4.0.2", self.ood("status", NAME))

@@ -341,6 +341,22 @@ class UpdateTests(AuditTestCase):
         self.assertGreater(after["checked"], before["checked"])
         self.assertEqual(after["tried"], before["tried"])
 
+    def test_registry_without_advisories_is_a_problem_only_for_automatic_updates(self) -> None:
+        self.lock()
+        self.deploy()
+        self.registry.fault = (405, b"")
+        self.service.run("audit", self.name)
+        listed = self.service.json("problems")
+        [advice] = (each for each in listed["advice"] if each["kind"] == "unchecked")
+        self.assertRegex(advice["cause"], r"^not scanned for vulnerabilities: \S+ doesn't provide")
+        self.assertEqual((advice["remedies"], listed["problems"]), ([], []))
+        self.service.ood("config", "-a", self.name, "-s", "securityUpdates", "true")
+        self.service.ood("deploy", self.name)
+        wait_until(lambda: self.service.json("problems")["problems"], "the problem")
+        self.registry.fault = None
+        self.service.ood("audit", self.name)
+        self.assertEqual(self.service.json("problems")["problems"], [])
+
     def test_setting_closes_critical_holes_but_respects_a_rollback(self) -> None:
         self.lock()
         events = self.record_events()

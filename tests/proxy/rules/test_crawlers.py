@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from crawleruseragents import CRAWLER_USER_AGENTS_DATA
 
-from ood.traffic.routes.crawler_spellings import resolve_crawlers
 from ood.errors import InvalidError
 from ood.proxy.core.localreply import LocalReply
 from ood.traffic.routes.clients import crawler_name
+from ood.traffic.routes.crawler_spellings import resolve_crawlers
 from tests.proxy.rules.test_app_rules import SiteTestCase
 from tests.support.crawler import BROWSER, GPTBOT
 
