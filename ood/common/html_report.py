@@ -24,7 +24,7 @@ class ReportSource(msgspec.Struct, frozen=True):
     """A response of the API that goes into the report.
 
     :ivar fields: the only keys that are kept, at any depth; None keeps all. Reports are passed on,
-        so they must have no settings or client addresses.
+        so they must have no settings, client addresses or unmasked messages.
     """
 
     key: str
@@ -40,7 +40,15 @@ class ReportSource(msgspec.Struct, frozen=True):
 
 
 SOURCES = (
-    ReportSource("diagnostics", "/apps/{app}/diagnostics"),
+    ReportSource(
+        "diagnostics",
+        "/apps/{app}/diagnostics",
+        (
+            *("enabled", "diagnoses", "errors", "location", "function", "file", "line", "column"),
+            *("kind", "route", "summary", "evidence", "text", "time", "advice", "command"),
+            *("machine", "message", "count", "routes", "firstSeen", "lastSeen", "firstRelease"),
+        ),
+    ),
     ReportSource("profile", "/apps/{app}/profile"),
     ReportSource("history", "/apps/{app}/history?hours=24"),
     ReportSource("recentHistory", "/apps/{app}/history?hours=3"),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from twisted.internet.threads import deferToThread
@@ -11,16 +12,18 @@ from ood.composition.assembly import Subsystems
 from ood.composition.release_watch import make_release_monitor
 from ood.composition.slowness import make_slowness_monitor
 from ood.diagnostics.errors.capture import ErrorCapturer
+from ood.diagnostics.errors.causes import error_remedies
 from ood.diagnostics.errors.monitor import ErrorMonitor
 from ood.diagnostics.errors.recorder import ErrorRecorder
 from ood.diagnostics.floods import FloodMonitor
+from ood.diagnostics.leaks.descriptors import DescriptorMonitor
 from ood.diagnostics.leaks.monitor import LeakMonitor
 from ood.diagnostics.locations import LocationResolver
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.diagnostics.service import DiagnosticsService
 from ood.diagnostics.slowness.profiles import Profiles
 from ood.diagnostics.workers import node_processes
-from ood.model.monitoring.problems import ProblemSource
+from ood.model.monitoring.problems import ProblemSource, Trouble
 from ood.problems.sources.machine import OUT_OF_MEMORY
 from ood.system import machine
 
@@ -41,12 +44,18 @@ class DiagnosticsSubsystem:
         )
         self.errors = self.service.add(_error_monitor(subsystems, self.locations))
         self.service.error_groups = self.errors.groups
-        self.sources["the apps' routes"] = self.errors.troubles
+        self.sources["the apps' routes"] = self._explained(self.errors.troubles)
         self._traffic, routes = subsystems.records.traffic, subsystems.records.routes
         floods = self.service.add(FloodMonitor(subsystems.store, self._traffic, routes.route_of))
-        self.sources["floods"] = floods.troubles
+        self.sources["floods"] = self._explained(floods.troubles)
         leaks = self.service.add(_leak_monitor(subsystems, self.locations, floods))
-        self.sources["memory leaks"] = leaks.troubles
+        self.sources["memory leaks"] = self._explained(leaks.troubles)
+        problems, monitor = subsystems.records.problems, subsystems.runtime.monitor
+        descriptors = DescriptorMonitor(
+            subsystems.clock, subsystems.store, monitor, deferToThread, problems.unresolved()
+        )
+        self.sources["open files"] = self._explained(self.service.add(descriptors).troubles)
+        self.sources["the diagnoses"] = partial(self.service.advice, problems.of_app)
         self.profiles = Profiles(
             subsystems.store, subsystems.runtime.monitor, self.locations, deferToThread
         )
@@ -57,7 +66,10 @@ class DiagnosticsSubsystem:
         releases = self.service.add(
             make_release_monitor(subsystems, self.release_traffic, self.slowness)
         )
-        self.first_sources: dict[str, ProblemSource] = {"new releases": releases.troubles}
+        self.first_sources = {"new releases": self._explained(releases.troubles)}
+
+    def _explained(self, troubles: Callable[[], Iterable[Trouble]]) -> ProblemSource:
+        return lambda: map(self.service.explain, troubles())
 
     def is_busy_with_requests(self, app: str) -> bool:
         """Whether an app's CPU time goes into requests, however few it answers."""
@@ -71,7 +83,10 @@ def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> Error
     runtime.context.watch_output = recorder.watch_output
     processes = partial(node_processes, runtime.monitor)
     capturer = ErrorCapturer(processes, records.routes, recorder, locations)
-    return ErrorMonitor(subsystems.clock, store, capturer, runtime.releases, records.problems)
+    remedies = partial(error_remedies, runtime.monitor)
+    return ErrorMonitor(
+        subsystems.clock, store, capturer, runtime.releases, records.problems, remedies=remedies
+    )
 
 
 def _leak_monitor(
@@ -84,6 +99,7 @@ def _leak_monitor(
         runtime.monitor,
         locations,
         free_bytes=lambda: machine.free_bytes_with_swap() - runtime.memory.reserve_bytes,
+        earlier=problems.unresolved(),
         is_reported=lambda app: (
             floods.is_flooded(app)
             or any(

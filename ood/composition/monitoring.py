@@ -87,7 +87,10 @@ class MonitoringSubsystem:
                 problems,
                 fatal_requests=fatalities,
                 home_pages=subsystems.records.home_pages,
+                routes=subsystems.records.routes,
                 failing_routes=diagnostics.errors.summary,
+                slow_routes=diagnostics.slowness.summary,
+                explain=diagnostics.service.explain,
             ),
             "the sites' tables": ReadinessProbe(
                 clock,

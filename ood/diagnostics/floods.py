@@ -47,17 +47,14 @@ class FloodMonitor:
         flood = self._harmful_flood(app)
         if flood is None:
             return ()
-        crawlers = self._blockable(app, flood)
         notes = [*self._facts(app, flood), *self._queue_state(app, flood)]
         diagnosis = Diagnosis(
             kind="flood",
             summary="The app gets more requests than it can handle.",
             evidence=tuple(DiagnosisEvidence(kind="note", text=note) for note in notes),
             time=to_rfc3339(wall_time()),
-            advice=_block_advice(crawlers) if crawlers else "",
-            command=self._block_command(app, crawlers) if crawlers else "",
         )
-        return (diagnosis,)
+        return (diagnosis.with_remedies(*self._remedies(app, flood)),)
 
     def troubles(self) -> Iterator[Trouble]:
         """Report floods. They hide no other problem, since one may last for days."""
@@ -65,15 +62,11 @@ class FloodMonitor:
             if (flood := self._harmful_flood(app)) is None:
                 continue
             sentences = [f"{app} gets more requests than it can handle", *self._facts(app, flood)]
-            command = f"ood traffic {quote(app)}"
-            if crawlers := self._blockable(app, flood):
-                sentences.append(f"{_block_advice(crawlers)}, set blockCrawlers")
-                command = self._block_command(app, crawlers)
             yield Trouble(
                 kind=FLOOD,
                 subject=app,
                 cause=". ".join(sentences) + ".",
-                remedies=(Remedy("", command),),
+                remedies=(*self._remedies(app, flood), Remedy("", f"ood traffic {quote(app)}")),
                 apps=(app,),
                 behind=(app,),
                 after_seconds=LASTING_SECONDS,
@@ -116,15 +109,12 @@ class FloodMonitor:
                 f"p95 of the waits: {flood.wait_p95_ms or 0:,.0f} ms"
             )
 
-    def _blockable(self, app: str, flood: Flood) -> list[str]:
+    def _remedies(self, app: str, flood: Flood) -> Iterator[Remedy]:
         blocked = self._store.document.apps[app].block_crawlers
         least = NAMED_SHARE * flood.requests
-        return [name for name, count in flood.crawlers if count >= least and name not in blocked]
-
-    def _block_command(self, app: str, crawlers: Sequence[str]) -> str:
-        names = (*self._store.document.apps[app].block_crawlers, *crawlers)
-        return join(("ood", "config", "-a", app, "-s", "blockCrawlers", ",".join(names)))
-
-
-def _block_advice(crawlers: Sequence[str]) -> str:
-    return f'To block {" and ".join(crawlers)} (or all AI crawlers, with the name "{AI_CRAWLERS}")'
+        names = [name for name, count in flood.crawlers if count >= least and name not in blocked]
+        if names:
+            others = f'or all AI crawlers, with the name "{AI_CRAWLERS}"'
+            value = ",".join((*blocked, *names))
+            command = join(("ood", "config", "-a", app, "-s", "blockCrawlers", value))
+            yield Remedy(f"To block {' and '.join(names)} ({others})", command)

@@ -18,8 +18,21 @@ def merge_diagnoses(diagnoses: Sequence[Diagnosis]) -> tuple[Diagnosis, ...]:
         for diagnosis in diagnoses
         if diagnosis.kind == "regression" and any(e.kind == "error" for e in diagnosis.evidence)
     }
-    kept = (d for d in diagnoses if d.kind != "failing" or d.route not in explained)
+    omitted = {d.route: d for d in diagnoses if d.kind == "failing" and d.route in explained}
+    kept = (
+        _with_failure(d, omitted[d.route]) if d.kind == "regression" and d.route in omitted else d
+        for d in diagnoses
+        if d.kind != "failing" or d.route not in explained
+    )
     return tuple(sorted(kept, key=lambda diagnosis: KINDS_BY_URGENCY.index(diagnosis.kind)))
+
+
+def _with_failure(regression: Diagnosis, failing: Diagnosis) -> Diagnosis:
+    """Add the failed calls of a regression's route, and its remedies other than the rollback."""
+    calls = (line for line in failing.evidence if line.kind == "http")
+    evidence = tuple(dict.fromkeys((*calls, *regression.evidence)))
+    others = (remedy for remedy in failing.remedies if remedy.text != regression.advice)
+    return replace(regression, evidence=evidence).with_remedies(*others)
 
 
 def merge_machines(reports: Mapping[str, AppDiagnostics]) -> AppDiagnostics:

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol, TypeVar
 
 from twisted.application.service import MultiService, Service
 from zope.interface import implementer
 
+from ood.diagnostics.listing import as_advice, with_diagnoses
 from ood.diagnostics.merging import merge_diagnoses
 from ood.interfaces import IStore
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.model.monitoring.diagnostics import AppDiagnostics, Diagnosis, ErrorGroup
+from ood.model.monitoring.problems import Problem, Trouble
 
 
 class DiagnosisSource(Protocol):
@@ -50,7 +52,17 @@ class DiagnosticsService(MultiService):
     def of(self, name: str) -> AppDiagnostics:
         if not self.is_enabled(name):
             return AppDiagnostics(enabled=False)
-        found = [diagnosis for source in self._sources for diagnosis in source.diagnoses(name)]
-        return AppDiagnostics(
-            diagnoses=merge_diagnoses(found), errors=tuple(self.error_groups(name))
-        )
+        return AppDiagnostics(diagnoses=self._of(name), errors=tuple(self.error_groups(name)))
+
+    def explain(self, trouble: Trouble) -> Trouble:
+        """Give a trouble the evidence and remedies of its diagnoses."""
+        return with_diagnoses(trouble, self._of(trouble.subject))
+
+    def advice(self, problems_of: Callable[[str], Sequence[Problem]]) -> Iterator[Trouble]:
+        """Report the diagnoses that are not part of a problem."""
+        for name in self._store.document.apps:
+            yield from as_advice(name, self._of(name), problems_of(name))
+
+    def _of(self, name: str) -> tuple[Diagnosis, ...]:
+        sources = self._sources if self.is_enabled(name) else ()
+        return merge_diagnoses([one for source in sources for one in source.diagnoses(name)])

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import msgspec
 
 from ood.errors import Remedy
+from ood.text.personal_data import error_signature
 
 OOM_KILL = "oom-kill"
 """The cause of a death for lack of memory, by the kernel or by ood."""
@@ -81,6 +84,16 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """The cause as far as it is known, for people."""
         known = "; ".join(filter(None, (self.explanation.rstrip("."), self.error)))
         return known or f"the process {self.reason}"
+
+    @property
+    def alert_summary(self) -> str:
+        """The summary, without the app's own text if that may quote a request."""
+        if not self.requests:
+            return self.summary
+        place = "".join(re.findall(r" at /[^():]+:\d+:\d+$", self.error))
+        error = self.error and error_signature(self.error) + place
+        explanation = self.explanation.partition(": ")[0]  # a quotation follows
+        return msgspec.structs.replace(self, explanation=explanation, error=error).summary
 
 
 class ScalingEvent(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -136,7 +136,12 @@ class AppStatusSource:
             remedies = (
                 dataclasses.replace(remedy, text=masked(remedy.text)) for remedy in crash.remedies
             )
-            yield replace(crash, cause=masked(crash.cause), remedies=(*remedies, pointer))
+            yield replace(
+                crash,
+                cause=masked(crash.cause),
+                evidence=tuple(map(masked, crash.evidence)),
+                remedies=(*remedies, pointer),
+            )
 
     def _deaths(self, name: str, task: str) -> list[DeathReport]:
         return [death for death in self._controller.deaths(name).deaths if death.task == task]
@@ -328,15 +333,18 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
     own = (death for death in deaths() if death.release == status.release)
     death = next(own, None)
     remedies = kill.remedies if kill else ()
+    evidence: tuple[str, ...] = ()
     fails_to_start = any(worker.state == "waiting-restart" for worker in down)
     if death is not None and death.reason in reason:
-        reason, remedies = death.summary, death.remedies
+        reason, remedies = death.alert_summary, death.remedies
+        evidence = () if reason == death.summary else (death.summary,)
         fails_to_start |= death.uptime_ms < LOOP_MILLISECONDS and death.cause != "killed"
     yield Trouble(
         kind="crash",
         subject=name,
         apps=(name,),
         cause=with_full_stop(f"{text}: {reason}" if reason else text),
+        evidence=evidence,
         remedies=remedies,
         after_seconds=seconds,
         is_listed_early=fails_to_start,

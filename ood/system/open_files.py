@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -37,6 +38,28 @@ def is_connected_to(pids: Iterable[int], ports: Collection[int]) -> bool:
             rows = map(str.split, lines)
             sockets.update(f"socket:[{row[9]}]" for row in rows if row[2].endswith(suffixes))
     return bool(sockets) and not sockets.isdisjoint(_map_descriptors(pids, os.readlink))
+
+
+def descriptor_usage(pids: Iterable[int]) -> dict[int, tuple[int, int]]:
+    """Return the number of each process's descriptors, and its limit."""
+    usage = {}
+    for pid in pids:
+        with suppress(OSError, ValueError, IndexError), acting_as_owner(pid):  # it may have ended
+            limits = Path(f"/proc/{pid}/limits").read_bytes().partition(b"Max open files")[2]
+            directory = f"/proc/{pid}/fd"
+            count = os.stat(directory).st_size or len(os.listdir(directory))  # 0 before Linux 6.2
+            usage[pid] = count, int(limits.split()[0])
+    return usage
+
+
+def commonest_target(pid: int) -> str:
+    """Describe what most of a process's descriptors refer to; empty if nothing stands out."""
+    targets = _map_descriptors([pid], os.readlink)
+    counts = Counter(f"for {path}" for path in targets if path.startswith("/"))
+    counts.update(f"in {os.path.dirname(path)}" for path in targets if path.startswith("/"))
+    counts.update(f"{name.split(':')[0]}s" for name in targets if name.startswith(("sock", "pipe")))
+    found = next((text for text, count in counts.items() if 2 * count > len(targets)), "")
+    return found.encode(errors="replace").decode()
 
 
 def _map_descriptors(pids: Iterable[int], describe: Callable[[Path], T]) -> list[T]:

@@ -71,7 +71,11 @@ class TwoProblems:
     def unresolved(self) -> tuple[Problem, ...]:
         both = f"PostgreSQL is stopped; it is needed by {SHOP}, {OTHER}."
         shared = Problem(id="1", kind="a", subject=OTHER, apps=(SHOP, OTHER), since="", cause=both)
+        shared = replace(shared, evidence=("a line of its log",))
         return shared, replace(shared, id="2", apps=(OTHER,))
+
+    def advice(self) -> tuple[Problem, ...]:
+        return ()
 
     def refresh(self) -> ProblemList:
         return ProblemList(problems=self.unresolved(), ended=self.unresolved())
@@ -217,6 +221,7 @@ class ScopeTests(AccessCase):
         text = self.finish(events).body.decode()
         self.assertEqual(re.findall(r"about-\S*|earlier", text), [f"about-{SHOP}"])
         self.assertEqual(text.count("PostgreSQL is stopped"), 1)
+        self.assertNotIn("a line of its log", text)
         self.assertNotIn(OTHER, text)
         self.controller.failure = ConflictError(f"the port belongs to {OTHER}")
         self.assertIn(b"belongs to (another app)", self.call("POST", f"{APP}/deploy", json={}).body)

@@ -94,6 +94,11 @@ class FailureTests(SynchronousTestCase):
         self.verdicts([ERROR] * 5)
         self.assertNotIn(False, self.verdicts([NONE, NONE, SUCCESS] * 3))
 
+    def test_errors_in_batches_are_one_problem(self) -> None:
+        batches = [ResponseCounts(served=5, failed=8), *[ResponseCounts(served=9)] * 3]
+        self.verdicts(batches * 5)
+        self.assertNotIn(False, self.verdicts(batches * 20))
+
     def test_monitor_does_not_end_the_problem_while_the_home_page_fails(self) -> None:
         self.verdicts([ERROR] * 5, home_works=False)
         self.assertNotIn(False, self.verdicts([SUCCESS] * HOUR, home_works=False))

@@ -83,6 +83,8 @@ class RestrictedView:
         if isinstance(value, dict):
             if value.get("stream", "ood") != "ood":  # a line that the app has logged
                 return value
+            if "evidence" in value and not self.apps.issuperset(value.get("apps", ())):
+                value = {**value, "evidence": []}  # it may quote another app's log
             return {
                 name: item if name in VERBATIM else self._masked(item, name)
                 for name, item in value.items()

@@ -585,11 +585,13 @@ if TYPE_CHECKING:
         time: str
         advice: str
         command: str
+        remedies: NotRequired[list[Remedy]]
         machine: str
 
     class DiagnosisEvidence(TypedDict):
         kind: str
         text: str
+        logged: NotRequired[str]
         location: CodeLocation | None
 
     class CodeLocation(TypedDict):
@@ -600,6 +602,8 @@ if TYPE_CHECKING:
 
     class ErrorGroup(TypedDict):
         message: str
+        logged: NotRequired[str]
+        code: NotRequired[str]
         location: CodeLocation | None
         count: int
         routes: list[str]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from datetime import timedelta
 from shlex import quote
 
@@ -12,18 +12,13 @@ from ood.cli.console.output import Output
 from ood.cli.console.text import format_age, local_time, pluralize
 from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
+from ood.errors import Remedy
+from ood.model.monitoring.diagnostics import DIAGNOSED_BY
 
 ERRORS_SHOWN = 5
 """Error groups to show; --json and the report have them all."""
 RECENT = timedelta(days=1)
 """Older errors don't explain what is wrong now."""
-_REPEATS = {
-    "route": {"failing", "regression"},
-    "regression": {"regression"},
-    "leak": {"leak"},
-    "flood": {"flood"},
-}
-"""The kinds of diagnoses that each kind of problem repeats."""
 
 
 async def ask_diagnostics(session: CommandContext, app: str) -> responses.AppDiagnostics:
@@ -44,30 +39,47 @@ def show_diagnoses(
     :param implied: the app whose name is left out.
     """
     for app, diagnostics in found.items():
-        commands: set[str] = set()
+        shown: set[Remedy] = set()
         for diagnosis in diagnostics["diagnoses"]:
             prefix = "" if app == implied else f"{app}: "
-            show_diagnosis(output, diagnosis, prefix, advise=diagnosis["command"] not in commands)
-            commands.add(diagnosis["command"])
+            show_diagnosis(output, diagnosis, prefix, shown)
+            shown.update(_remedies(diagnosis))
         if diagnostics["diagnoses"]:
             output.advise(f"For the developer: ood report {quote(app)}")
             output.say()
 
 
 def show_diagnosis(
-    output: Output, diagnosis: responses.Diagnosis, prefix: str = "", *, advise: bool = True
+    output: Output, diagnosis: responses.Diagnosis, prefix: str = "", shown: Container[Remedy] = ()
 ) -> None:
     where = f" (on {diagnosis['machine']})" if diagnosis["machine"] else ""
     output.say_coloured(prefix + diagnosis["summary"] + where, "red")
     for evidence in diagnosis["evidence"]:
-        output.say(f"  {_located(evidence['text'], evidence['location'])}")
-    if advise and diagnosis["command"]:
-        output.advise(f"  {diagnosis['advice']}: {diagnosis['command']}")
+        output.say(
+            f"  {_located(evidence.get('logged') or evidence['text'], evidence['location'])}"
+        )
+    for remedy in _remedies(diagnosis):
+        if remedy not in shown:
+            output.advise(f"  {remedy}")
+
+
+def _remedies(diagnosis: responses.Diagnosis) -> list[Remedy]:
+    """Return a diagnosis's remedies; an older service sends only one command."""
+    older = [Remedy(diagnosis["advice"], diagnosis["command"])] if diagnosis["command"] else []
+    return [Remedy(**remedy) for remedy in diagnosis.get("remedies", ())] or older
+
+
+def without_diagnosis(problem: responses.Problem) -> responses.Problem:
+    """Reduce a diagnosed problem to what its diagnoses don't say."""
+    extent = problem["cause"].partition(". ")[0].removesuffix(".")
+    cause = f"See the diagnosis of {problem['subject']} above."
+    cause = f"{extent}. {cause}" if problem["kind"] == "errors" else cause
+    return {**problem, "cause": cause, "evidence": [], "remedies": [], "command": ""}
 
 
 def is_diagnosed(problem: responses.Problem, found: Mapping[str, responses.AppDiagnostics]) -> bool:
-    """Whether a diagnosis says what a problem's cause does."""
-    kinds = _REPEATS.get(problem["kind"], ())
+    """Whether a diagnosis has the evidence and remedies of a problem or advice."""
+    kinds = DIAGNOSED_BY.get(problem["kind"], ())
     diagnoses = found[problem["subject"]]["diagnoses"] if problem["subject"] in found else []
     return any(diagnosis["kind"] in kinds for diagnosis in diagnoses)
 
@@ -89,14 +101,15 @@ def show_errors(
     def is_quoted(error: responses.ErrorGroup) -> bool:
         texts = [item["text"] for item in evidence if item["location"] == error["location"]]
         texts += [death["error"] for death in deaths]
-        return any(error["message"] in text for text in texts)
+        forms = filter(None, (error["message"], error.get("logged")))
+        return any(form in text for form in forms for text in texts)
 
     errors = [error for error in recent_errors(diagnostics) if not is_quoted(error)]
     if not errors:
         return
     output.say("Recent errors:")
     for error in errors[:ERRORS_SHOWN]:
-        output.say(f"  {_located(error['message'], error['location'])}")
+        output.say(f"  {_located(error.get('logged') or error['message'], error['location'])}")
         output.say_coloured(f"    {_occurrences(error)}", "dim")
     if len(errors) > ERRORS_SHOWN:
         output.advise(f"  and {len(errors) - ERRORS_SHOWN} more: ood report {quote(app)}")

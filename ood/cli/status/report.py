@@ -22,7 +22,8 @@ async def report_command(session: CommandContext, app: str, file: str | None) ->
     """Write an HTML report for an app's developer.
 
     It has the diagnoses, errors, routes, charts, versions and the latest CPU profile, but no
-    settings or client addresses. The file opens without a network.
+    settings or client addresses. Error messages are masked, but names can remain in them. The file
+    opens without a network.
     """
     name = (await session.client.ask(routes.get_app(app)))["name"]
     template = report_template()
@@ -37,4 +38,7 @@ async def report_command(session: CommandContext, app: str, file: str | None) ->
             session.output.remark(f"Not included: {missing[-1]}")
     file = file or f"{name}-report.html"
     save_file(file, template.fill(data))
-    session.output.result({"file": file, "missing": missing}, f"Saved the report as {file}.")
+    session.output.result(
+        {"file": file, "missing": missing},
+        f"Saved the report as {file}. Its error messages are masked, but names can remain.",
+    )

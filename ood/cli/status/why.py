@@ -20,6 +20,7 @@ from ood.cli.status.diagnoses import (
     recent_errors,
     show_diagnoses,
     show_errors,
+    without_diagnosis,
 )
 from ood.cli.status.problems import (
     Findings,
@@ -158,10 +159,9 @@ def _show_findings(
 ) -> None:
     """Show the list, without what this command shows in more detail."""
     problems = [_without_pointer(each) for each in findings.problems if each["kind"] != INTRUSION]
-    for problem in problems:
-        if is_diagnosed(problem, diagnostics):
-            problem["cause"] = f"See the diagnosis of {problem['subject']} above."
-            problem["evidence"] = []
+    problems = [
+        without_diagnosis(one) if is_diagnosed(one, diagnostics) else one for one in problems
+    ]
     advice = [
         _without_pointer(note)
         for note in findings.advice

@@ -13,7 +13,7 @@ from msgspec import Meta
 from twisted.internet.defer import gatherResults
 
 from ood.common.background import deferred, with_plain_cancellation
-from ood.diagnostics.errors.core.captures import SAMPLES, RouteCapture
+from ood.diagnostics.errors.core.captures import SAMPLES, FailedCall, RouteCapture
 from ood.diagnostics.errors.core.stacks import parse_frames, parse_stack_traces
 from ood.diagnostics.errors.recorder import ErrorRecorder
 from ood.diagnostics.locations import LocationResolver, own_location
@@ -53,6 +53,7 @@ class FailedRequest(msgspec.Struct, rename="camel"):
     errors: Annotated[list[_Text], Meta(max_length=ERRORS_MAX)]
     origin: _Text
     with_exceptions: bool
+    calls: Annotated[tuple[FailedCall, ...], Meta(max_length=3)] = ()
 
 
 class Captured(msgspec.Struct):
@@ -96,6 +97,7 @@ class ErrorCapturer:
         traces = [(trace, 1) for text in failed.errors for trace in parse_stack_traces(text)]
         groups = await self.recorder.add(app, release, traces[-ERRORS_MAX:], route)
         capture.add(groups, with_exceptions=failed.with_exceptions)
+        capture.calls = failed.calls
         if failed.with_exceptions and not any(group.location for group in groups):
             frames = parse_frames(failed.origin.split("\n"))
             (stack,) = await self.locations.resolve(app, release, [frames])

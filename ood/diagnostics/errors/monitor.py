@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from http.client import responses
 from shlex import quote
 from typing import Protocol
 
@@ -14,6 +15,7 @@ from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.common.speed import monitoring_clock
 from ood.diagnostics.errors.capture import ErrorCapturer
+from ood.diagnostics.errors.causes import call_remedies
 from ood.diagnostics.errors.core.captures import GROUPS_MAX, REPEAT_SECONDS, CaptureSchedule
 from ood.diagnostics.errors.core.failing import (
     WINDOWS_SECONDS,
@@ -22,11 +24,13 @@ from ood.diagnostics.errors.core.failing import (
     is_suspect,
     update_failing_routes,
 )
+from ood.diagnostics.errors.core.groups import StoredGroup
 from ood.errors import Remedy
 from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import Release
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup, RouteStats
-from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, with_full_stop
+from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, expiry, with_full_stop
+from ood.text.personal_data import error_signature, mask_digit_groups
 
 KIND = "route"
 CHECK_SECONDS = 5.0
@@ -44,6 +48,7 @@ class _AppState:
 
     :ivar releases: the current one and the one before it, once a route fails.
     :ivar cause: the text of its problem.
+    :ivar remedies: by the message of each error of a failing route.
     """
 
     release: str
@@ -52,10 +57,14 @@ class _AppState:
     is_capturing: bool = False
     releases: Sequence[Release] | None = None
     cause: str = ""
+    remedies: dict[str, Sequence[Remedy]] = field(default_factory=dict)
 
 
 class ErrorMonitor(BackgroundService):
-    """Follows the errors and failing routes of the apps on this machine."""
+    """Follows the errors and failing routes of the apps on this machine.
+
+    :param remedies: takes an app and the message of an error.
+    """
 
     def __init__(
         self,
@@ -64,12 +73,16 @@ class ErrorMonitor(BackgroundService):
         capturer: ErrorCapturer,
         releases: IReleases,
         problems: KnownProblems,
+        *,
+        remedies: Callable[[str, str], Sequence[Remedy]],
     ) -> None:
         super().__init__()
         self._clock = monitoring_clock(clock)
         self._store, self._releases, self._problems = store, releases, problems
         self._capturer, self._recorder, self._routes = capturer, capturer.recorder, capturer.routes
         self._apps: dict[str, _AppState] = {}
+        self._remedies = remedies
+        self._expired: set[str] = set()
         self._checking: set[str] = set()
         for problem in problems.unresolved():
             if problem.kind == KIND:
@@ -86,7 +99,9 @@ class ErrorMonitor(BackgroundService):
         records = self._recorder.of(app).records if self._recorder.is_enabled(app) else []
         return [
             ErrorGroup(
-                message=group.message,
+                message=mask_digit_groups(group.message),  # an earlier version may have stored it
+                logged=group.latest if group.logged else "",
+                code=group.code,
                 location=group.location,
                 count=group.count,
                 routes=tuple(dict.fromkeys(self._renamed(app, route) for route in group.routes)),
@@ -98,22 +113,26 @@ class ErrorMonitor(BackgroundService):
         ]
 
     def diagnoses(self, app: str) -> Sequence[Diagnosis]:
-        state = self._apps.get(app)
-        if state is None or state.release != self._release(app):
-            return ()
-        current = (route for route, failing in state.failing.items() if failing.is_current)
-        return [self._diagnose(app, state, route) for route in current]
+        return [self._diagnose(app, self._apps[app], route) for route in self._failing(app)]
 
     def summary(self, app: str) -> str:
         """Describe an app's failing routes for an alert; empty if there are none."""
-        found = self.diagnoses(app)
-        return _describe_routes(found[0], [other.route for other in found[1:]]) if found else ""
+        routes = self._failing(app)
+        return self._describe(app, self._apps[app], routes) if routes else ""
+
+    def _failing(self, app: str) -> list[str]:
+        state = self._apps.get(app)
+        if state is None or state.release != self._release(app):
+            return []
+        return [route for route, failing in state.failing.items() if failing.is_current]
 
     def troubles(self) -> Iterator[Trouble]:
         """Yield one trouble for each app with failing routes, which are its ``codes``."""
+        expired, self._expired = self._expired, set()
+        yield from (expiry(KIND, name) for name in expired)
         for name, state in self._apps.items():
             routes = tuple(route for route, failing in state.failing.items() if failing.is_problem)
-            if routes and state.cause and self._release(name) is not None:
+            if routes and state.cause:
                 yield Trouble(
                     kind=KIND,
                     subject=name,
@@ -122,6 +141,7 @@ class ErrorMonitor(BackgroundService):
                     apps=(name,),
                     relation=TroubleRelation.SYMPTOM,
                     codes=routes,
+                    has_expired=self._release(name) is None,
                 )
 
     def _resume(self, problem: Problem) -> None:
@@ -157,6 +177,7 @@ class ErrorMonitor(BackgroundService):
     async def _check_routes(self, name: str) -> None:
         release, state = self._release(name), self._apps.pop(name, None)
         if release is None:
+            self._expired.add(name)
             if state is not None and state.is_capturing:
                 await self._capturer.poll(name, state.release, {})
             return
@@ -194,12 +215,18 @@ class ErrorMonitor(BackgroundService):
         return state
 
     def _judge(self, name: str, state: _AppState, windows: Windows) -> None:
-        is_explained = self._problems.explains(name, besides=KIND)
+        # A later problem doesn't explain a listed one, whose end would be announced as resolved.
+        is_listed = any((p.kind, p.subject) == (KIND, name) for p in self._problems.unresolved())
+        is_explained = not is_listed and self._problems.explains(name, besides=KIND)
+        problems = [one for one in state.failing.values() if one.is_problem]
         state.failing = update_failing_routes(
             state.failing, self._clock.seconds(), windows, is_explained=is_explained
         )
+        if any(one.has_expired for one in problems):
+            self._expired.add(name)
         if not state.failing:
             return
+        self._find_remedies(name, state)
         if state.releases is None:
             listed = self._releases.listed(name, state.release)
             state.releases = [one for one in listed if one.name <= state.release][:2]
@@ -210,24 +237,55 @@ class ErrorMonitor(BackgroundService):
             route for route, one in state.failing.items() if one.is_problem and one.is_current
         ]
         if routes:
-            worst = self._diagnose(name, state, routes[0])
-            state.cause = f"On {name}, {_describe_routes(worst, routes[1:])}"
+            state.cause = f"On {name}, {self._describe(name, state, routes)}"
+
+    def _find_remedies(self, name: str, state: _AppState) -> None:
+        """Examine the errors that are new or have just recurred, which reads the app's files."""
+        since, known = to_rfc3339(wall_time() - timedelta(seconds=CHECK_SECONDS)), state.remedies
+        errors = {
+            group.message: group
+            for route in state.failing
+            for group in self._errors(name, state, route)
+        }
+        state.remedies = {
+            message: known[message]
+            if message in known and group.last_seen < since
+            else self._remedies(name, group.latest)
+            for message, group in errors.items()
+        }
+
+    def _describe(self, name: str, state: _AppState, routes: Sequence[str]) -> str:
+        """Describe failing routes without the app's own text, which may quote a visitor."""
+        worst, *others = routes
+        evidence = next(self._evidence(name, state, worst, _signature), None)
+        sentences = [self._diagnose(name, state, worst).summary]
+        if evidence:
+            sentences.append(with_full_stop(str(evidence)))
+        if others:
+            sentences.append(f"Also failing: {', '.join(others)}.")
+        return " ".join(sentences)
 
     def _diagnose(self, name: str, state: _AppState, route: str) -> Diagnosis:
         failing, culprit = state.failing[route], self._culprit(name, state, route)
         summary = f"{route} fails: {failing.stats.errors} of {failing.stats.requests} requests"
-        failed_at = wall_time() - timedelta(seconds=self._clock.seconds() - failing.failed_at)
+        capture, remedies = state.captures.routes.get(route), list[Remedy]()
+        for group in self._errors(name, state, route):
+            remedies += state.remedies.get(group.message, ())
+        if culprit:
+            summary += f", since {_describe_deployment(culprit)}"
+            remedies.append(Remedy("To go back", f"ood rollback {quote(name)}"))
+        for call in capture.calls if capture else ():
+            remedies += call_remedies(name, call, self._store.document.apps[name].env)
         return Diagnosis(
             kind="failing",
             route=route,
-            summary=f"{summary}, since {_describe_deployment(culprit)}."
-            if culprit
-            else f"{summary}.",
-            evidence=tuple(self._evidence(name, state, route, failed_at)),
-            time=to_rfc3339(failed_at),
-            advice="To go back" if culprit else "",
-            command=f"ood rollback {quote(name)}" if culprit else "",
-        )
+            summary=f"{summary}.",
+            evidence=tuple(self._evidence(name, state, route, _quotation)),
+            time=to_rfc3339(self._failed_at(failing)),
+        ).with_remedies(*remedies)
+
+    def _failed_at(self, failing: FailingRoute) -> datetime:
+        return wall_time() - timedelta(seconds=self._clock.seconds() - failing.failed_at)
 
     def _culprit(self, name: str, state: _AppState, route: str) -> Release | None:
         """Return the current release, if the route's failure began with it."""
@@ -243,34 +301,58 @@ class ErrorMonitor(BackgroundService):
         return current if any(map(state.failing[route].began_after, before)) else None
 
     def _evidence(
-        self, name: str, state: _AppState, route: str, failed_at: datetime
+        self,
+        name: str,
+        state: _AppState,
+        route: str,
+        describe: Callable[[StoredGroup], tuple[str, str]],
     ) -> Iterator[DiagnosisEvidence]:
+        """Yield a route's evidence; ``describe`` returns ``text`` and ``logged`` for an error."""
         capture = state.captures.routes.get(route)
+        for call in capture.calls if capture else ():
+            answer = f"{call.status} {responses.get(call.status, '')}".strip()
+            text = f"Its calls to {call.host} get status {answer}"
+            yield DiagnosisEvidence(kind="http", text=text)
         groups = capture.groups if capture else []
-        for group in groups:
-            yield DiagnosisEvidence(kind="error", text=group.message, location=group.location)
-        if not groups:
-            yield from self._logged_meanwhile(name, route, failed_at)
+        label = "" if groups else "Logged at about the same time: "
+        for group in self._errors(name, state, route):
+            text, logged = describe(group)
+            yield DiagnosisEvidence(
+                kind="error" if groups else "note",
+                text=label + text,
+                logged=logged and label + logged,
+                location=group.location,
+            )
         if capture and capture.response and not any(group.location for group in groups):
             status, location = capture.response
             if location or not groups:
                 text = f"The app sends status {status}{'' if groups else '; ood saw no exception'}"
                 yield DiagnosisEvidence(kind="note", text=text, location=location)
 
-    def _logged_meanwhile(
-        self, name: str, route: str, failed_at: datetime
-    ) -> Iterator[DiagnosisEvidence]:
-        since = to_rfc3339(failed_at - timedelta(seconds=WINDOWS_SECONDS[0]))
+    def _errors(self, name: str, state: _AppState, route: str) -> Sequence[StoredGroup]:
+        """Return the errors that were captured with a route, or else logged while it failed."""
+        capture = state.captures.routes.get(route)
+        if capture and capture.groups:
+            return capture.groups
+        failed_at = self._failed_at(state.failing[route])
+        margin = timedelta(seconds=WINDOWS_SECONDS[0])
+        since, until = to_rfc3339(failed_at - margin), to_rfc3339(failed_at + margin)
         logged = (
             group
-            for group in self.groups(name)
+            for group in reversed(self._recorder.of(name).records)
             if group.last_seen >= since
-            and group.first_seen <= to_rfc3339(failed_at + timedelta(seconds=WINDOWS_SECONDS[0]))
-            and (not group.routes or route in group.routes)
+            and group.first_seen <= until
+            and (not group.routes or route in (self._renamed(name, one) for one in group.routes))
         )
-        for error in sorted(logged, key=lambda group: -group.count)[:GROUPS_MAX]:
-            text = f"Logged at about the same time: {error.message}"
-            yield DiagnosisEvidence(kind="note", text=text, location=error.location)
+        return sorted(logged, key=lambda group: -group.count)[:GROUPS_MAX]
+
+
+def _quotation(group: StoredGroup) -> tuple[str, str]:
+    return group.message, group.latest if group.logged else ""
+
+
+def _signature(group: StoredGroup) -> tuple[str, str]:
+    return error_signature(group.message, group.code), ""
 
 
 def _describe_deployment(release: Release) -> str:
@@ -278,14 +360,3 @@ def _describe_deployment(release: Release) -> str:
     time = datetime.fromisoformat(release.time.replace("Z", "+00:00")).astimezone()
     day = "" if time.date() == wall_time().astimezone().date() else f" on {time:%Y-%m-%d}"
     return f"{title} was deployed{day} at {time:%H:%M}"
-
-
-def _describe_routes(diagnosis: Diagnosis, others: Sequence[str]) -> str:
-    sentences = [diagnosis.summary]
-    for evidence in diagnosis.evidence[:1]:
-        place = evidence.location
-        text = f"{evidence.text} ({place.file}:{place.line})" if place else evidence.text
-        sentences.append(with_full_stop(text))
-    if others:
-        sentences.append(f"Also failing: {', '.join(others)}.")
-    return " ".join(sentences)

@@ -10,7 +10,7 @@ from pathlib import Path
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordList
 from ood.diagnostics.errors.core.groups import GROUPS_MAX, ErrorGroups, StoredGroup
-from ood.diagnostics.errors.core.messages import scrub_message
+from ood.diagnostics.errors.core.messages import as_logged, scrub_message
 from ood.diagnostics.errors.core.stacks import CAUSED_BY, FRAME_MARK, StackTrace, parse_stack_traces
 from ood.diagnostics.locations import LocationResolver, own_location
 from ood.interfaces import IStore
@@ -104,10 +104,14 @@ class ErrorRecorder:
         groups, time, added = self.of(name), to_rfc3339(wall_time()), []
         secrets = self._secrets(name)
         for (trace, count), place in found:
-            text = scrub_message(mask(trace.message, secrets))
-            added.append(
-                groups.add(text, place, release=release, time=time, count=count, route=route)
+            text = mask(trace.message, secrets)
+            group = groups.add(
+                scrub_message(text), place, release=release, time=time, count=count, route=route
             )
+            group.code = mask(trace.code, secrets) or group.code
+            if not (route and group.logged):
+                group.latest = as_logged(text)
+            added.append(group)
         self._file(name).replace(groups.records)
         return added
 

@@ -22,7 +22,8 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence
-from ood.model.monitoring.problems import Trouble
+from ood.model.monitoring.problems import Problem, Trouble, expiry
+from ood.model.remedies import setting_remedy
 from ood.procmon.monitor import ProcessMonitor
 from ood.text.durations import rough_duration
 from ood.text.sizes import format_size
@@ -51,6 +52,7 @@ class LeakMonitor(BackgroundService):
     :param clock: the real clock.
     :param free_bytes: returns the memory that workers can take before one is killed.
     :param is_reported: whether another problem covers an app's growth: a flood, or lack of memory.
+    :param earlier: the problems from before ood's start.
     """
 
     def __init__(
@@ -62,13 +64,16 @@ class LeakMonitor(BackgroundService):
         *,
         free_bytes: Callable[[], int],
         is_reported: Callable[[str], bool],
+        earlier: Sequence[Problem],
     ) -> None:
         super().__init__()
         self._clock = monitoring_clock(clock)
         self._store, self._processes, self._locations = store, processes, locations
         self._free_bytes, self._is_reported = free_bytes, is_reported
         self._apps: dict[str, dict[_Slot, WorkerMemory]] = {}
-        self._alerted: set[str] = set()
+        self._alerted: dict[str, list[WorkerMemory]] = {
+            problem.subject: [] for problem in earlier if problem.kind == KIND
+        }
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -81,18 +86,17 @@ class LeakMonitor(BackgroundService):
         if not workers:
             return ()
         end = _forecast(workers)
-        limit = f"{max(round(end.restart_bytes / MB), 1)}M" if end.restart_bytes else ""
         diagnosis = Diagnosis(
             kind="leak",
             summary=f"Memory {_growth(workers)}.",
             evidence=(*_origins(workers), DiagnosisEvidence(kind="note", text=end.text)),
             time=max(worker.time for worker in workers),
-            advice="To replace workers in time" if limit else "",
-            command=f"ood config -a {quote(app)} -s maxMemoryRestart {quote(limit)}"
-            if limit
-            else "",
         )
-        return (diagnosis,)
+        if not end.restart_bytes:
+            return (diagnosis,)
+        limit = f"{max(round(end.restart_bytes / MB), 1)}M"
+        text = "To free the memory now, and have workers replaced in time until the code is fixed"
+        return (diagnosis.with_remedies(setting_remedy(text, app, "maxMemoryRestart", limit)),)
 
     def troubles(self) -> list[Trouble]:
         """Report the leaks that will soon end a worker; a replaced worker doesn't resolve one."""
@@ -112,8 +116,13 @@ class LeakMonitor(BackgroundService):
                     behind=(app,),
                 )
                 found.append(trouble)
-        self._alerted = {trouble.subject for trouble in found}
-        return found
+        unseen = [
+            expiry(KIND, app)
+            for app, workers in self._alerted.items()
+            if set(workers).isdisjoint(self._apps.get(app, {}).values())
+        ]
+        self._alerted = {trouble.subject: self._leaking(trouble.subject) for trouble in found}
+        return found + unseen
 
     def _leaking(self, app: str) -> list[WorkerMemory]:
         """Return an app's leaking workers, the largest first."""

@@ -21,7 +21,7 @@ from ood.diagnostics.releases.traffic import TrafficQuery
 from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies
 from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import Diagnosis
-from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 
 KIND = "regression"
 FILE = "regression"
@@ -36,6 +36,7 @@ ROLLBACK_SECONDS = 300.0
 """Time for which the alert waits for the outcome of a rollback, so that there is only one."""
 ROLLBACK_REPORTED = timedelta(days=1)
 """Time for which a rollback stays a problem, so that it is seen although the errors are over."""
+REPLACED = " That release has been replaced; ood is waiting to see the route work."
 
 
 class _Record(msgspec.Struct, frozen=True):
@@ -53,6 +54,8 @@ class ReleaseMonitor(BackgroundService):
         self._deps, self._directory = deps, directory
         self._findings: dict[str, Finding] = {}
         self._reported_at: dict[str, float] = {}
+        self._recovered: set[str] = set()
+        self._expired: set[str] = set()
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -87,17 +90,28 @@ class ReleaseMonitor(BackgroundService):
     def _report(self, name: str, finding: Finding) -> None:
         known = self._findings.get(name)
         self._findings[name], self._reported_at[name] = finding, self._deps.clock.seconds()
+        self._recovered.discard(name)
         self._file(name).change(finding=finding)
         if known is None and self.running:
             self._background.run(f"following the regression of {name}", self._follow(name))
 
     async def _follow(self, name: str) -> None:
+        """Keep a finding until its route works, or has had one review in another release."""
         while True:
-            await deferLater(self._deps.clock, REVIEW_SECONDS)
             finding = self._findings[name]
-            is_over = not self._applies(name, finding) or await self._has_recovered(finding)
-            if is_over and finding is self._findings[name]:
+            is_last = not self._applies(name, finding)
+            await deferLater(self._deps.clock, REVIEW_SECONDS)
+            finding, earlier = self._findings[name], finding
+            has_recovered = name in self._recovered or await self._has_recovered(finding)
+            if finding is not self._findings[name]:
+                continue
+            if has_recovered:
+                self._recovered.add(name)
+            if (is_last and finding is earlier) or (has_recovered and finding.rollback != "done"):
                 break
+        if not has_recovered:
+            self._expired.add(finding.app)
+        self._recovered.discard(name)
         del self._findings[name], self._reported_at[name]
         self._file(name).forget()
 
@@ -111,9 +125,10 @@ class ReleaseMonitor(BackgroundService):
         return is_same or (finding.rollback == "running" and self._deps.deployments.is_locked(name))
 
     async def _has_recovered(self, finding: Finding) -> bool:
-        if finding.rollback == "done":
+        app = self._deps.store.document.apps.get(finding.app)
+        if app is None:
             return False
-        traffic, release = self._deps.traffic, finding.releases[finding.app] or ""
+        traffic, release = self._deps.traffic, app.release or ""
         query = TrafficQuery(finding.app, finding.previous, release, RECOVERY_SECONDS)
         route = traffic.local_name(finding.app, finding.regression.after.route)
         recent = (await traffic.measure(query)).after.get(route)
@@ -132,17 +147,26 @@ class ReleaseMonitor(BackgroundService):
         ]
 
     def troubles(self) -> Iterator[Trouble]:
-        for name, finding in self._current():
+        expired, self._expired = self._expired, set()
+        yield from (expiry(KIND, app) for app in expired)
+        for name, finding in self._findings.items():
+            applies = self._applies(name, finding)
+            if not applies and name in self._recovered:
+                continue
+            app = self._deps.store.document.apps.get(finding.app)
+            if not applies and (finding.rollback == "done" or not (app and app.diagnostics)):
+                yield expiry(KIND, finding.app)
+                continue
             age = self._deps.clock.seconds() - self._reported_at[name]
             is_pending = finding.rollback == "running" and age < ROLLBACK_SECONDS
             yield Trouble(
                 kind=KIND,
                 subject=finding.app,
-                cause=f"{finding.app}: {finding.verdict().summary}",
+                cause=f"{finding.app}: {finding.verdict().summary}{'' if applies else REPLACED}",
                 remedies=(Remedy("", f"ood why {quote(finding.app)}"),),
                 apps=tuple(dict.fromkeys((finding.app, name))),
                 relation=TroubleRelation.CAUSE if is_pending else self._relation(finding, age),
-                is_reported_elsewhere=is_pending,
+                is_reported_elsewhere=is_pending or not applies,
             )
 
     def _relation(self, finding: Finding, age: float) -> TroubleRelation:

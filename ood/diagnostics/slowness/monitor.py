@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from shlex import quote
 
 from msgspec import structs
@@ -12,13 +13,16 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.background import Background, BackgroundService, InThread
 from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.common.speed import monitoring_clock, monitoring_speed
+from ood.diagnostics.remedies import POOL, restart_to_free
 from ood.diagnostics.slowness.core import schedule
 from ood.diagnostics.slowness.core.findings import Finding, explain
+from ood.diagnostics.slowness.core.freezes import FREEZE_MS, Freeze, FreezeHistory, with_freezes
 from ood.diagnostics.slowness.core.ledger import FindingLedger
 from ood.diagnostics.slowness.core.schedule import EVENT_LOOP, TraceSchedule
 from ood.diagnostics.slowness.core.unanswered import HISTORY_SECONDS, unanswered_routes
 from ood.diagnostics.slowness.tracing import AppTracer, warm_strain
 from ood.diagnostics.workers import node_processes, serving_workers
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.document import Document
 from ood.model.monitoring.diagnostics import Diagnosis, RouteStats
@@ -42,6 +46,7 @@ class _AppState:
     schedule: TraceSchedule = field(default_factory=TraceSchedule)
     ledger: FindingLedger = field(default_factory=FindingLedger)
     tracing: Background = field(default_factory=Background)
+    freezes: FreezeHistory = field(default_factory=FreezeHistory)
 
 
 class SlownessMonitor(BackgroundService):
@@ -67,6 +72,7 @@ class SlownessMonitor(BackgroundService):
         self._store, self._routes, self._tracer = store, routes, tracer
         self._monitor = tracer.monitor
         self._working, self._masked, self._in_thread = working, masked, in_thread
+        self._worked_at = 0.0
         self._apps: dict[str, _AppState] = {}
 
     def startService(self) -> None:
@@ -76,11 +82,22 @@ class SlownessMonitor(BackgroundService):
         self.on_stop(checks.stop, self._store.subscribe(self._converge))
 
     def diagnoses(self, app: str) -> Sequence[Diagnosis]:
-        entries = self._apps[app].ledger.entries() if app in self._apps else ()
-        traced = [self._diagnosis(app, entry.finding, entry.time) for entry in entries]
-        explained = {diagnosis.route for diagnosis in traced}
-        others = (finding for finding in self.unanswered(app) if finding.route not in explained)
-        return [*traced, *(self._diagnosis(app, finding, _stamp()) for finding in others)]
+        state = self._apps.get(app)
+        if state is None:
+            return ()
+        times = {entry.finding.subject: entry.time for entry in state.ledger.entries()}
+        found = [entry.finding for entry in state.ledger.entries()]
+        if freezes := self._freezes(app, state):
+            found = with_freezes(found, freezes)
+        found += (finding for finding in self.unanswered(app) if finding.route not in times)
+        return [self._diagnosis(app, one, times.get(one.subject) or _stamp()) for one in found]
+
+    def summary(self, app: str) -> str:
+        """Describe an app's slowest route for an alert; empty if there is none."""
+        for diagnosis in self.diagnoses(app):
+            own = [line for line in diagnosis.evidence if line.kind not in ("query", "lock")]
+            return f"{diagnosis.summary} {own[0]}." if own else diagnosis.summary
+        return ""
 
     def is_computing(self, app: str) -> bool:
         """Whether the app's CPU time is known to go into requests."""
@@ -100,6 +117,9 @@ class SlownessMonitor(BackgroundService):
         return list(unanswered_routes(waiting, history))
 
     def _diagnosis(self, app: str, finding: Finding, time: str) -> Diagnosis:
+        remedies = [restart_to_free(app, POOL)] if finding.has_lost_pool else []
+        if finding.needs_profile:
+            remedies.append(Remedy("To find the function", f"ood profile {quote(app)}"))
         return Diagnosis(
             kind="slow",
             route=finding.route,
@@ -109,9 +129,7 @@ class SlownessMonitor(BackgroundService):
                 for line in finding.evidence
             ),
             time=time,
-            advice="To find the function" if finding.needs_profile else "",
-            command=f"ood profile {quote(app)}" if finding.needs_profile else "",
-        )
+        ).with_remedies(*remedies)
 
     def _converge(self, document: Document) -> None:
         for name, state in list(self._apps.items()):
@@ -128,6 +146,8 @@ class SlownessMonitor(BackgroundService):
                 self._background.run(f"ending the trace of {name}", self._tracer.interrupt(name))
 
     def _check_all(self) -> None:
+        if self._working():
+            self._worked_at = self._real_clock.seconds()
         waiting = (
             app.name
             for app in self._monitor.long_running()
@@ -141,6 +161,7 @@ class SlownessMonitor(BackgroundService):
 
     def _check(self, app: str, state: _AppState) -> None:
         now, stalls = self._clock.seconds(), self._stalls(app)
+        self._note_freezes(app, state)
         suspects, recovered = self._classify(app, state)
         names = [stats.route for stats in suspects]
         state.ledger.rename(lambda route: self._routes.route_of(app, *route.split(" ", 1)))
@@ -166,9 +187,23 @@ class SlownessMonitor(BackgroundService):
         )
         for route in hanging:
             suspects.setdefault(route, RouteStats(route=route))
+        if freezes := self._freezes(app, state):
+            suspects |= {stats.route: stats for stats in recent if stats.route in freezes.suspects}
         visited = (stats.route for stats in recent if stats.requests >= schedule.REQUESTS_MIN)
         recovered = [route for route in visited if route not in suspects]
         return sorted(suspects.values(), key=lambda stats: -stats.seconds), recovered
+
+    def _note_freezes(self, app: str, state: _AppState) -> None:
+        freezes = (
+            Freeze(report.time * monitoring_speed(), report.lag, report.requests)
+            for process in node_processes(self._monitor, app)
+            for report in warm_strain(process)
+            if report.lag >= FREEZE_MS and report.time > self._worked_at
+        )
+        state.freezes.add(freezes, self._clock.seconds())
+
+    def _freezes(self, app: str, state: _AppState) -> Finding | None:
+        return state.freezes.finding(self._clock.seconds(), partial(self._routes.route_of, app))
 
     def _stalls(self, app: str) -> list[float]:
         """Return the times of the recent stalls in the process that has had the most."""

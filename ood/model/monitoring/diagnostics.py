@@ -2,12 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Literal, get_args
 
 import msgspec
 
+from ood.errors import Remedy, remedies_of
+
 DiagnosisKind = Literal["failing", "regression", "flood", "slow", "leak"]
 EvidenceKind = Literal["error", "cpu", "http", "query", "lock", "server", "allocation", "note"]
+
+DIAGNOSED_BY = {
+    **{kind: (kind,) for kind in get_args(DiagnosisKind)},
+    "route": ("failing", "regression"),
+    "errors": ("failing", "regression", "slow"),
+}
+"""The kinds of diagnoses that each kind of problem or advice includes."""
 
 
 class CodeLocation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -54,11 +63,17 @@ class RouteStats(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     p50_ms: float | None = None
     p95_ms: float | None = None
 
+    @property
+    def served(self) -> int:
+        return self.requests - self.errors - self.client_errors - self.abandoned
+
 
 class ErrorGroup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """All occurrences of one error.
 
-    :ivar message: with the error's type; secrets are masked.
+    :ivar message: with the error's type; secrets and visitors' data are masked.
+    :ivar logged: the latest message as the log has it, without secrets; empty if it isn't logged.
+    :ivar code: the error's property ``code``; may be empty.
     :ivar location: the innermost frame in the app's own code.
     :ivar routes: the routes that failed with it.
     :ivar first_seen: RFC 3339 in UTC, as is ``lastSeen``.
@@ -66,6 +81,8 @@ class ErrorGroup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """
 
     message: str
+    logged: str = ""
+    code: str = ""
     location: CodeLocation | None = None
     count: int
     routes: tuple[str, ...] = ()
@@ -78,11 +95,20 @@ class DiagnosisEvidence(msgspec.Struct, frozen=True, kw_only=True, rename="camel
     """One measurement that supports a diagnosis.
 
     :ivar text: one line for people, without the location.
+    :ivar logged: the same with the app's text unmasked, except for secrets; may be empty.
     """
 
     kind: EvidenceKind
     text: str
+    logged: str = ""
     location: CodeLocation | None = None
+
+    def __str__(self) -> str:
+        """Return the text with its location, for those who may read the app's log."""
+        text, place = self.logged or self.text, self.location
+        if place is None:
+            return text
+        return f"{text} ({place.file}:{place.line})" if place.line else f"{text} ({place.file})"
 
 
 class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -93,6 +119,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar evidence: the most important first.
     :ivar time: when it was last observed, RFC 3339 in UTC.
     :ivar advice: what ``command`` is for, such as "To go back"; empty without one.
+    :ivar remedies: the likeliest first; ``command`` is the first command among them.
     :ivar machine: in a cluster, the member that has measured it.
     """
 
@@ -103,7 +130,16 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     time: str
     advice: str = ""
     command: str = ""
+    remedies: tuple[Remedy, ...] = ()
     machine: str = ""
+
+    def with_remedies(self, *added: Remedy) -> Diagnosis:
+        """Add remedies, and derive ``advice`` and ``command``."""
+        remedies = remedies_of((*self.remedies, *added))
+        first = next((one for one in remedies if one.command), Remedy(self.advice, self.command))
+        return msgspec.structs.replace(
+            self, remedies=remedies, advice=first.text, command=first.command
+        )
 
 
 class AppDiagnostics(msgspec.Struct, frozen=True, kw_only=True):

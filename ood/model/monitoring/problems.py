@@ -84,6 +84,11 @@ class Trouble(Finding, frozen=True, kw_only=True):
         return next((remedy.command for remedy in self.remedies if remedy.command), "")
 
 
+def expiry(kind: str, subject: str, topic: str = "") -> Trouble:
+    """Return the report that ends a problem, if there is one, without calling it resolved."""
+    return Trouble(kind=kind, subject=subject, topic=topic, cause="", has_expired=True)
+
+
 def without_numbers(text: str) -> str:
     """Replace the counts and measurements in a message, but not the digits in names."""
     return re.sub(r"(?<![^\s(])[0-9]+(?:[.,][0-9]+)?(?:m?s|[mhd%])?(?![\w-]|\.\w)", "#", text)

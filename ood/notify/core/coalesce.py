@@ -34,6 +34,8 @@ class Notification:
     :ivar since: time of the first one.
     :ivar summary: what has happened and why; empty: the event's text.
     :ivar command: the command that helps, if any.
+    :ivar advice: the lines before the command, which say what it does and what it loses.
+    :ivar alternatives: a line for each further remedy.
     :ivar logs: the last lines by app.
     """
 
@@ -42,6 +44,8 @@ class Notification:
     since: str = ""
     summary: str = ""
     command: str = ""
+    advice: tuple[str, ...] = ()
+    alternatives: tuple[str, ...] = ()
     logs: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
 
 

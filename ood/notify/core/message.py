@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, repeat
 from shlex import quote
@@ -14,10 +14,11 @@ import msgspec
 from ood.errors import Remedy
 from ood.model.death import DeathReport
 from ood.model.monitoring.notify import Event
-from ood.model.monitoring.problems import ENDED
+from ood.model.monitoring.problems import ENDED, with_full_stop
 from ood.notify.core.coalesce import Notification
-from ood.notify.core.secrets import mask
-from ood.notify.core.selection import problem_of, shows_in_logs
+from ood.notify.core.secrets import mask, mask_command
+from ood.notify.core.selection import QUOTING, problem_of, shows_in_logs
+from ood.text.personal_data import mask_digit_groups
 from ood.text.truncation import truncate
 
 CHAT_CHARACTERS_MAX = 1900
@@ -50,11 +51,15 @@ class AppDiagnostics:
     death: DeathReport | None = None
     secrets: Collection[str] = ()
 
+    @property
+    def has_died_in_request(self) -> bool:
+        return self.death is not None and bool(self.death.requests)
+
 
 def with_diagnostics(
     batch: Notification, evidence_of: Callable[[str], AppDiagnostics], only: Collection[str]
 ) -> Notification:
-    """Return a notification with its cause, command and logs, and without its apps' secrets.
+    """Return a notification with its cause, remedies and logs, masked for leaving the server.
 
     :param only: the apps whose logs its channel may get; empty means all.
     """
@@ -64,43 +69,112 @@ def with_diagnostics(
     found = {app: evidence_of(app) for app in apps[:LOGS_MAX] if app}
     secrets = {secret for evidence in found.values() for secret in evidence.secrets}
 
-    def safe(text: str) -> str:
-        beginning = _printable(truncate(text, MASKED_CHARACTERS_MAX))
-        return _shortened(mask(beginning, secrets), LINE_CHARACTERS_MAX)
-
-    cause, command, logs = "", event.data.get("command", ""), {}
-    text, data = event.text, dict(event.data)
+    masker = _Masker(secrets, (problem or event).kind in QUOTING)
+    data = dict(event.data)
+    for key in data.keys() & {"reason", "hint", "details"}:
+        data[key] = _map_strings(data[key], masker.text)
+    if "remedies" in data:
+        data["remedies"] = msgspec.to_builtins(masker.remedies(_remedies_in(data)))
+    text = summary = masker.text(event.text)
+    remedies, logs = [Remedy("", data.get("command", ""))], {}
     if problem is not None:
-        data["problem"] = {**data["problem"], "cause": mask(problem.cause, secrets)}
-        if data["outcome"] != ENDED:
-            command, text = problem.command, text.removesuffix(f" Run: {problem.command}")
+        remedies = masker.remedies(problem.remedies or [Remedy("", problem.command)])
+        data["problem"] = {
+            **data["problem"],
+            "cause": masker.text(problem.cause),
+            "evidence": [],
+            "remedies": msgspec.to_builtins(remedies),
+            "command": mask_command(problem.command, secrets),
+        }
+        if data["outcome"] == ENDED:
+            remedies = []
+        else:
+            summary = masker.text(event.text.removesuffix(f" Run: {problem.command}"))
+            text = summary + _first_command(remedies)
             logs = {app: found[app].log for app in found if shows_in_logs(problem)}
     elif event.kind in {"death", "errored"} and found:
-        command, death = f"ood why {quote(event.app)}", found[event.app].death
+        remedies, death = [Remedy("", f"ood why {quote(event.app)}")], found[event.app].death
         logs = {event.app: death.log if death and death.log else found[event.app].log}
         if death is not None:
-            error = "" if death.error in death.explanation else death.error
-            cause = "".join(f": {safe(part)}" for part in (death.explanation, error) if part)
-    for key in data.keys() & {"reason", "hint", "details", "remedies"}:
-        data[key] = _map_strings(data[key], lambda string: mask(string, secrets))
-    summary = mask(text, secrets)
-    cause += _advice(data)
+            remedies[:0] = masker.remedies(death.remedies)
+            summary += "".join(f": {masker.line(part)}" for part in _causes(death) if part)
+    if (problem or event).kind in {"crash", "death", "errored"}:
+        logs = {app: logs[app] for app in logs if not found[app].has_died_in_request}
+    explained = replace(
+        batch,
+        event=msgspec.structs.replace(event, text=text, data=data),
+        summary=summary + _advice(data),
+        logs={app: tuple(map(masker.line, log[-LOG_LINES:])) for app, log in logs.items() if log},
+    )
+    return _with_remedies(explained, remedies)
+
+
+@dataclass(frozen=True)
+class _Masker:
+    """Masks the parts of one notification.
+
+    :ivar is_quoting: whether its text may quote an app; ood's own numbers and dates must stay.
+    """
+
+    secrets: Collection[str]
+    is_quoting: bool
+
+    def text(self, text: str) -> str:
+        masked = mask(text, self.secrets)
+        return mask_digit_groups(masked) if self.is_quoting else masked
+
+    def line(self, line: str) -> str:
+        """Mask and shorten a line that an app has written."""
+        beginning = _printable(truncate(line, MASKED_CHARACTERS_MAX))
+        return _shortened(mask_digit_groups(mask(beginning, self.secrets)), LINE_CHARACTERS_MAX)
+
+    def remedies(self, remedies: Iterable[Remedy]) -> list[Remedy]:
+        return [
+            Remedy(self.text(remedy.text), mask_command(remedy.command, self.secrets))
+            for remedy in filter(str, remedies)
+        ]
+
+
+def _causes(death: DeathReport) -> tuple[str, ...]:
+    if death.requests and (death.explanation or death.error):
+        return (death.alert_summary,)
+    return death.explanation, "" if death.error in death.explanation else death.error
+
+
+def _first_command(remedies: Iterable[Remedy]) -> str:
+    """Return the end of an event's text: the command, after what it does and loses."""
+    first = next((remedy for remedy in remedies if remedy.command), None)
+    if first is None:
+        return ""
+    purpose = with_full_stop(f" What to do: {first.text}") if first.text else ""
+    return f"{purpose} Run: {first.command}"
+
+
+def _with_remedies(batch: Notification, remedies: Sequence[Remedy]) -> Notification:
+    """Divide remedies into the first command, the texts up to it, and the rest."""
+    end = next((at + 1 for at, remedy in enumerate(remedies) if remedy.command), len(remedies))
     return replace(
         batch,
-        event=msgspec.structs.replace(event, text=summary + event.text[len(text) :], data=data),
-        summary=summary + cause,
-        command=command,
-        logs={app: tuple(map(safe, lines[-LOG_LINES:])) for app, lines in logs.items() if lines},
+        advice=_steps(remedy.text for remedy in remedies[:end] if remedy.text),
+        command=remedies[end - 1].command if remedies else "",
+        alternatives=tuple(f"Or: {remedy}" for remedy in remedies[end:]),
     )
+
+
+def _steps(remedies: Iterable[str]) -> tuple[str, ...]:
+    leads = chain(["What to do"], repeat("Or"))
+    return tuple(f"{lead}: {remedy}" for lead, remedy in zip(leads, remedies, strict=False))
+
+
+def _remedies_in(data: Mapping[str, Any]) -> list[Remedy]:
+    if "remedies" not in data and data.get("hint"):  # an older version has published the event
+        return [Remedy(data["hint"])]
+    return [Remedy(**remedy) for remedy in data.get("remedies", ())]
 
 
 def _advice(data: Mapping[str, Any]) -> str:
     """Return a failure's details and remedies, each after a line break."""
-    remedies = [str(Remedy(**remedy)) for remedy in data.get("remedies", ())]
-    if "remedies" not in data and data.get("hint"):  # an older version has published the event
-        remedies = [data["hint"]]
-    leads = chain(["What to do"], repeat("Or"))
-    steps = (f"{lead}: {remedy}" for lead, remedy in zip(leads, remedies, strict=False))
+    steps = _steps(map(str, _remedies_in(data)))
     return "".join(f"\n{line}" for line in (*data.get("details", ()), *steps))
 
 
@@ -141,8 +215,12 @@ def _summary(batch: Notification) -> str:
 
 def chat_text(batch: Notification, host: str) -> str:
     """Format a notification for a chat, without logs."""
-    command = f"\nRun: {batch.command}"[: CHAT_CHARACTERS_MAX // 2] if batch.command else ""
-    return _shortened(f"[{host}] {_summary(batch)}", CHAT_CHARACTERS_MAX - len(command)) + command
+    run = [f"Run: {batch.command}"] if batch.command else []
+    room = CHAT_CHARACTERS_MAX // 2
+    tail = "".join(f"\n{line}" for line in (*batch.advice, *run))[:room]
+    for line in batch.alternatives:
+        tail += f"\n{line}" if len(tail) + len(line) < room else ""
+    return _shortened(f"[{host}] {_summary(batch)}", CHAT_CHARACTERS_MAX - len(tail)) + tail
 
 
 def email_subject(batch: Notification, host: str) -> str:
@@ -156,8 +234,10 @@ def email_body(batch: Notification, host: str) -> str:
     problem = problem_of(batch.event)
     facts = {"Server": host, "Time": _readable(batch.event.time)}
     paragraphs = ["\n".join(map(_printable, _summary(batch).splitlines()))]
+    paragraphs += map(_printable, batch.advice)
     if batch.command:
         paragraphs.append(f"Run on {host}:\n    {_printable(batch.command)}")
+    paragraphs += map(_printable, batch.alternatives)
     for app, lines in batch.logs.items():
         paragraphs.append("\n    ".join((f"Last log lines of {app}:", *lines)))
     if problem is not None:

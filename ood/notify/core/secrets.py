@@ -68,10 +68,14 @@ def mask(text: str, secrets: Iterable[str]) -> str:
 
     A text may have been cut long before, even in the app's own process.
     """
+    return _LABELLED.sub(rf"\1{HIDDEN}", mask_command(text, secrets))
+
+
+def mask_command(text: str, secrets: Iterable[str]) -> str:
+    """Like :func:`mask`, but keep what only has a secret's label, such as ``API_KEY=VALUE``."""
     for secret in sorted(secrets, key=len, reverse=True):
         text = _without_beginnings(text.replace(secret, HIDDEN), secret)
-    text = _CUT_LOGIN.sub(rf"\1{HIDDEN}", mask_credentials(text))
-    return _LABELLED.sub(rf"\1{HIDDEN}", text)
+    return _CUT_LOGIN.sub(rf"\1{HIDDEN}", mask_credentials(text))
 
 
 def mask_excerpt(text: str, secrets: Iterable[str]) -> str:

@@ -13,6 +13,7 @@ import msgspec
 
 from ood.model.monitoring.notify import ALL, ATTENTION, DEFAULT_EVENTS, Event, NotifyTarget
 from ood.model.monitoring.problems import BEGAN, ENDED, Problem
+from ood.model.remarks import HOME_PAGE_FAILS
 
 HOLD_SECONDS = 60.0
 """Time for a problem to appear that explains a worker's death, before a person is notified."""
@@ -30,6 +31,13 @@ PROBLEM_TOPICS = {
     **dict.fromkeys(("backup", "data"), "backup"),
 }
 """The kind of event that also tells of each kind of problem."""
+ABOUT_REQUESTS = frozenset({"errors", "route", "regression", "flood", HOME_PAGE_FAILS})
+"""Kinds of problems during which an app's log is likely to quote its visitors."""
+QUOTING = frozenset(
+    {"app", "automation", "crash", "death", "deploy", "deployment", "errors", "job", "task"}
+    | {"unready", "update"}
+)
+"""Kinds of problems and events whose own text may quote an app."""
 EVENT_TOPICS = {"death": "errored", "recovered": "errored"}
 """Kinds of events that tell of the same as another."""
 
@@ -40,8 +48,9 @@ def problem_of(event: Event) -> Problem | None:
 
 
 def shows_in_logs(problem: Problem) -> bool:
-    """Whether the affected apps' logs may help to explain a problem."""
-    return PROBLEM_TOPICS.get(problem.kind, "errored") == "errored"
+    """Whether the affected apps' logs may help to explain a problem, and may be sent."""
+    is_of_app = PROBLEM_TOPICS.get(problem.kind, "errored") == "errored"
+    return is_of_app and problem.kind not in ABOUT_REQUESTS
 
 
 def covers_event(target: NotifyTarget, event: Event) -> bool:

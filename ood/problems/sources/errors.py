@@ -15,7 +15,7 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
-from ood.model.monitoring.problems import HOME_PAGE_DOWN, Trouble, TroubleRelation
+from ood.model.monitoring.problems import HOME_PAGE_DOWN, Trouble, TroubleRelation, expiry
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
@@ -23,6 +23,7 @@ from ood.problems.sources.checks import ConcurrentChecks, previous_troubles
 from ood.problems.sources.core.failures import (
     SERVED_MIN,
     SHARE_MIN,
+    WINDOW_SECONDS,
     FailureDetector,
     ResponseCounts,
 )
@@ -34,6 +35,8 @@ from ood.procmon.core.crashreport import mask_path
 from ood.procmon.verification.visitor import LIMITED
 from ood.traffic.failures import is_auto_requested, is_scanner_path
 from ood.traffic.records import CLIENT_LEFT
+from ood.traffic.routes.counts import OTHER
+from ood.traffic.routes.statistics import RouteStatistics
 from ood.traffic.traffic import HANDOFF, PAGE, PIPE, QUEUE, TCP, AppRequestStats, Traffic
 
 KIND = "errors"
@@ -48,7 +51,7 @@ HOME_FAILS = " Its home page fails."
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
 MAYBE_A_BOT = (
     " Its home page worked when ood requested it. If the log shows that only a bot got errors, "
-    f"load any page {SERVED_MIN} times to clear this alert."
+    f"load any page {SERVED_MIN} times, and this alert expires within five minutes."
 )
 """Part of a cause: a bot's errors look like those of visitors who sign in or send a form."""
 OF_WORKERS = (HANDOFF, PIPE, TCP)
@@ -87,6 +90,8 @@ class _Suspect:
     :ivar deaths: the number of requests that have ended their worker.
     :ivar death: a sentence about the latest of them; empty if there is none.
     :ivar hanging: the latest page for which visitors gave up waiting; empty if there is none.
+    :ivar route: the route that has failed most, which is among the problem's codes; may be empty.
+    :ivar route_works: whether that has succeeded since; None without one.
     """
 
     failures: FailureDetector
@@ -96,12 +101,16 @@ class _Suspect:
     deaths: int = 0
     death: str = ""
     hanging: str = ""
+    route: str = ""
+    route_works: bool | None = None
 
 
 class HttpErrorProbe(PeriodicProbe):
     """Reports apps whose visitors keep getting server errors or no response.
 
     :param failing_routes: returns sentences about an app's failing routes; empty if there are none.
+    :param slow_routes: the same for slow ones.
+    :param explain: adds the evidence and remedies of diagnoses.
     """
 
     def __init__(
@@ -114,7 +123,10 @@ class HttpErrorProbe(PeriodicProbe):
         *,
         fatal_requests: FatalRequestCounter,
         home_pages: HomePageHistory,
+        routes: RouteStatistics,
         failing_routes: Callable[[str], str],
+        slow_routes: Callable[[str], str],
+        explain: Callable[[Trouble], Trouble],
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._store, self._traffic, self._requester, self._problems = (
@@ -124,7 +136,8 @@ class HttpErrorProbe(PeriodicProbe):
             problems,
         )
         self._fatal_requests, self._home_pages = fatal_requests, home_pages
-        self._failing_routes = failing_routes
+        self._routes, self._explain = routes, explain
+        self._failing_routes, self._slow_routes = failing_routes, slow_routes
         self._now = problems.clock.seconds
         self._checks: ConcurrentChecks[str, bool | None] = ConcurrentChecks(clock, self._background)
         self._counted: dict[str, ResponseCounts] = {}
@@ -133,13 +146,14 @@ class HttpErrorProbe(PeriodicProbe):
         self._held = previous_troubles(problems.unresolved(), KIND, TroubleRelation.SYMPTOM)
         self._suspects = {
             name: _Suspect(
-                FailureDetector(self._now(), failing=True, home_fails=HOME_PAGE_DOWN in old.codes)
+                FailureDetector(self._now(), failing=True, home_fails=HOME_PAGE_DOWN in old.codes),
+                route=next((code for code in old.codes if code != HOME_PAGE_DOWN), ""),
             )
             for name, old in self._held.items()
         }
 
     async def _survey(self) -> list[Trouble]:
-        now = self._now()
+        now, earlier = self._now(), self._suspects
         self._count(now)
         names = [name for name, at in self._acquaint_at.items() if at <= now]
         names += (
@@ -157,7 +171,8 @@ class HttpErrorProbe(PeriodicProbe):
                 suspect.deaths = 0
             elif suspect is not None and works is not None:
                 suspect.failures.add_home(now, works=works, has_worked=has_worked)
-        return list(self._troubles())
+        expired = (name for name, suspect in earlier.items() if suspect.failures.has_expired)
+        return [*self._troubles(), *(expiry(KIND, name) for name in expired)]
 
     def _count(self, now: float) -> None:
         document, before, suspects = self._store.document, self._counted, self._suspects
@@ -190,7 +205,8 @@ class HttpErrorProbe(PeriodicProbe):
             suspect = suspect or _Suspect(FailureDetector(now))
             if is_doubted:
                 suspect.failures.doubt()
-            suspect.failures.add(now, new)
+            self._follow_route(name, suspect, new)
+            suspect.failures.add(now, new, route_works=suspect.route_works)
             suspect.deaths += deaths
             suspect.death = death or suspect.death
             suspect.hanging = mask_path(found.page) if hung else suspect.hanging
@@ -203,6 +219,23 @@ class HttpErrorProbe(PeriodicProbe):
             for name, pages in self._pages.items()
             if name in document.apps and not pages.is_empty(now)
         }
+
+    def _follow_route(self, name: str, suspect: _Suspect, new: ResponseCounts) -> None:
+        """Find the route that fails most, or else look for a success on it."""
+        if new.has_error_share(SHARE_MIN):
+            failures = {
+                stats.route: stats.errors + (stats.abandoned if suspect.hanging else 0)
+                for stats in self._routes.recent(name, WINDOW_SECONDS)
+                if stats.route != OTHER
+            }
+            suspect.route = max(
+                filter(failures.get, failures), key=failures.__getitem__, default=""
+            )
+            suspect.route_works = None
+        elif suspect.route and not suspect.route_works:
+            route = self._routes.route_of(name, *suspect.route.split(" ", 1))
+            latest = self._routes.recent(name, 3 * LOOK_SECONDS)  # a look may be late
+            suspect.route_works = any(stats.route == route and stats.served for stats in latest)
 
     def _follow_pages(self, now: float, traffic: AppRequestStats) -> tuple[RepeatedFailures, int]:
         """Judge the paths since the last look; also return how many failures are doubtful.
@@ -290,21 +323,23 @@ class HttpErrorProbe(PeriodicProbe):
             which = f"{failed} of {served + failed} requests" if served else "every request"
             cause = f"{name} answers {which} with an error (status 5xx)."
             cause = cause if failed else f"{name} is running but not serving its visitors."
+            routes = "" if suspect.death else self._failing_routes(name)
             if suspect.death:
                 cause = f"{name} fails on {which}. {suspect.death}"
             elif failed and suspect.hanging:
                 cause = f"{name} fails on {which}. Visitors give up waiting for {suspect.hanging}."
-            elif failed and not served and suspect.failures.home_works:
+            elif failed and not served and suspect.failures.home_works and not routes:
                 cause += MAYBE_A_BOT
             cause += HOME_FAILS if home_fails else ""
             cause += f" Also check the log of {join_names(behind)}." if behind else ""
-            routes = "" if suspect.death or home_fails else self._failing_routes(name)
+            if not routes and (suspect.hanging or not failed):
+                routes = self._slow_routes(name)
             cause += f" {routes}" if routes else ""
-            yield Trouble(
+            trouble = Trouble(
                 kind=KIND,
                 subject=name,
                 cause=cause,
-                codes=(HOME_PAGE_DOWN,) if home_fails else (),
+                codes=tuple(filter(None, (HOME_PAGE_DOWN if home_fails else "", suspect.route))),
                 remedies=(
                     Remedy("", f"ood {'why' if suspect.death or routes else 'log'} {quote(name)}"),
                 ),
@@ -312,3 +347,4 @@ class HttpErrorProbe(PeriodicProbe):
                 behind=behind,
                 relation=TroubleRelation.SYMPTOM,
             )
+            yield self._explain(trouble)

@@ -40,7 +40,7 @@ class FatalRequestCounter:
             return
         for death in app.deaths().deaths[:1]:
             if any(not is_scanner_path(request.path) for request in death.requests):
-                cause = with_full_stop(f"A worker crashed during a request: {death.summary}")
+                cause = with_full_stop(f"A worker crashed during a request: {death.alert_summary}")
                 deaths = self._found.get(event.app, FatalRequests()).deaths + 1
                 self._found[event.app] = FatalRequests(deaths, self._mask_secrets(event.app, cause))
 

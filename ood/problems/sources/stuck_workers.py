@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 from shlex import quote
 
 from ood.errors import Remedy
-from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 from ood.problems.sources.core.words import join_names
 from ood.problems.sources.requester import is_blocked
 from ood.procmon.app import NodeApp
@@ -42,12 +42,14 @@ def stuck_worker_troubles(
 
 def _trouble(app: NodeApp, is_computing: Callable[[str], bool]) -> Trouble | None:
     if not app.settings.hang_timeout or app.settings.inspectors:
-        return None
+        return expiry(KIND, app.name)
     online = [slot.worker for slot in app.slots.values() if slot.worker and slot.is_online]
     blocked = list(filter(is_blocked, online))
     stuck = blocked or list(filter(_is_busy, online))
-    if not stuck or (not blocked and is_computing(app.name)):
+    if not stuck:
         return None
+    if not blocked and is_computing(app.name):
+        return expiry(KIND, app.name)
     numbers = join_names([str(worker.instance) for worker in stuck])
     which = f"Worker {numbers} of {app.name} is stuck" if len(stuck) == 1 else ""
     symptom = "the event loop is blocked" if blocked else "high CPU usage with almost no requests"

@@ -123,6 +123,7 @@ class ProcessStats(msgspec.Struct, frozen=True, rename="camel"):
     :ivar busy: share of the last second in which its event loop was busy; missing in older preload
         modules.
     :ivar failed: failed or slow requests on clients' connections, since the last message.
+    :ivar frozen: the requests that began just before a freeze since the last message.
     """
 
     requests: Count = 0
@@ -140,6 +141,7 @@ class ProcessStats(msgspec.Struct, frozen=True, rename="camel"):
     piped: RouteStats = RouteStats()
     sessions: tuple[Count, Count] = (0, 0)
     slow: Annotated[tuple[SlowRequest, ...], Meta(max_length=SLOW_REQUESTS_MAX)] = ()
+    frozen: Annotated[tuple[SlowRequest, ...], Meta(max_length=SLOW_REQUESTS_MAX)] = ()
     unanswered: Annotated[tuple[SlowRequest, ...], Meta(max_length=SLOW_REQUESTS_MAX)] = ()
     failed: Annotated[tuple[FailedRequests, ...], Meta(max_length=FAILED_MAX)] = ()
 

@@ -39,11 +39,15 @@ ChannelCallback = Callable[[socket.socket], None]
 
 
 class LoopStrain(NamedTuple):
-    """A report of a busy event loop: its time, longest delay in milliseconds, and utilization."""
+    """A report of a busy event loop: its time, longest delay in milliseconds, and utilization.
+
+    :ivar requests: method and path of those that began just before it froze.
+    """
 
     time: float
     lag: float
     busy: float
+    requests: tuple[tuple[str, str], ...]
 
 
 class JoinedEndpoint(HandoffEndpoint):
@@ -356,7 +360,8 @@ class JoinedEndpoint(HandoffEndpoint):
         self._stats_at = now
         self._has_reported = True
         if stats.lag >= STRAIN_LAG_MS or stats.busy >= STRAIN_BUSY:
-            self._strain.append(LoopStrain(now, stats.lag, stats.busy))
+            frozen = tuple(request[:2] for request in stats.frozen)
+            self._strain.append(LoopStrain(now, stats.lag, stats.busy, frozen))
         self.request_stats.count(stats, now)
         self.stats = stats
         self.handoffs.count_open(min(stats.connections, UNACKNOWLEDGED - 1))

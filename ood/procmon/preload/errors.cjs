@@ -2,6 +2,7 @@
 /** Captures the errors of failed requests for a short time; see ood/diagnostics/errors/capture.py. */
 const { channel } = require('diagnostics_channel');
 const { inspect } = require('util');
+const { observeCalls } = require('./calls.cjs');
 const { current, follow } = require('./context.cjs');
 const { clearTimeout, guarded, setTimeout } = require('./guarded.cjs');
 
@@ -9,6 +10,7 @@ const { clearTimeout, guarded, setTimeout } = require('./guarded.cjs');
 const REQUESTS_PER_ROUTE = 3;
 const REQUESTS_MAX = 15;
 const ERRORS_MAX = 3; // each of thrown, rejected and reported ones
+const CALLS_MAX = 3;
 const TEXT_LENGTH = 6000;
 /** Express logs an error just after its response. */
 const SETTLE_MILLISECONDS = 50;
@@ -26,7 +28,8 @@ const fastifyErrors = channel('tracing:fastify.request.handler:error');
 /**
  * @typedef {import('./context.cjs').Context} Context
  * @typedef {{pattern: RegExp, wantsExceptions: boolean, taken: number}} Route
- * @typedef {{reported: string[], thrown: string[], promises: object[] | null, origin: string}} Findings
+ * @typedef {{reported: string[], thrown: string[], promises: object[] | null, origin: string,
+ *   calls: Map<string, import('./calls.cjs').FailedCall>}} Findings
  */
 
 /** @type {Capture | null} */
@@ -146,6 +149,7 @@ class Capture {
     );
     const onThread = guarded(() => this.closeDebugger());
     this.cleanups.push(
+      observeCalls((context) => this.findings.get(context)?.calls),
       follow({
         request: this.onRequest.bind(this),
         created: (context, _id, type, _trigger, resource) =>
@@ -211,7 +215,7 @@ class Capture {
     if (!route) return;
     const url = String(request.url);
     /** @type {Findings} */
-    const found = { reported: [], thrown: [], promises: [], origin: '' };
+    const found = { reported: [], thrown: [], promises: [], origin: '', calls: new Map() };
     const withExceptions = route.wantsExceptions;
     this.findings.set(context, found).set(request, found);
     tap(response, 'writeHead', (status) => {
@@ -227,6 +231,7 @@ class Capture {
         status: Number(response.statusCode),
         errors: errors.map((stack) => withoutQueryValues(stack, url)),
         origin: found.origin,
+        calls: [...found.calls.values()].slice(-CALLS_MAX),
         withExceptions,
       };
       if (this.failed.length < REQUESTS_MAX) this.failed.push(failure);

@@ -77,6 +77,12 @@ class FlightRecorder {
     return waiting.filter((entry) => entry[2] > UNANSWERED_MILLISECONDS).slice(0, MAX_SLOW);
   }
 
+  /** Like `list`, for the requests that began between two times; each gets the age `ms`. */
+  begunBetween(from, until, ms) {
+    const responses = this.requests.begunBetween(from, until).slice(0, MAX_SLOW);
+    return responses.map((response) => [methodOf(response.req), pathOf(this.requests.target(response)), ms]);
+  }
+
   all(isWanted = () => true) {
     const found = [];
     const now = performance.now();

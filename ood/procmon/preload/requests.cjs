@@ -6,7 +6,7 @@
 const http = require('http');
 const { ANYONE, PROXY, ownerOf, isLocal, hasProxyHeaders, setPeer, proxyHeadersFor } = require('./forwarded.cjs');
 const { correctRedirects } = require('./redirects.cjs');
-const { Failures, Meter } = require('./stats.cjs');
+const { FREEZE_MILLISECONDS, Failures, Meter } = require('./stats.cjs');
 const { isOwn } = require('./ownports.cjs');
 const { Sessions } = require('./sessions.cjs');
 const { httpSockets, isHttp2 } = require('./internals.cjs');
@@ -66,6 +66,7 @@ class Requests {
     this.handed = new Meter(); // requests on clients' own connections
     this.piped = new Meter(); // requests on pipes, which ood counts too
     this.failures = new Failures(); // of `handed`
+    this.lateResponses = []; // those that took as long as a freeze, and have ended since `now`
     this.sessions = new Sessions();
     this.access = null; // an `Access` while the access log is on
     this.samples = null; // a `Samples` while diagnostics are on
@@ -419,12 +420,23 @@ class Requests {
     if (this.samples !== null) this.samples.end(response, response[kTarget], status, began, now);
     socket[kMeter].count(status, ms, bytes);
     if (this.backlog !== null && socket[kMeter] === this.handed) this.backlog.answered(response, socket, began, now);
-    const isNotable = status >= 500 || (ms >= SLOW_MILLISECONDS && status >= 100);
-    if (isNotable && socket[kMeter] === this.handed) this.failures.count(response[kTarget], status);
+    if (status >= 500 || ms >= FREEZE_MILLISECONDS) this.measureNotable(response, socket, status, ms);
     this.sessions.record(response);
     const entry = response[kLogEntry];
     if (this.access === null || entry === undefined) return;
     this.access.end(entry, status, bodyBytes(response, bytes), ms);
+  }
+
+  measureNotable(response, socket, status, ms) {
+    if (ms >= FREEZE_MILLISECONDS) this.lateResponses.push(response);
+    const isCounted = status >= 500 || (ms >= SLOW_MILLISECONDS && status >= 100);
+    if (isCounted && socket[kMeter] === this.handed) this.failures.count(response[kTarget], status);
+  }
+
+  /** Return the responses, open or just ended, whose requests the app got between two times. */
+  begunBetween(from, until) {
+    const open = [...httpSockets(this.servers.open)].map((socket) => socket._httpMessage);
+    return [...this.lateResponses, ...open].filter((one) => one && one[kBegan] >= from && one[kBegan] <= until);
   }
 
   /**

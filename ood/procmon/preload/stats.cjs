@@ -6,6 +6,10 @@ const { setInterval } = require('./guarded.cjs');
 /** Interval between samples of event loop lag; a real delay may be up to this much longer than reported. */
 const SAMPLE_MILLISECONDS = 100;
 const SAMPLES_PER_REPORT = 10;
+/** From this delay, the requests in flight are reported; must match ood/diagnostics/slowness/core/freezes.py. */
+const FREEZE_MILLISECONDS = 1000;
+/** A request that began longer before a freeze is probably a long poll. */
+const SUSPECT_MILLISECONDS = 2000;
 /** An idle process still reports this often, to show that its event loop runs. */
 const REPORTS_PER_HEARTBEAT = 5;
 /** Reports are dropped while more than this is waiting for ood to read it. */
@@ -76,6 +80,7 @@ class Stats {
     this.servers = servers;
     this.samples = 0;
     this.lag = 0; // maximum since the last report sent
+    this.frozen = undefined; // the suspects of the latest freeze since then
     this.last = '';
     this.rss = 0;
     this.unsent = 0;
@@ -85,8 +90,13 @@ class Stats {
       const isReportDue = ++this.samples % SAMPLES_PER_REPORT === 0;
       try {
         const now = performance.now();
-        this.lag = Math.max(this.lag, now - before - SAMPLE_MILLISECONDS);
+        const lag = now - before - SAMPLE_MILLISECONDS;
+        this.lag = Math.max(this.lag, lag);
         before = requests.now = now;
+        if (lag >= FREEZE_MILLISECONDS) {
+          this.frozen = flight.begunBetween(now - lag - SUSPECT_MILLISECONDS, now - FREEZE_MILLISECONDS, Math.round(lag));
+        }
+        requests.lateResponses.length = 0;
         if (isReportDue) this.report();
         if (requests.backlog !== null) requests.backlog.sample(now);
       } catch {
@@ -108,10 +118,12 @@ class Stats {
     const busy = Math.round(utilization * 100) / 100 || 0; // NaN when no time has passed
     this.loop = loop;
     const failed = this.requests.failures.take();
-    this.join.send({ ood: 'stats', ...numbers, rss: this.memory(), lag: Math.round(this.lag), busy, failed });
+    const { frozen } = this;
+    this.join.send({ ood: 'stats', ...numbers, rss: this.memory(), lag: Math.round(this.lag), busy, failed, frozen });
     this.last = text;
     this.unsent = 0;
     this.lag = 0;
+    this.frozen = undefined;
   }
 
   memory() {
@@ -134,4 +146,4 @@ class Stats {
   }
 }
 
-module.exports = { Failures, Meter, Stats };
+module.exports = { FREEZE_MILLISECONDS, Failures, Meter, Stats };

@@ -29,7 +29,7 @@ class StackTests(SynchronousTestCase):
             f"[Nest] 7 - ERROR [ExceptionsHandler] no cart\n{stack}",
             json.dumps({"level": 50, "err": {"message": 'a "b"', "stack": stack}}),
         ):
-            self.assertEqual(parse_stack_traces(text), [("TypeError: no cart", (PLACE,))], text)
+            self.assertEqual(parse_stack_traces(text), [("TypeError: no cart", (PLACE,), "")], text)
 
     def test_cause_is_part_of_its_error(self) -> None:
         text = f"TypeError: fetch failed{FRAME} {{\n  [cause]: Error: refused{FRAME}\n}}"
@@ -76,6 +76,7 @@ class MessageTests(SynchronousTestCase):
             ("GET /find?%s failed", "ann"),
             ("GET /reset/%s failed", "9f8e7d6c5b4a39281706"),
             ("GET /reset/%s failed", "aXk3Lq9z"),
+            ("card %s declined", "4242 4242 4242 4242"),
             ("no user %s", "ann@example.com"),
             ("blocked %s", "203.0.113.9"),
             ("too many requests from %s:51234", "203.0.113.9"),

@@ -196,6 +196,16 @@ class WatchTests(ControllerCase):
         self.visit(200)
         self.assertEqual(self.watcher.diagnoses(APP), [])
 
+    def test_replaced_release_resolves_the_problem_only_if_its_route_works(self):
+        self.configure(autoRollback=False)
+        for is_visited in (True, False):
+            self.deploy()
+            self.assert_withheld("autoRollback is off")
+            self.deploy()
+            self.visit(200) if is_visited else self.clock.pump([30, 30])
+            ends = [trouble.has_expired for trouble in self.watcher.troubles()]
+            self.assertEqual(ends, [] if is_visited else [True])
+
     def test_migration_prevents_the_rollback(self):
         self.releases.migrates = True
         self.deploy()

@@ -224,7 +224,7 @@ class SiteTests(WatchedTests):
                 self.visit("shop")
 
         # It is told as a crash if new workers start slowly.
-        self.follow(self.told("problems silence", "ood why shop", "refused ***", meanwhile=visit))
+        self.follow(self.told("problems silence", "ood why shop", "Error at /", meanwhile=visit))
         fatal.unlink()
         self.told(OVER, "shop", meanwhile=visit)
         self.assertEqual(self.mail.matching(key), [])
@@ -299,12 +299,12 @@ class SiteTests(WatchedTests):
     def test_former_value_of_a_variable_is_not_mailed_even_after_a_restart(self) -> None:
         key = "AIza0123456789abcdef"
         script = f"console.log('uses', process.env.MAPS);{SITE}"
-        self.service.add_script("shop", script, "--env", f"MAPS={key}")
+        self.service.add_script("shop", script, "--env", f"MAPS={key}", "-s", "healthPath", "/up")
         self.service.ood("config", "-a", "shop", "-s", "env.MAPS", "another-0123456789")
         self.service.stop()
         self.service.start()
-        self.break_path("shop")
-        self.told("shop answers", "uses ***", meanwhile=lambda: self.visit("shop"))
+        self.break_path("shop", "up")
+        self.told("not healthy", "uses ***")
         self.assertEqual(self.mail.matching(key), [])
 
     def test_long_error_is_not_cut_to_the_beginning_of_a_secret(self) -> None:

@@ -106,7 +106,7 @@ class ErrorTests(WatchedTests):
 
         def is_named() -> bool:
             browse()
-            return any("Error: no ***" in problem["cause"] for problem in self.problems())
+            return any("Error: no ***" in str(problem["evidence"]) for problem in self.problems())
 
         self.told("GET /silent/:id fails", "ood why shop", meanwhile=browse)
         wait_until(is_named, "the problem has the error")

@@ -47,7 +47,10 @@ class LeakTests(WatchedTests):
         self.service.ood("config", "-a", "shop", "-s", "env.NODE_OPTIONS", heap)
         self.service.ood("restart", "shop")
         mail = self.told("The memory of shop", "heap limit", meanwhile=lambda: self.visit("shop"))
-        self.assertRegex(self.follow(mail), r"allocated in rememberVisit\s+server.js:2")
+        self.assertRegex(mail.text, "maxMemoryRestart .* && ood restart shop")
+        self.assertRegex(
+            self.service.run("why", "shop").stdout, r"allocated in rememberVisit\s+server.js:2"
+        )
         (self.service.directory / "shop/full").touch()
         self.told(OVER, "The memory of shop", meanwhile=lambda: self.visit("shop"))
 

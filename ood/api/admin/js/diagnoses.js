@@ -6,9 +6,9 @@ import { remedyView } from './remedies.js';
 
 /**
  * @typedef {{ function: string, file: string, line: number }} CodeLocation
- * @typedef {{ text: string, location: CodeLocation | null }} Evidence
+ * @typedef {{ text: string, logged?: string, location: CodeLocation | null }} Evidence
  * @typedef {{ summary: string, evidence: Evidence[], time: string, advice: string,
- *   command: string, machine: string }} Diagnosis
+ *   command: string, remedies?: { text: string, command: string }[], machine: string }} Diagnosis
  */
 
 /**
@@ -26,18 +26,20 @@ export const escapeControls = (value) =>
 export const locationText = ({ file, line }) => escapeControls(line ? `${file}:${line}` : file);
 
 /** @param {Evidence} evidence */
-export const locatedText = ({ text, location }) =>
-  h('p', escapeControls(text), ' ', location && h('code.idle', locationText(location)));
+export const locatedText = ({ text, logged, location }) =>
+  h('p', escapeControls(logged || text), ' ', location && h('code.idle', locationText(location)));
 
 /** @param {Diagnosis} diagnosis */
-const diagnosisItem = ({ summary, evidence, advice, command, time, machine }) =>
+const diagnosisItem = ({ summary, evidence, advice, command, remedies, time, machine }) =>
   h(
     'li',
     h(
       'div.grow',
       h('b', escapeControls(summary)),
       evidence.map(locatedText),
-      command && remedyView({ text: advice, command }),
+      remedies?.length
+        ? remedies.map((remedy) => remedyView(remedy))
+        : command && remedyView({ text: advice, command }),
       h('small', `Last observed ${dateTime(time)}${onMachine({ machine })}`)
     )
   );

@@ -8,7 +8,7 @@ import { customCell, empty, grid } from './ui.js';
 /**
  * @typedef {{ message: string, location: import('./diagnoses.js').CodeLocation | null,
  *   count: number, routes: string[], firstSeen: string, lastSeen: string,
- *   firstRelease: string }} ErrorGroup
+ *   firstRelease: string, logged?: string }} ErrorGroup
  * @typedef {{ route: string, requests: number, errors: number, seconds: number,
  *   p50Ms: number | null, p95Ms: number | null }} RouteStats
  */
@@ -40,8 +40,8 @@ export const errorTable = (errors) =>
     [
       'Error',
       'source',
-      ({ message, location, routes }) => [
-        locatedText({ text: message, location }),
+      ({ message, logged, location, routes }) => [
+        locatedText({ text: message, logged, location }),
         h('small', escapeControls(routes.join(', '))),
       ],
     ],

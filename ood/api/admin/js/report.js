@@ -66,6 +66,7 @@ document.body.append(
     'main.stack',
     h('h1', document.title),
     h('p.summary', `Created ${new Date(report.time)}`),
+    h('p', 'Values in error messages are masked, but names and other plain words can remain.'),
     report.missing.map((/** @type {string} */ reason) => h('p.warn', `Not included: ${reason}`)),
     report.diagnostics && reportedDiagnoses(),
     report.history && reportedCharts(),

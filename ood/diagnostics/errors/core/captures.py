@@ -4,6 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Annotated
+
+import msgspec
+from msgspec import Meta
 
 from ood.diagnostics.errors.core.failing import ROUTES_MAX, Windows, is_suspect
 from ood.diagnostics.errors.core.groups import StoredGroup
@@ -22,6 +26,19 @@ APP_SECONDS_MAX = 300.0
 GROUPS_MAX = 3
 """Errors shown for a route."""
 
+_Name = Annotated[str, Meta(max_length=200, pattern=r"^[ -~]*$")]
+
+
+class FailedCall(msgspec.Struct, frozen=True):
+    """An HTTP call that another host has refused or failed.
+
+    :ivar variables: the environment variables whose keys it has sent.
+    """
+
+    host: _Name
+    status: Annotated[int, Meta(ge=400, le=999)]
+    variables: Annotated[tuple[_Name, ...], Meta(max_length=3)] = ()
+
 
 @dataclass
 class RouteCapture:
@@ -29,6 +46,7 @@ class RouteCapture:
 
     :ivar wants_exceptions: whether output and rejected promises have shown no place in the code.
     :ivar response: status and origin of a response, if exceptions have shown none either.
+    :ivar calls: those of the latest request.
     """
 
     began: float
@@ -36,6 +54,7 @@ class RouteCapture:
     wants_exceptions: bool = False
     groups: list[StoredGroup] = field(default_factory=list)
     response: tuple[int, CodeLocation | None] | None = None
+    calls: Sequence[FailedCall] = ()
 
     def add(self, groups: Sequence[StoredGroup], *, with_exceptions: bool) -> None:
         """Note the errors of one request. They replace those of an earlier capture."""

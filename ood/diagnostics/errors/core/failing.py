@@ -44,10 +44,6 @@ def _affected_clients(stats: RouteStats) -> int:
     return stats.failed_clients - stats.failed_scanners
 
 
-def _served(stats: RouteStats) -> int:
-    return stats.requests - stats.errors - stats.client_errors - stats.abandoned
-
-
 def _share(stats: RouteStats) -> float:
     return stats.errors / max(stats.requests, 1)
 
@@ -60,7 +56,7 @@ def _has_improved(later: RouteStats, whole: RouteStats) -> bool:
     return (
         later.errors < ERRORS_MIN
         and _share(later) < _share(whole) / 2
-        and _disproves(_served(later), whole)
+        and _disproves(later.served, whole)
     )
 
 
@@ -86,6 +82,7 @@ class FailingRoute:
     :ivar began: since when no other problem has explained the errors.
     :ivar is_current: false if it hasn't failed again since a new release, or a restart of ood.
     :ivar has_worked: whether it has worked in this release.
+    :ivar has_expired: whether it has ended only because nobody requests it.
     """
 
     stats: RouteStats
@@ -94,6 +91,7 @@ class FailingRoute:
     is_problem: bool = False
     is_current: bool = True
     has_worked: bool = False
+    has_expired: bool = False
     _errors: int = 0
     _late_errors: int = 0
 
@@ -112,12 +110,13 @@ class FailingRoute:
             self.is_problem |= self._is_widespread()
         least = SERVED_MIN if errors else 1
         calm = (stats for stats in periods if not stats.errors)
-        if any(_served(one) >= least and _disproves(_served(one), self.stats) for one in calm):
+        if any(one.served >= least and _disproves(one.served, self.stats) for one in calm):
             return False
         if series is None and errors and _share(periods[-1]) < SHARE_MIN / 2:
             return False
         held = PROBLEM_HELD_SECONDS if self.is_problem else DIAGNOSIS_HELD_SECONDS
-        return now - self.failed_at < held
+        self.has_expired = now - self.failed_at >= held
+        return not self.has_expired
 
     def _is_widespread(self) -> bool:
         stats = self.stats
@@ -129,7 +128,7 @@ class FailingRoute:
     def note_release(self, whole: RouteStats) -> None:
         """Compare with all its requests in this release, while those still reach back further."""
         if whole.errors <= self.stats.errors:
-            self.has_worked |= _disproves(_served(whole) - _served(self.stats), self.stats)
+            self.has_worked |= _disproves(whole.served - self.stats.served, self.stats)
 
     def began_after(self, previous: RouteStats) -> bool:
         """Whether it worked in the previous release, and never in this one."""

@@ -11,7 +11,7 @@ from ood.diagnostics.errors.core.stacks import CAUSED_BY
 from ood.model.monitoring.diagnostics import CodeLocation
 
 GROUPS_MAX = 100
-"""Groups kept for an app: more than anyone reads, in about 50 KB."""
+"""Groups kept for an app: more than anyone reads, in about 100 KB."""
 ROUTES_MAX = 10
 """Routes kept for a group; an error that has more concerns the whole app."""
 
@@ -19,11 +19,14 @@ ROUTES_MAX = 10
 class StoredGroup(msgspec.Struct, kw_only=True, rename="camel"):
     """The record of an error group; message and location are those of ``last_release``.
 
+    :ivar latest: the last message, logged if any was, in which only secrets are masked.
     :ivar logged: its occurrences in the app's output.
     :ivar captured: those seen with a failed request, which may also have been logged.
     """
 
     message: str
+    latest: str = ""
+    code: str = ""
     location: CodeLocation | None = None
     logged: int = 0
     captured: int = 0

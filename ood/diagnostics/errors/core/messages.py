@@ -8,6 +8,7 @@ from itertools import zip_longest
 
 from ood.diagnostics.errors.core.stacks import CAUSED_BY
 from ood.notify.core.secrets import HIDDEN, QUERY_STRING
+from ood.text.personal_data import mask_digit_groups
 from ood.text.truncation import truncate
 from ood.traffic.routes.segments import without_tokens
 
@@ -51,12 +52,20 @@ def scrub_message(message: str) -> str:
     return CAUSED_BY.join(map(_scrub, message.split(CAUSED_BY, 1)))
 
 
+def as_logged(message: str) -> str:
+    """Return a message as one line, with room for an error and its cause."""
+    return truncate(_one_line(message), 2 * MESSAGE_LENGTH_MAX)
+
+
+def _one_line(text: str) -> str:
+    return " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())
+
+
 def _scrub(text: str) -> str:
-    text = " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())
-    text = _QUOTED.sub(_unless_name, _DATA.sub(HIDDEN, text))
+    text = _QUOTED.sub(_unless_name, _DATA.sub(HIDDEN, _one_line(text)))
     text = _PATH.sub(lambda path: without_tokens(path[0]), text)
     text = _STATEMENT.sub(lambda statement: _NUMBER.sub(HIDDEN, statement[0]), text)
-    return truncate(text, MESSAGE_LENGTH_MAX)
+    return truncate(mask_digit_groups(text), MESSAGE_LENGTH_MAX)
 
 
 def _unless_name(quoted: re.Match[str]) -> str:

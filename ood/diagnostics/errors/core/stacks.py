@@ -33,6 +33,8 @@ _WITHOUT_FRAMES = re.compile(rf"(.{{0,100}}?)\[((?:{_TYPE}): .*)\](?: \{{)?")
 _FRAME = re.compile(r"\s{2,}(?:at |\.\.\. \d+ lines matching)")
 _POSITION = re.compile(r"\s+at (?:async )?(?:([^(]*) \()?(.+):(\d{1,9}):(\d{1,9})\)?(?: \{|,)?")
 _JSON_STRING = re.compile(r'"(?:[^"\\]|\\.)*"?')
+_CODE = re.compile(r"""(?:^ {2,4}code: '|"code":")([A-Za-z_]{2,60}|[A-Z\d]{5})['"]""")
+"""The property ``code`` as Node or JSON has it: a word, or a code of SQL or Prisma."""
 _PARAMETERS = re.compile(r"param(?:eter)?s:")
 
 
@@ -41,10 +43,12 @@ class StackTrace(NamedTuple):
 
     :ivar message: on one line, with its type and cause; it may contain secrets.
     :ivar frames: innermost first, followed by those of its cause.
+    :ivar code: its property ``code``, or that of its cause.
     """
 
     message: str
     frames: tuple[CodeLocation, ...]
+    code: str = ""
 
 
 def parse_stack_traces(text: str) -> list[StackTrace]:
@@ -54,6 +58,9 @@ def parse_stack_traces(text: str) -> list[StackTrace]:
     for is_frame, lines in groupby(_plain_lines(text), lambda line: bool(_FRAME.match(line))):
         if not is_frame:
             before = list(lines)[-MESSAGE_LINES_MAX:]
+            properties = takewhile(lambda line: line.startswith(" "), before)
+            if traces and (code := next(filter(None, map(_CODE.match, properties)), None)):
+                traces[-1] = traces[-1]._replace(code=code[1])
             continue
         message, frames = _message(before), parse_frames(lines)
         if not message:
@@ -93,7 +100,9 @@ def _stack_in_json(line: str) -> str:
     for string in _JSON_STRING.findall(line) if mark in line else ():
         if mark in string:
             with suppress(ValueError):
-                return str(json.loads(string)).encode(errors="replace").decode()  # noqa: TID251 - one string
+                stack = str(json.loads(string)).encode(errors="replace").decode()  # noqa: TID251 - one string
+                code = _CODE.search(line.partition(string)[2].partition("}")[0])
+                return f"{stack}\n  code: '{code[1]}'" if code else stack
     return line
 
 

@@ -55,6 +55,11 @@ class Forecast:
     is_near: bool
 
 
+def is_near(seconds: float, lasted: float) -> bool:
+    """Whether an end in ``seconds`` justifies an alert, after growth that has ``lasted``."""
+    return seconds <= min(ALERT_SECONDS, EXTRAPOLATION_MAX * lasted)
+
+
 def forecast(
     leaks: Mapping[Area, Leak], reading: Reading, limits: Limits, app_rate: float
 ) -> Forecast:
@@ -80,5 +85,5 @@ def forecast(
         seconds,
         f"At this rate, {event} in about {rough_duration(seconds)}",
         restart if is_fatal else None,
-        is_near=is_fatal and seconds <= min(ALERT_SECONDS, EXTRAPOLATION_MAX * lasted),
+        is_near=is_fatal and is_near(seconds, lasted),
     )

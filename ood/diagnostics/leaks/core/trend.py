@@ -79,13 +79,13 @@ class Leak:
 
 
 class Trend:
-    """Follows one area of a worker's memory.
+    """Follows one area of a worker's memory, or its descriptors.
 
     :param bytes_min: less growth is never a leak.
     """
 
-    def __init__(self, bytes_min: float = 0) -> None:
-        self._bytes_min = bytes_min
+    def __init__(self, bytes_min: float = 0, windows: Sequence[tuple[int, int]] = WINDOWS) -> None:
+        self._bytes_min, self._windows = bytes_min, windows
         self._points: list[Point] = []
         self._falls = deque[tuple[float, float]](maxlen=FALLS_KEPT)
         self._offset: Point | None = None
@@ -136,14 +136,14 @@ class Trend:
         for old, following in pairwise([*self._points, point]):
             age = point.seconds - old.seconds
             is_needed = not kept or following.seconds - kept[-1].seconds > age / POINTS_PER_AGE
-            if is_needed and age <= WINDOWS[-1][0] * SPAN_SHARE_MAX:
+            if is_needed and age <= self._windows[-1][0] * SPAN_SHARE_MAX:
                 kept.append(old._replace(size=point.size) if old.size > point.size else old)
         self._points = [*kept, point]
 
     def _steady_since(self) -> Point | None:
         """Return the start of the shortest window in which growth follows the time or requests."""
         last = self._points[-1]
-        for seconds, least in WINDOWS:
+        for seconds, least in self._windows:
             start = _nearest(self._points, _seconds, last.seconds - seconds)
             fits = SPAN_SHARE_MIN <= (last.seconds - start.seconds) / seconds <= SPAN_SHARE_MAX
             noise = (size / FALL_SHARE for time, size in self._falls if time > start.seconds)

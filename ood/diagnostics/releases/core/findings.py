@@ -17,14 +17,16 @@ from ood.diagnostics.releases.core.comparison import (
     error_share,
     unserved_requests,
 )
+from ood.errors import Remedy
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup
 from ood.model.monitoring.problems import with_full_stop
+from ood.text.personal_data import error_signature
 
 WORKED_SHARE_MAX = 0.05
 """A route with a larger share of errors in the previous release has failed there, too."""
 QUOTE_LENGTH_MAX = 200
-"""Characters of a commit's or an error's message, so that an alert has room for the outcome."""
+"""Characters of a commit's message, so that an alert has room for the outcome."""
 
 
 class Finding(msgspec.Struct, frozen=True, kw_only=True):
@@ -75,7 +77,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         sentences = [self._measured(), self._outcome()]
         if error := self.error:
             place = f" at {error.location.file}:{error.location.line}" if error.location else ""
-            sentences.insert(1, with_full_stop(error.message[:QUOTE_LENGTH_MAX] + place))
+            sentences.insert(1, with_full_stop(error_signature(error.message, error.code) + place))
         summary = "".join(char if char.isprintable() else " " for char in " ".join(sentences))
         return ReleaseVerdict(state="regressed", summary=summary, rollback=self.rollback)
 
@@ -83,18 +85,21 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         evidence = [DiagnosisEvidence(kind="note", text=self._outcome())]
         if error := self.error:
             evidence.insert(
-                0, DiagnosisEvidence(kind="error", text=error.message, location=error.location)
+                0,
+                DiagnosisEvidence(
+                    kind="error", text=error.message, logged=error.logged, location=error.location
+                ),
             )
         is_live = self.rollback in {"withheld", "failed"}
-        return Diagnosis(
+        rollback = Remedy("To go back", join(("ood", "rollback", deployed, self.previous)))
+        diagnosis = Diagnosis(
             kind="regression",
             route="" if self.rollback == "done" else self.regression.after.route,
             summary=self._measured(),
             evidence=tuple(evidence),
             time=time,
-            advice="To go back" if is_live else "",
-            command=join(("ood", "rollback", deployed, self.previous)) if is_live else "",
         )
+        return diagnosis.with_remedies(rollback) if is_live else diagnosis
 
 
 def evidence_objection(regression: Regression) -> str:

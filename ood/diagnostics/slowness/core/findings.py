@@ -42,6 +42,7 @@ class Finding:
     :ivar subject: a route, or the kind of a cause that affects the whole app.
     :ivar suspects: it is over when all of these have recovered.
     :ivar needs_profile: whether the cause is CPU time in unknown functions.
+    :ivar has_lost_pool: whether requests wait for connections that no query is seen to use.
     """
 
     subject: str
@@ -49,6 +50,7 @@ class Finding:
     evidence: tuple[DiagnosisEvidence, ...]
     suspects: tuple[str, ...]
     needs_profile: bool = False
+    has_lost_pool: bool = False
 
     @property
     def route(self) -> str:
@@ -136,7 +138,8 @@ def _slow_requests(
     is_typical = (stats.p50_ms or 0) >= SLOW_MS and len(working) == len(requests)
     for least_ms, share in THRESHOLDS:
         slow = [request for request in working if request.exceeds(least_ms)]
-        if len(slow) < (1 if is_typical else REQUESTS_MIN):
+        has_frozen = seen.stalling and any(one.cpu_ms >= ALWAYS_SLOW_MS for one in slow)
+        if len(slow) < (1 if is_typical or has_frozen else REQUESTS_MIN):
             continue
         load = sum(request.work_ms / request.process.recording.ms for request in slow)
         trips = median(sum(wait.count for wait in one.waits if wait.port) for one in slow)
@@ -177,7 +180,15 @@ def _route(seen: Observation, stats: RouteStats, slow: Sequence[_Request]) -> Fi
     blocks = cpu > MAJORITY and median(request.cpu_ms for request in slow) >= BLOCKING_MS
     ms = median(request.trace.ms for request in slow)
     summary = _takes(stats, ms) + (", and delays all other requests." if blocks else ".")
-    return Finding(stats.route, summary, tuple(lines), (stats.route,), blocks and not functions)
+    pooled = sum(share for (kind, _), share in shares.items() if kind == "pool")
+    return Finding(
+        stats.route,
+        summary,
+        tuple(lines),
+        (stats.route,),
+        needs_profile=blocks and not functions,
+        has_lost_pool=pooled > MAJORITY and not any(e.kind in ("query", "lock") for e in lines),
+    )
 
 
 def _takes(stats: RouteStats, ms: float) -> str:

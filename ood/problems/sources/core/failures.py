@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 WINDOW_SECONDS = 300.0
@@ -65,10 +66,12 @@ class FailureDetector:
     :param failing: whether an earlier run of ood has found it failing.
     :param home_fails: whether its home page failed then.
     :ivar counted: the responses since the errors began; none if it doesn't fail.
+    :ivar has_expired: whether it has stopped failing without a success for what had failed.
     """
 
     def __init__(self, now: float, *, failing: bool = False, home_fails: bool = False) -> None:
         self.failing = failing
+        self.has_expired = False
         self.counted = ResponseCounts()
         self._periods: deque[tuple[float, ResponseCounts]] = deque()
         self._failed_at = now
@@ -105,8 +108,14 @@ class FailureDetector:
         """Let the home page decide on the next period, whose failures may mean nothing."""
         self._is_doubted = True
 
-    def add(self, now: float, responses: ResponseCounts) -> None:
-        """Add the responses of a period that ends ``now``."""
+    def add(
+        self, now: float, responses: ResponseCounts, *, route_works: bool | None = None
+    ) -> None:
+        """Add the responses of a period that ends ``now``.
+
+        :param route_works: whether the route that failed most has succeeded since; None if unknown.
+        """
+        self.has_expired = False
         is_bad = responses.has_error_share(SHARE_GOING_ON if self.failing else SHARE_MIN)
         if is_bad:
             self._failed_at, self._served_since, self._is_home_known = now, 0, False
@@ -123,7 +132,7 @@ class FailureDetector:
         if self.failing and is_bad:
             self.counted = _total([self.counted, responses])
         elif self.failing and self._is_proven(now):
-            self.forget()
+            self._end_if_calm(now, route_works=route_works)
         elif is_bad:
             self._judge()
 
@@ -167,6 +176,14 @@ class FailureDetector:
         self.failing, self.counted, self._home_fails_since = False, ResponseCounts(), None
         self._home_works_since, self._has_relapsed, self._was_home_spared = None, False, False
         self._periods.clear()
+
+    def _end_if_calm(self, now: float, *, route_works: bool | None) -> None:
+        """End the problem, unless the successes may all be for pages that never failed."""
+        bad = (time for time, period in self._periods if period.has_error_share(SHARE_GOING_ON))
+        gap = max((later - earlier for earlier, later in pairwise(bad)), default=0.0)
+        if route_works or now - self._failed_at > (gap if route_works is None else WINDOW_SECONDS):
+            self.forget()
+            self.has_expired = route_works is False
 
     def _is_proven(self, now: float) -> bool:
         failed, served = self.counted.failed, self.counted.served

@@ -1,0 +1,146 @@
+"""What ``ood why`` knows is on the list and in the alert, and its first remedy works."""
+
+from __future__ import annotations
+
+import contextlib
+import resource
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPException
+from pathlib import Path
+
+from tests.integration.alerts.watched import OVER, SITE, WatchedTests
+from tests.support.ood import wait_until
+
+SHOP = """\
+const fs = require('fs'), http = require('http');
+async function pay() { %s }
+http.createServer(async (request, response) => {
+  try {
+    if (request.url === '/pay' && (await pay()) === false) response.statusCode = 502;
+  } catch (error) {
+    console.error(error);
+    response.statusCode = 500;
+  }
+  response.end();
+}).listen(process.env.PORT);
+"""
+VENDOR = """require('http').createServer(({ headers }, response) => {
+  response.writeHead(headers.authorization === 'VALUE' ? 200 : 401).end();
+}).listen(process.env.PORT);"""
+DECLINED = "Card 4242 4242 4242 4242 of Ann lacks 'Forwarded', see https://example.com/ERR_NO_2X/"
+THROW = f"throw Object.assign(new RangeError(`{DECLINED}`), {{ code: 'declined' }});"
+
+
+class RemedyTests(WatchedTests):
+    def setUp(self) -> None:
+        super().setUp()
+        self.start()
+
+    def browse(self) -> None:
+        for path in ("/pay", "/", "/"):
+            with contextlib.suppress(OSError, HTTPException):
+                self.visit("shop", path)
+
+    def assert_remedy_works(self, *words: str) -> None:
+        self.follow(self.told(*words, meanwhile=self.browse))
+        self.assertEqual(self.visit("shop", "/pay"), 200)
+        self.told(OVER, "shop", meanwhile=self.browse)
+
+    def test_refused_key_is_named_with_its_host_and_variable(self) -> None:
+        port = self.service.add_script("vendor", VENDOR)
+        call = f"'http://127.0.0.1:{port}', {{ headers: {{ authorization: process.env.PAY_KEY }} }}"
+        script = SHOP % f"return (await fetch({call})).ok;"
+        self.service.add_script("shop", script, "--env", "PAY_KEY=old-key-0123")
+        self.assert_remedy_works(f"127.0.0.1:{port} get status 401", "PAY_KEY")
+
+    def test_rate_limit_of_a_call_without_fetch_is_named(self) -> None:
+        port = self.service.add_script("vendor", VENDOR.replace("401", "429"))
+        call = f"http.get('http://127.0.0.1:{port}', (reply) => done(!reply.resume()))"
+        self.service.add_script("shop", SHOP % f"return new Promise((done) => {call});")
+        self.told("status 429", "limits of the app's account", meanwhile=self.browse)
+
+    def test_missing_variable_of_a_route_has_the_remedy_of_a_crash(self) -> None:
+        check = "if (!process.env.PAY_KEY) throw new Error('PAY_KEY is not set');"
+        self.service.add_script("shop", SHOP % check)
+        self.assert_remedy_works("GET /pay fails", "PAY_KEY")
+
+    def test_denial_in_a_route_has_the_remedy_of_a_crash(self) -> None:
+        directory = tempfile.TemporaryDirectory(dir="/srv")
+        self.addCleanup(directory.cleanup)
+        Path(directory.name).chmod(0o777)
+        (source := self.service.directory / "source").mkdir()
+        (source / "package.json").write_text('{"scripts": {"start": "node server.js"}}')
+        (source / "server.js").write_text(SHOP % f"fs.writeFileSync('{directory.name}/bill', '');")
+        self.service.ood("init", "shop", str(source))
+        self.addCleanup(self.service.ood, "delete", "shop", "--purge", "--yes")
+        self.service.ood("start", "shop")
+        self.assert_remedy_works("Error [EACCES]", directory.name)
+
+    def test_exhausted_pool_has_a_restart_as_its_remedy(self) -> None:
+        self.service.add_script("shop", SHOP % "await require('a-pool').connect();")
+        (modules := self.service.directory / "shop/node_modules/a-pool").mkdir(parents=True)
+        (modules / "index.js").write_text(
+            "let free = 1; exports.connect = () => new Promise((done) => free-- > 0 && done());"
+        )
+        self.visit("shop", "/pay")
+
+        def is_explained() -> bool:
+            with ThreadPoolExecutor() as visitors:
+                list(visitors.map(self.give_up, ["shop"] * 4, ["/pay"] * 4))
+            return any("is exhausted" in problem["cause"] for problem in self.problems())
+
+        wait_until(is_explained, "the problem names the pool")
+        self.assertEqual(self.problems()[0]["command"], "ood restart shop")
+
+    def test_descriptor_leak_is_announced_before_requests_fail(self) -> None:
+        leak = "setInterval(() => fs.openSync(__filename), 20);"
+        self.service.add_script("shop", SHOP % leak)
+        pid = self.service.json("status")["apps"][0]["workers"][0]["pid"]
+        resource.prlimit(pid, resource.RLIMIT_NOFILE, (2000, 2000))
+        self.visit("shop", "/pay")
+        mail = self.told("reaches its limit of 2,000", "ood restart shop")
+        self.assertRegex(self.service.run("why", "shop").stdout, "Most of them are .*server.js")
+        self.follow(mail)
+        self.told(OVER, "files and sockets")
+
+    def test_occasional_freezes_are_listed_with_their_request(self) -> None:
+        block = "Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1300);"
+        self.service.add_script("shop", SHOP % f"if (fs.existsSync('long')) {block}")
+        marker = self.service.directory / "shop/long"
+
+        def is_listed() -> bool:
+            for _ in range(50):
+                self.browse()
+            marker.touch()
+            self.browse()
+            marker.unlink()
+            return "froze" in self.service.run("problems").stdout
+
+        wait_until(is_listed, "the freezes are listed")
+        why = self.service.run("why", "shop").stdout
+        self.assertEqual((why.count("froze"), "GET /pay" in why), (1, True), why)
+
+    def test_message_is_masked_by_its_destination(self) -> None:
+        self.service.add_script("shop", SHOP % THROW)
+        self.told("RangeError [declined] (server.js:2)", meanwhile=self.browse)
+        self.assertIn(DECLINED, self.service.run("problems").stdout)
+        self.assertEqual(self.service.run("why", "shop").stdout.count(DECLINED), 1)
+        report = self.service.directory / "report.html"
+        self.service.ood("report", "shop", "-o", str(report))
+        self.assertIn("Card *** of Ann", report.read_text())
+        self.assertNotIn("4242 4242", report.read_text())
+        self.assertEqual(self.mail.matching("Card"), [])
+
+    def test_crash_in_a_request_is_announced_without_its_message(self) -> None:
+        crash = f"await new Promise(() => setImmediate(() => {{ {THROW} }}));"
+        self.service.add_script("shop", SHOP % crash)
+        self.told("RangeError", "server.js:2", meanwhile=self.browse)
+        self.assertEqual(self.mail.matching("Card"), [])
+
+    def test_successes_of_other_pages_resolve_nothing(self) -> None:
+        self.service.add_script("shop", SITE)
+        self.break_path("shop", "pay")
+        self.told("GET /pay fails", meanwhile=self.browse)
+        end = self.told("The alert was", meanwhile=lambda: self.visit("shop"))
+        self.assertIn("Expired: ", end.subject)
