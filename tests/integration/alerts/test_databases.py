@@ -98,7 +98,10 @@ class DatabaseTests(WatchedTests):
         shell = [*OOD, "database", "shell", "shop"]
         statement = b"SET PASSWORD = PASSWORD('another');"
         subprocess.run(shell, input=statement, env=self.service.environment, check=True)
-        self.told("MariaDB can't be used", "Access denied", "; shop needs it", "database shell")
+        self.follow(
+            self.told("MariaDB can't be used", "Access denied", "; shop needs it", "rotate-secrets")
+        )
+        self.told(OVER, "MariaDB can't be used")
 
     def test_server_given_by_url_is_watched_with_its_disk(self) -> None:
         disk, port = self.mount(self.service.directory / "redis", "size=4m"), free_port()
