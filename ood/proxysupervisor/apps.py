@@ -204,6 +204,6 @@ def _unreadable(name: str, app: App) -> tuple[Finding, ...]:
         command = f"ood config -a {quote(name)} -s cwd DIRECTORY"
         remedy = Remedy("put it back, or choose another", command)
         if app.release is not None:
-            remedy = Remedy("deploy the site again", f"ood deploy {quote(name)}")
+            remedy = Remedy("deploy it again", f"ood deploy {quote(name)}")
         return (app_fault(f"cwd: {app.cwd} is not a readable directory", remedy),)
     return ()
