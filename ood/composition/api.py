@@ -147,6 +147,7 @@ def _make_founder(subsystems: Subsystems) -> IClusterFounder:
         base.file,
         facts=subsystems.runtime.analyzer.of,
         data=subsystems.runtime.data,
+        databases=subsystems.runtime.databases,
         restart_service=subsystems.upgrade,
     )
 

@@ -173,7 +173,7 @@ def new_cluster_document(
     or several instances would do harm.
 
     :param facts: those of the apps that have releases.
-    :param writing: the apps that have written to their own directories.
+    :param writing: the apps that write to a database or to their own directories.
     :param former: the cluster that the machine has left; apps of other machines remain theirs.
     """
 

@@ -82,6 +82,7 @@ from ood.common.clock import to_rfc3339
 from ood.common.daemons import find_daemon
 from ood.common.home import StateDirectory
 from ood.common.paths import CLUSTER_DIRECTORY
+from ood.databases.service import Databases
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, InvalidError, OodError, Remedy, StoreError, UnavailableError
 from ood.interfaces import IAppData, IClusterFounder, IStore
@@ -134,13 +135,14 @@ class ClusterFounder:
         *,
         facts: Callable[[str, App], Awaitable[Facts]],
         data: IAppData,
+        databases: Databases,
         restart_service: RestartService,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
         self._store = store
         self._facts = facts
-        self._data = data
+        self._data, self._databases = data, databases
         self._home = home
         self._directory = home.path / CLUSTER_DIRECTORY
         self._restart_service = restart_service
@@ -155,9 +157,11 @@ class ClusterFounder:
         return await self._create(order, machine, document, {}, writing=writing, former=former)
 
     async def _writes(self, name: str, app: App) -> bool:
-        """Whether a released app keeps files in its own directory."""
+        """Whether a released app has a database, or keeps files in its own directory."""
         if not app.is_program or app.release is None:
             return False
+        if self._databases.of(name):
+            return True
         return bool(app.shared or (await self._data.written(name, app)).persistent)
 
     @deferred
