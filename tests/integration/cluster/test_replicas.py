@@ -85,6 +85,8 @@ class Side:
         self.releases.make("shop", release, find_account(USER, None))
         for name in ("server.js", "node_modules/a/index.js", "settings.json"):
             self.write(name, release)
+        with acting_as(find_account(USER, None).identity):
+            self.path("node_modules/command").symlink_to("a/index.js")
         self.releases.write("shop", Release(name=release, time="", source=""))
 
     async def deploy(self, release):
@@ -141,6 +143,15 @@ class FileTests(ReplicaCase):
             one.path(f"uploads/{text}").unlink()
             inodes.add(two.path("server.js").stat().st_ino)
         self.assertLessEqual(len(inodes), 2, "the code was copied again")
+
+    async def test_release_with_symbolic_links_is_copied_without_an_error(self):
+        one, two = await self.begin()
+        for side in (one, two):
+            side.unpack(SECOND)
+            await side.data.share("shop", self.apps["shop"], None)
+            await side.data.seal("shop", self.apps["shop"])
+        await one.replica.flush()
+        self.assertEqual(two.path("node_modules/command").read_text(), SECOND)
 
     async def test_update_does_not_copy_uploads_again(self, directory=""):
         one, two = await self.begin(directory=directory)

@@ -203,13 +203,15 @@ class FileReplica:
         for release in (*layout.releases, *layout.retired):
             await run_shielded(self._seal(release))
 
-    async def _copy(self, tree: str, arguments: Sequence[str]) -> bool:
+    async def _copy(self, tree: str, arguments: Sequence[str], *, is_retry: bool = False) -> bool:
         """Update a spare tree; return False if its read-only code may be in the way."""
         mirror = self._mirror
         try:
             sender = await self._link.connect()
             await rsync.receive(self._deps.reactor, sender, mirror.account, tree, arguments)
         except DatabaseError as error:
+            if rsync.has_failed_to_link(error) and not is_retry:
+                return await self._copy(tree, arguments, is_retry=True)
             if not (rsync.has_skipped_files(error) and mirror.is_read_only_spare(tree)):
                 raise
             return False

@@ -20,6 +20,7 @@ PARTIAL, VANISHED = 23, 24
 """rsync's exit statuses if it couldn't copy some files, and if some were deleted meanwhile."""
 SUMMARY = "rsync error:"
 """Begins the line that only explains the exit status."""
+UNLINKABLE = "failed to hard-link"
 SILENT_SECONDS = 60
 """Time without a sign of the other rsync after which a copy is given up."""
 OPTIONS = (
@@ -61,6 +62,14 @@ def has_skipped_files(error: DatabaseError) -> bool:
     if error.ended is None or error.ended.status != PARTIAL:
         return False
     return not all(line.startswith(SUMMARY) for line in error.ended.lines)
+
+
+def has_failed_to_link(error: DatabaseError) -> bool:
+    """Whether rsync has tried to hard-link one of root's symbolic links, which Linux forbids.
+
+    It then creates the link, but reports an error, which may hide others. A second run tells.
+    """
+    return error.ended is not None and any(UNLINKABLE in line for line in error.ended.lines)
 
 
 async def send(reactor: Any, connection: int, account: SystemUser, home: Path) -> None:
