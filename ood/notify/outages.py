@@ -11,9 +11,9 @@ import msgspec
 from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordFile
 from ood.events.bus import EventBus
+from ood.system.processes import current_boot_id
 from ood.text.durations import rough_duration
 
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 SHORT_SECONDS = 120
 """Below this, the interval between signs of life may account for much of the measured time."""
 TOLD_PER_HOUR_MAX = 3
@@ -46,11 +46,12 @@ class OutageDetector:
             last = datetime.fromtimestamp(self._path.stat().st_mtime, timezone.utc)
         except OSError:
             last = None
-        file, boot = RecordFile(self._path, RunMarker), BOOT_ID.read_text("ascii").strip()
+        file, boot = RecordFile(self._path, RunMarker), current_boot_id()
         told = tuple(time for time in file.record.told if abs(now - time) < timedelta(hours=1))
         if last is not None and len(told) < TOLD_PER_HOUR_MAX:
             told = (*told, now)
-            self._publish(last, now, file.record.boot not in {boot, ""}, len(told))
+            same = {boot, boot.split()[0], ""}  # earlier versions stored only the kernel's ID
+            self._publish(last, now, file.record.boot not in same, len(told))
         file.change(boot=boot, told=told)
         self.touch()
 

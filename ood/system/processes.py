@@ -14,6 +14,7 @@ import psutil
 
 from ood.common import userfiles
 
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 STAT_BYTES_MAX = 4096
@@ -202,3 +203,9 @@ def send_signal(processes: Iterable[Process], signum: signal.Signals) -> None:
         if now is not None and now.started == process.started:
             with suppress(ProcessLookupError, PermissionError):
                 os.kill(process.pid, signum)
+
+
+def current_boot_id() -> str:
+    """Return an ID that changes whenever the machine, or its container, restarts."""
+    first = read(1)
+    return f"{BOOT_ID.read_text('ascii').strip()} {first.started if first else ''}"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+from ood.system import processes
 import json
 from pathlib import Path
 from typing import Any
@@ -216,6 +218,12 @@ class OutageTests(SynchronousTestCase):
     def test_new_boot_is_told_as_a_failure_of_the_server(self) -> None:
         self.path.write_text('{"boot": "an earlier one"}')
         OutageDetector(self.path, self.events).begin(wall_time())
+        self.assertIn("power failure", self.events.after(0)[0].text)
+
+    def test_container_that_lost_power_is_not_told_as_a_crash(self) -> None:
+        for started in (1, 2):
+            self.patch(processes, "read", lambda _, at=started: SimpleNamespace(started=at))
+            OutageDetector(self.path, self.events).begin(wall_time())
         self.assertIn("power failure", self.events.after(0)[0].text)
 
     def test_service_that_keeps_crashing_tells_only_the_first_times(self) -> None:

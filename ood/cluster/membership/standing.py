@@ -30,7 +30,6 @@ from ood.interfaces import IReplicatedStore
 from ood.system import processes
 
 STANDING_FILE = "standing.json"
-BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
 PAUSE_SECONDS = 2.0
 """Pause between attempts to hear from the others."""
 PATIENCE_SECONDS = 15.0
@@ -104,12 +103,6 @@ class _Record(msgspec.Struct, frozen=True):
     acquainted: frozenset[str] = frozenset()
 
 
-def current_boot_id() -> str:
-    """Return an ID that changes whenever the machine, or its container, restarts."""
-    first = processes.read(1)
-    return f"{BOOT_ID.read_text('ascii').strip()} {first.started if first else ''}"
-
-
 class StandingMonitor(MemberStanding, BackgroundService):
     """Keeps checking with the other machines whether this one is still a cluster member.
 
@@ -132,7 +125,7 @@ class StandingMonitor(MemberStanding, BackgroundService):
         catch_up: Callable[[], Deferred[None]],
         votes: bool,
         is_leaving: Callable[[], bool],
-        boot: Callable[[], str] = current_boot_id,
+        boot: Callable[[], str] = processes.current_boot_id,
     ) -> None:
         BackgroundService.__init__(self)
         self._clock = clock
