@@ -186,6 +186,10 @@ class BackupContext:
         others = {app: time for app, time in (record.record.saved or {}).items() if app not in last}
         record.change(saved=others | {app: found.time for app, found in last.items() if found})
 
+    def inherit(self, app: str, time: datetime) -> None:
+        """Record that an app's data here is in an off-site backup, perhaps another server's."""
+        self.record.change(inherited={**self.record.record.inherited, app: time})
+
     def recover_saved_times(self, snapshots: Sequence[ResticSnapshot]) -> None:
         """Record each app's last good backup, if an earlier version of ood has made them."""
         if self.record.record.saved is None:

@@ -24,7 +24,13 @@ from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
 from ood.errors import DataLossRiskError, Fault, InvalidError, LossyRemedy, OodError
-from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
+from ood.model.data.backups import (
+    AppToRestore,
+    RestoreOrder,
+    RestorePlan,
+    RestoreResult,
+    is_remote_repository,
+)
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS
@@ -277,6 +283,8 @@ class _Restore:
                 name, directory, spent=True, occasion=occasion, overwrite=overwrite
             )
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
+            if is_remote_repository(self._repository) and not (missing or saved.is_partial):
+                context.inherit(name, saved.time)
 
     def _refuse_partial(self, saved: ResticSnapshot) -> None:
         """Reject a partial backup if there is an earlier complete one.

@@ -201,6 +201,8 @@ class Backups(TaskService):
             self._apps.discard(rename.old)
             record.change(**record.record.changes_for_rename(rename))
         deleted, self._apps = self._apps - {*document.apps}, {*document.apps}
+        if deleted & (inherited := record.record.inherited).keys():
+            record.change(inherited={name: inherited[name] for name in inherited.keys() - deleted})
         if deleted and record.record.place:
             saved = record.record.saved
             remaining = saved and {name: saved[name] for name in saved.keys() - deleted}
@@ -216,6 +218,17 @@ class Backups(TaskService):
         """Create an extra backup of the apps whose interval has passed."""
         await self._ready()
         await self._exclusively(lambda _, progress: self._extras.save_due(progress), lambda _: None)
+
+    def off_site(self, name: str) -> datetime | None:
+        """Return the time up to which an app's data is in an off-site backup."""
+        record, repository = self._context.record.record, self._context.repository
+        is_off_site = repository == record.place and is_remote_repository(repository)
+        own = self._extras.saved_until(name) if is_off_site else None
+        return max(filter(None, (own, record.inherited.get(name))), default=None)
+
+    def inherit(self, name: str, time: datetime) -> None:
+        """Record another member's :meth:`off_site` for data that this one has a copy of."""
+        self._context.inherit(name, time)
 
     def save_soon(self, name: str) -> None:
         """Bring forward the next extra backup of an app whose data has come from another member."""
@@ -301,7 +314,6 @@ class Backups(TaskService):
         context, states = self._context, {}
         repository, now = context.repository, context.wall()
         is_unknown = record.saved is None and record.place
-        is_off_site = repository == record.place and is_remote_repository(repository)
         for name in () if is_unknown else context.local_apps:
             own, interval, cost = (
                 record.for_app(name),
@@ -314,7 +326,7 @@ class Backups(TaskService):
                 good=_stamp(own.good),
                 error=own.error,
                 hint=own.hint,
-                off_site=_stamp(self._extras.saved_until(name)) if is_off_site else None,
+                off_site=_stamp(self.off_site(name)),
                 interval_ms=round(interval.length.total_seconds() * 1000),
                 interval_reason=interval.reason,
                 duration_ms=round(cost.seconds * 1000) if cost else 0,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.interfaces import IMembers
 from ood.model.cluster.members import Machine
 from ood.model.document import Document, to_plain
@@ -97,5 +97,5 @@ def check_all_can_read(machines: Iterable[Machine], before: Document, after: Doc
     if old and (unknown := unreadable_by_0_1(after, before)):
         raise ConflictError(
             f"the version of ood on {old} doesn't support {', '.join(unknown)}",
-            f"upgrade ood on {old} first; see: ood cluster",
+            Remedy(f"upgrade ood on {old} first; see", "ood cluster"),
         )

@@ -19,7 +19,7 @@ import ood
 from ood.api.publiclistener import PublicListener
 from ood.common.background import RetryService
 from ood.common.home import StateDirectory
-from ood.common.paths import PUBLIC_API_SOCKET
+from ood.common.paths import FORMER_CLUSTER_FILE, PUBLIC_API_SOCKET
 from ood.composition.api import api_services, make_api
 from ood.composition.assembly import Subsystems
 from ood.composition.diagnostics import DiagnosticsSubsystem
@@ -29,6 +29,7 @@ from ood.composition.upgrade import InPlaceUpgrade
 from ood.control.records.changes import ConfigChangePublisher
 from ood.errors import OodError, StoreError
 from ood.interfaces import IStore
+from ood.model.cluster.standbys import STANDBYS_DIRECTORY
 from ood.model.document import Document, Settings
 from ood.net.systemd import SystemdNotifier
 from ood.store.config_file import LastGoodDocument
@@ -164,6 +165,8 @@ def make_service(subsystems: Subsystems) -> OodService:
     _hold_replicated_apps(subsystems)
     if subsystems.cluster is not None:
         _connect(subsystems, subsystems.cluster, service, first, diagnostics)
+    else:
+        _offer_recovery(subsystems)
     subsystems.in_place = InPlaceUpgrade(
         subsystems.clock,
         base.home,
@@ -209,6 +212,18 @@ def _hold_replicated_apps(subsystems: Subsystems) -> None:
         subsystems.state.apps.adapt(
             lambda name, app: replace(app, running=False) if name in held else app
         )
+
+
+def _offer_recovery(subsystems: Subsystems) -> None:
+    """On a standalone server that has lost its cluster, explain why apps are held."""
+    home = subsystems.base.home
+    if any((home.path / name).exists() for name in (FORMER_CLUSTER_FILE, STANDBYS_DIRECTORY)):
+        from ood.cluster.features.lifecycle.recovery import Survivor  # noqa: PLC0415 - few servers need it
+
+        survivor = Survivor(home, subsystems.store)
+        subsystems.api.cluster_handlers.recovery = survivor.plan
+        subsystems.controller.machines.check_startable = survivor.check_startable
+        subsystems.records.problems.add("standbys", survivor.troubles)
 
 
 def _converge(subsystems: Subsystems, document: Document) -> None:
@@ -348,6 +363,8 @@ def _connect(
         problems=subsystems.records.problems,
         permit=subsystems.runtime.monitor.set_permits,
         withdraw=withdraw,
+        interruptions=subsystems.control.interruptions,
+        facts=subsystems.runtime.analyzer.of,
         database_mover=subsystems.cloning.database_mover,
         release_traffic=diagnostics.release_traffic,
         pushes=subsystems.network.pushes,

@@ -8,6 +8,7 @@ from signal import Signals
 from typing import Any, TypeVar
 
 import msgspec
+from twisted.internet.defer import succeed
 
 from ood.common.locks import check_locks_held, hold_lock
 from ood.control.cluster import ClusterOperations, RemoteRequest
@@ -42,6 +43,8 @@ class Machines:
 
     :ivar cluster: None if there is only this machine.
     :ivar fault: why this machine can't take part in its cluster; normally empty.
+    :ivar check_startable: raises an error if an app would stay stopped.
+    :ivar standby_warning: given an app before its update, says what its standby now misses.
     """
 
     def __init__(self, deps: Dependencies) -> None:
@@ -51,6 +54,8 @@ class Machines:
         self.cluster: ClusterOperations | None = None
         self.fault = ""
         self.standby: Callable[[str], StandbyStatus | None] = lambda _: None
+        self.check_startable: Callable[[str], None] = lambda _: None
+        self.standby_warning: Callable[[str, App], Awaitable[str]] = lambda *_: succeed("")
 
     # -- on all machines
 

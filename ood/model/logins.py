@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 import msgspec
 
@@ -112,6 +112,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar title: the same for people, such as ``PostgreSQL``.
     :ivar external: whether it is managed outside ood, which never removes it.
     :ivar deleted: whether its app no longer exists.
+    :ivar replaced: whether it was set aside, because its app continued with another copy.
     :ivar moved: whether its app runs on another machine now, and has left it behind.
     :ivar variables: the variables that pass its login to the app.
     :ivar machine: the machine of the cluster that has it; empty for this one.
@@ -129,6 +130,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     user: str
     external: bool = False
     deleted: bool = False
+    replaced: bool = False
     moved: bool = False
     variables: tuple[str, ...] = ()
     machine: str = ""
@@ -145,3 +147,11 @@ class DumpFile(msgspec.Struct, frozen=True, kw_only=True):
 
     name: str
     gaps: tuple[str, ...] = ()
+
+
+def former_owner(name: str, apps: Container[str]) -> str:
+    """Return the app whose database was set aside under ``name``; empty for any other name."""
+    prefix, _, app = name.partition(".")
+    return (
+        app if prefix.rstrip("0123456789") == "former" and app in apps and name not in apps else ""
+    )

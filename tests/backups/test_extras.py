@@ -10,11 +10,12 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from ood.backups import service
+from ood.backups import restore, service
 from ood.control.dependencies import with_app_values
 from ood.databases.service import Databases
 from ood.errors import OodError
 from ood.model.data.backups import FAILED, GOOD
+from ood.model.document import App, Document
 from ood.snapshots.saving.database_dumper import DatabaseDumper
 from ood.snapshots.service import backup_saver
 from ood.system.live_copy import CHANGING_SECONDS
@@ -51,6 +52,16 @@ class ExtraBackupTests(BackupCase):
         self.assertEqual(here.sites.read("shop"), {"orders": "2"})
         await here.make(days=2)
         self.assertEqual(await listed(here), [["blog", "shop"]] * 2)
+
+    async def test_restored_app_counts_as_saved_off_site_until_it_is_deleted(self) -> None:
+        here = await self.with_apps()
+        self.patch(restore, "is_remote_repository", lambda _: True)
+        await here.forget("shop")
+        await here.restore("shop")
+        self.assertIn("00:30", str(here.backups.status().apps["shop"].off_site))
+        for document in (Document(apps={"shop": App()}), Document()):
+            here.backups.converge(document)
+        self.assertIsNone(here.backups.off_site("shop"))
 
     async def test_app_that_has_arrived_is_saved_before_its_interval_ends(self) -> None:
         here = await self.with_apps()

@@ -14,6 +14,7 @@ from ood.cli.cluster import membership
 from ood.cli.console import prompts
 from ood.errors import Choice, OodError, QuestionError
 from ood.model.cluster.members import NO_ETCD
+from ood.model.cluster.recovery import LocalCopy, RecoveryPlan
 from ood.testing.addresses import MemoryAddresses
 from ood.testing.cluster import HERE, OTHER
 from tests.cli.support import CliCase, PackageCase, piped
@@ -60,7 +61,8 @@ class StatusTests(CliCase):
         self.assertEqual(result.status, 3)
         self.assertEqual(result.out.count("unknown"), 2)
         self.assertIn("changes, jobs and certificate renewals are blocked", result.out)
-        self.assertIn("ood cluster leave --force", result.out)
+        self.assertRegex(result.out, "loses nothing\n.*ood cluster recover")
+        self.assertNotIn("keep running", result.out)
 
     def test_removed_machine_suggests_leaving_by_force(self) -> None:
         """A machine that the others have removed reports that and suggests ``leave --force``."""
@@ -79,6 +81,47 @@ class StatusTests(CliCase):
         self.assertIn("add a third one", self.ood("cluster").out)
         self.cluster.machines = (HERE,)
         self.assertIn("add two more", self.ood("cluster").out)
+
+
+class RecoveryTests(CliCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.cluster.machines, self.cluster.majority = (HERE, OTHER, AWAY), False
+        copy = LocalCopy(app="shop.example", current_at="2020-01-02T03:04:05.000Z")
+        self.plan = RecoveryPlan(machine="server1", copies=(copy,), lost={"wiki": "server2"})
+        self.api.cluster_handlers.recovery = lambda: self.plan
+
+    def refusal(self, *options: str) -> str:
+        result = self.ood("cluster", "recover", *options)
+        self.assertNotEqual(result.status, 0)
+        self.assertEqual(len(self.cluster.machines), 3)
+        return result.out + result.err
+
+    def test_consequences_come_before_the_confirmation(self) -> None:
+        self.assertRegex(self.refusal(), "(?s)2020-01-02 03:04:05.*wiki.*must stay off.*--yes")
+
+    def test_recovery_is_refused_while_another_server_may_run_the_apps(self) -> None:
+        self.plan = RecoveryPlan(responding=("server2",))
+        self.assertIn("server2 still responds", self.refusal("--yes"))
+        self.cluster.majority = True
+        self.assertIn("has a quorum", self.refusal("--yes"))
+        self.cluster.removed = True
+        self.assertIn("has removed this server", self.refusal("--yes"))
+
+    def test_new_cluster_keeps_the_name_and_floating_ip_and_names_lost_apps(self) -> None:
+        self.plan = RecoveryPlan(machine="server1", lost={"wiki": "server2"})
+        self.api.address_handlers.addresses = MemoryAddresses()
+        self.patch(membership, "floating_addresses", lambda _: succeed(["203.0.113.10"]))
+        self.patch(membership, "_is_member", bool)
+        result = self.ood("cluster", "recover", "--yes")
+        self.assertEqual((result.status, self.cluster.orders[-1].name), (3, "server1"))
+        self.assertIn("ood restore wiki --machine server2", result.out)
+        self.assertIn("203.0.113.10", self.ood("cluster", "address").out)
+
+    def test_forced_leave_names_the_way_to_the_local_copy(self) -> None:
+        text = self.ood("cluster", "leave", "--force").out
+        self.assertRegex(text, "shop.example: down.*ood cluster recover")
+        self.assertNotIn("keep running", text)
 
 
 class FormingTests(CliCase):

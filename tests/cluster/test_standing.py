@@ -64,7 +64,7 @@ class StandingTests(ChannelCase):
             await member.stop()
         standing = self.without_majority(three, "second")
         await self.assertBecomes(standing, MemberState.WAITING)
-        self.assertIn("leave --force", next(standing.problems()))
+        self.assertEqual(standing.peers(ProbeVerdict.SILENT), ["one", "two"])
         self.own.quorum = True
         await standing.until_member()
         self.assertEqual(self.caught_up, 2)

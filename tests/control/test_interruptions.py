@@ -45,18 +45,29 @@ class InterruptionTests(SynchronousTestCase):
             note(migrated=True, copied=True, gone="notes.body")
             raise OodError("it failed")
         (trouble,) = self.next_run()()
-        self.assertRegex(trouble.cause, "removed notes.body .*ood rollback shop .* first")
+        self.assertRegex(str(trouble), "removed notes.body .*ood rollback shop .* first")
+
+    def test_standby_reports_its_leaders_migration_once_it_takes_over(self) -> None:
+        standby = InterruptedDeployments(Path(self.mktemp()), self.store, lambda _: ())
+        standby.is_standby = lambda _: True
+        self.source.saved = lambda: standby.adopt("shop", self.source.unfinished("shop"))
+        with self.source.recording("shop", DeployOrder()) as note:
+            note(migrated=True, copied=True)
+            self.assertEqual(standby(), [])
+            standby.is_standby = lambda _: False
+            self.assertEqual([fix.command for fix in standby()[0].remedies], ["ood deploy shop"])
+        self.assertEqual(standby(), [])
 
     def test_cut_at_each_point_says_what_may_have_changed(self) -> None:
         with self.source.recording("shop", DeployOrder(ref="v2")) as note:
             for values, words in (
                 ({}, "before it changed anything"),
                 ({"started": True}, "while the new release started"),
-                ({"migrated": True, "copied": True}, "(ood rollback shop --snapshot first)"),
+                ({"migrated": True, "copied": True}, "since: ood rollback shop --snapshot first"),
             ):
                 note(**values)
                 (trouble,) = self.next_run()()
-                self.assertIn(words, trouble.cause)
+                self.assertIn(words, str(trouble))
                 self.assertEqual(trouble.command, "ood deploy shop --ref v2")
                 self.assertEqual(self.source(), [])
             self.switch_to(NEW)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
-from ood.system import processes
 import json
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -27,6 +26,7 @@ from ood.notify.core.selection import HOLD_SECONDS
 from ood.notify.outages import TOLD_PER_HOUR_MAX, OutageDetector
 from ood.notify.senders import NotificationSender
 from ood.notify.service import BEAT_SECONDS, Notifier, NotifierDependencies
+from ood.system import processes
 from ood.text.truncation import truncate
 
 PERSON = NotifyTarget(webhook="http://person/", events=("attention",))

@@ -70,9 +70,7 @@ class BackupTests(SynchronousTestCase):
 
 
 class MachineTests(SynchronousTestCase):
-    def subjects(
-        self, here: str, answering: str, old: str = "", majority: bool = True
-    ) -> list[str]:
+    def subjects(self, here: str, answering: str, old: str = "") -> list[str]:
         machines = [
             {
                 "name": name,
@@ -83,15 +81,11 @@ class MachineTests(SynchronousTestCase):
             }
             for name in "abc"
         ]
-        cluster = {"machines": machines, "majority": majority}
+        cluster = {"machines": machines}
         return [trouble.subject for trouble in find_unreachable_machines(cluster)]
 
     def test_only_one_machine_reports_a_missing_one(self) -> None:
         self.assertEqual((self.subjects("b", "bc"), self.subjects("c", "bc")), (["a"], []))
-
-    def test_machine_that_is_cut_off_reports_one_problem(self) -> None:
-        for assumed_to_answer in ("c", "abc"):
-            self.assertEqual(self.subjects("c", assumed_to_answer, majority=False), ["the cluster"])
 
     def test_missing_machine_is_not_left_to_a_version_without_a_list_of_problems(self) -> None:
         self.assertEqual(self.subjects("c", "bc", old="b"), ["a"])

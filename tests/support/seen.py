@@ -138,6 +138,7 @@ class SeenMachine:
             reactor=self.clock,
             proxies=SimpleNamespace(caches=MemoryCaches()),
             store=self.controller,
+            databases=SimpleNamespace(remote=lambda _: ()),
         )
         connect(ClusterContext(members, shared, self.routes), cast(FeatureDependencies, parts))
         self.service.startService()

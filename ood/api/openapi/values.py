@@ -22,6 +22,7 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
+from ood.model.cluster.recovery import RecoveryPlan
 from ood.model.cluster.risks import LossRiskList
 from ood.model.data.backups import (
     BACKUP_STATES,
@@ -103,6 +104,7 @@ def struct_schemas() -> Schema:
             MoveStep,
             NewCluster,
             NewMember,
+            RecoveryPlan,
             NodeUpdate,
             NodeUse,
             DeployOrder,

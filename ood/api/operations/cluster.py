@@ -26,6 +26,7 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
+from ood.model.cluster.recovery import RecoveryPlan
 from ood.model.cluster.risks import LossRiskList
 
 FORCE_QUERY = (
@@ -69,6 +70,7 @@ class ClusterHandlers(OperationGroup):
         self._access = access
         self.refreshed: Callable[[ClusterStatus], Awaitable[ClusterStatus]] = _as_known
         self.risks: Callable[[], Awaitable[LossRiskList]] | None = None
+        self.recovery: Callable[[], RecoveryPlan] = RecoveryPlan
         self._changing = False
 
     @property
@@ -101,6 +103,11 @@ class ClusterHandlers(OperationGroup):
     async def list_loss_risks(self, _request: WebRequest) -> object:
         """What the loss of each member would cost each app; empty outside a cluster."""
         return LossRiskList() if self.risks is None else await self.risks()
+
+    @operation("GET /cluster/recovery", "RecoveryPlan", place=RunsOn.THIS)
+    async def plan_recovery(self, _request: WebRequest) -> object:
+        """The apps that this server could run without the other members, and its copies' ages."""
+        return self.recovery()
 
     @operation(
         "POST /cluster",

@@ -78,6 +78,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar faults: the message and hint for each app that failed the last restore test.
     :ivar only_read: apps whose backup the last test had no room to restore.
     :ivar costs: the observed cost of each app's backups.
+    :ivar inherited: the off-site backups of data that has come from another server or a restore.
     """
 
     since: datetime | None = None
@@ -104,6 +105,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     faults: Mapping[str, tuple[str, str]] = {}
     only_read: tuple[str, ...] = ()
     costs: Mapping[str, BackupCost] = {}
+    inherited: Mapping[str, datetime] = {}
 
     def unused_time(self, now: datetime) -> datetime:
         """Return the time for a new backup, which gives it a name of its own."""
@@ -113,7 +115,10 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     def changes_for_rename(self, rename: Rename) -> dict[str, object]:
         """Return the new values of the attributes that name apps."""
-        tables = {key: getattr(self, key) for key in ("saved", "gaps", "errors", "faults", "costs")}
+        tables = {
+            key: getattr(self, key)
+            for key in ("saved", "gaps", "errors", "faults", "costs", "inherited")
+        }
         return {
             key: table and {rename.apply_to_backup(name): value for name, value in table.items()}
             for key, table in tables.items()

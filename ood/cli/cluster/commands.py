@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -19,12 +20,9 @@ from ood.cli.console.text import pluralize
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError, Invocation
 from ood.common.atomic import replace_file, write_error_remedy
-from ood.errors import OodError
+from ood.errors import OodError, Remedy
 
 COLUMNS = ("name", "address", "role", "state", "version")
-
-
-LEAVE = "sudo ood cluster leave --force"
 
 
 ADD_SECONDS = 60.0
@@ -85,8 +83,10 @@ async def status(session: CommandContext) -> None:
         if costs:
             output.table(risks.COLUMNS, [risks.risk_row(risk, wall_time()) for risk in costs])
             output.say()
-        for line in _explain_status(status):
-            output.sentence(line)
+        is_cut_off = not (status["majority"] or status["removed"])
+        lines = await _explain_outage(session) if is_cut_off else _explain_status(status, costs)
+        for line in lines:
+            output.sentence(line.text, line.command)
     if status["removed"] or not (status["majority"] and all(one["answering"] for one in machines)):
         raise DegradedError
 
@@ -101,48 +101,56 @@ def _row(one: responses.MachineStatus, status: responses.ClusterStatus) -> list[
     return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
 
 
-def _explain_status(status: responses.ClusterStatus) -> list[str]:
-    """Explain the machines' state to the administrator."""
-    machines = status["machines"]
-    needed = len(machines) // 2 + 1
+async def _explain_outage(session: CommandContext) -> Iterable[Remedy]:
+    """Return the problem of the missing quorum, or general words until it is listed."""
+    from ood.model.cluster.recovery import QUORUM_REMEDIES
+
+    cause = (
+        "This server has no quorum. Apps that need another server or have a standby stop; "
+        "changes, jobs and certificate renewals are blocked."
+    )
+    remedies: Sequence[Remedy] = QUORUM_REMEDIES
+    with suppress(ApiError):  # the service is older
+        for problem in (await session.client.ask(routes.list_problems()))["problems"]:
+            if problem["subject"] == "the cluster" and (listed := problem.get("remedies")):
+                cause, remedies = problem["cause"], [Remedy(**remedy) for remedy in listed]
+    return [Remedy(cause), *(Remedy(f"  - {remedy.text}", remedy.command) for remedy in remedies)]
+
+
+def _explain_status(
+    status: responses.ClusterStatus, risks: Sequence[responses.LossRisk]
+) -> Iterable[Remedy]:
+    """Yield sentences about the machines' state, with their commands."""
+    from ood.model.cluster.recovery import LEAVE
+
     if status["removed"]:
-        return [
+        yield Remedy(
             "This server was removed from the cluster and runs no apps. To run it standalone "
-            f"with its previous apps and data: {LEAVE}"
-        ]
-    if status.get("waiting") and not status["majority"]:
-        return [
-            f"This server has had no quorum (a majority of the "
-            f"{pluralize(len(machines), 'server')}) since it started. Apps with data here, jobs "
-            "and floating IPs are waiting for quorum.",
-            f"If the other servers are gone for good, or this one was removed: {LEAVE}",
-        ]
-    if not status["majority"]:
-        return [
-            f"This server has no quorum (a majority of the {pluralize(len(machines), 'server')}). "
-            "Its apps keep running, but changes, jobs and certificate renewals are blocked.",
-            f"If this server was removed from the cluster: {LEAVE}",
-        ]
-    unreachable = [one["name"] for one in machines if not one["answering"]]
-    spare = len(machines) - len(unreachable) - needed
-    lines = [f"{one['name']}: {text}" for one in machines for text in one.get("troubles", ())]
-    if unreachable:
-        remove = f"ood cluster remove {quote(unreachable[0])}"
-        lines.append(
-            f"Unreachable: {', '.join(unreachable)}. To remove a server that is gone for good: "
-            f"{remove}"
+            "with its previous apps and data",
+            LEAVE,
         )
-    if spare:
-        lines.append(f"{pluralize(spare, 'server')} can fail without a loss of quorum.")
+        return
+    machines = status["machines"]
+    unreachable = [one["name"] for one in machines if not one["answering"]]
+    spare = len(machines) - len(unreachable) - (len(machines) // 2 + 1)
+    for machine in machines:
+        yield from (Remedy(f"{machine['name']}: {text}") for text in machine.get("troubles", ()))
+    if unreachable:
+        yield Remedy(
+            f"Unreachable: {', '.join(unreachable)}. To remove a server that is gone for good",
+            f"ood cluster remove {quote(unreachable[0])}",
+        )
+    if spare > 0:
+        yield Remedy(f"{pluralize(spare, 'server')} can fail without a loss of quorum.")
     elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
-        lines.append(f"To keep a quorum when a server fails, add {missing}: ood cluster invite")
+        yield Remedy(f"To keep a quorum when a server fails, add {missing}", "ood cluster invite")
     else:
-        lines.append("If another server fails, the others keep serving, but refuse changes.")
-    versions = {one["version"] for one in machines if one["version"]}
-    if len(versions) > 1:
-        lines.append("The servers run different versions of ood; upgrade them to the same version.")
-    return lines
+        apps = ", ".join(risk["app"] for risk in risks if risk["standby"])
+        outage = f", and {apps} will be down" if apps else ""
+        yield Remedy(f"If another server fails, changes will be refused{outage}.")
+    if len({one["version"] for one in machines if one["version"]}) > 1:
+        yield Remedy("The servers run different versions of ood; upgrade them to the same version.")
 
 
 @subcommand("create", "sudo ood cluster create", "sudo ood cluster create --address 10.0.0.1")
@@ -234,11 +242,25 @@ async def invite_command(session: CommandContext) -> None:
 async def leave_command(session: CommandContext, force: bool) -> None:
     """Remove this server from its cluster.
 
-    Apps keep running, both here and on the other servers.
+    With a quorum, apps keep running, both here and on the other servers.
     """
     from ood.cli.cluster.membership import leave_cluster
 
     await leave_cluster(session, force=force)
+
+
+@subcommand("recover", "sudo ood cluster recover")
+@ADDRESS
+@click.option("-y", "--yes", is_flag=True, help="Don't ask for confirmation.")
+async def recover_command(session: CommandContext, address: str | None, yes: bool) -> None:
+    """Continue on this server after the others are gone for good.
+
+    Shows the age of this server's standby copies, creates a new cluster, and starts the apps on
+    them. The other servers must stay off.
+    """
+    from ood.cli.cluster.recovery import recover
+
+    await recover(session, address, yes=yes)
 
 
 @subcommand("remove", "ood cluster remove server2")
@@ -265,18 +287,19 @@ async def remove(session: CommandContext, machine: str) -> None:
         if stranded:
             restore = shlex.join(("ood", "restore", *stranded, "--machine", machine))
             session.output.sentence(
-                f"No server runs {', '.join(stranded)} now. To restore on this server: {restore}"
+                f"No server runs {', '.join(stranded)} now. To restore on this server", restore
             )
         for app in (app for app in hosted if app not in stranded):
             restore = restore_databases_command(app, machine)
             session.output.sentence(
-                f"The database of {app} was on that server. To restore it: {restore}"
+                f"The database of {app} was on that server. To restore it", restore
             )
         session.output.sentence(
             "The removed server still holds shared secrets, such as certificate keys. If others "
-            "could read its disk, rotate them: ood help reference/cluster"
+            "could read its disk, rotate them",
+            "ood help reference/cluster",
         )
-        session.output.advise("To add a replacement: ood cluster invite")
+        session.output.advise("To add a replacement", "ood cluster invite")
 
 
 @subcommand(
@@ -330,7 +353,7 @@ async def _show_addresses(session: CommandContext) -> None:
         output.value({"addresses": addresses})
     elif not addresses:
         output.say("There are no floating IPs.")
-        output.advise("To add one: sudo ood cluster address IP")
+        output.advise("To add one", "sudo ood cluster address IP")
     else:
         rows = [[one["address"], ", ".join(one["machines"]) or "nowhere"] for one in addresses]
         output.table(("address", "server"), rows)
@@ -373,7 +396,7 @@ async def backup(session: CommandContext, file: str) -> None:
     apps = pluralize(len(cast("Mapping[str, object]", content["document"].get("apps", {}))), "app")
     session.output.say(f"{path} contains {apps}, all settings and certificates.")
     session.output.advise(
-        f"To restore it on any server: sudo ood cluster restore {quote(str(path))}"
+        "To restore it on any server", f"sudo ood cluster restore {quote(str(path))}"
     )
 
 
@@ -404,6 +427,6 @@ def read_backup(file: str) -> dict[str, Any]:
         content = None
     if not isinstance(content, dict):
         raise BackupFileError(
-            f"{file} is not a cluster backup", "use a file from ood cluster backup"
+            f"{file} is not a cluster backup", Remedy("to create one", "ood cluster backup FILE")
         )
     return content

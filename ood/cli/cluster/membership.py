@@ -13,11 +13,12 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request
 from ood.cli.console.prompts import ask_question, is_interactive, require_confirmation
 from ood.cli.session import CommandContext
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.addresses import FLOATING
 from ood.model.cluster.advice import restore_databases_command
 from ood.model.cluster.members import NO_ETCD
+from ood.model.cluster.recovery import RECOVER
 
 READY_SECONDS_MAX = 60.0
 """Timeout for the service to restart after joining or leaving: its etcd has to find its peers."""
@@ -34,7 +35,7 @@ async def create_cluster(
     :param request: the API route, which creates the cluster from scratch or from a backup.
     """
     with session.waiting("creating a cluster"):
-        await _become_member(session, request, body)
+        await become_member(session, request, body)
     if not session.output.json:
         session.output.say("Created the cluster. To add another server, run this on it:")
     await show_invitation(session)
@@ -52,7 +53,7 @@ async def _show_local_apps(session: CommandContext) -> None:
     if names:
         bound = f"{', '.join(names)}: on this server only, where the files are"
         spread = f"ood deploy {quote(names[0])} && ood config -a {quote(names[0])} --unset machines"
-        session.output.sentence(f"{bound}. To run an app on all servers: {spread}")
+        session.output.sentence(f"{bound}. To run an app on all servers", spread)
 
 
 def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) -> None:
@@ -60,7 +61,8 @@ def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) 
     if addresses:
         session.output.sentence(
             f"{', '.join(addresses)}: not assigned to this server, because {why}. To assign it in "
-            f"the new cluster: sudo ood cluster address {shlex.join(addresses)}"
+            "the new cluster",
+            f"sudo ood cluster address {shlex.join(addresses)}",
         )
 
 
@@ -68,7 +70,7 @@ async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
     """Add this server to the cluster of ``body["host"]``, and print the other members."""
     users = (await session.client.ask(routes.list_users()))["users"]
     with session.waiting(f"joining the cluster of {body['host']}"):
-        status = await _become_member(session, routes.join_cluster(), body)
+        status = await become_member(session, routes.join_cluster(), body)
     if session.output.json:
         session.output.value(status)
         return
@@ -77,9 +79,10 @@ async def join_cluster(session: CommandContext, body: dict[str, Any]) -> None:
     if unlimited := [user["name"] for user in users if "apps" not in user]:
         session.output.sentence(
             f"{', '.join(unlimited)}: access to this whole server doesn't extend to the cluster. "
-            "To grant it: sudo ood user add NAME --whole-server --keep-password"
+            "To grant it",
+            "sudo ood user add NAME --whole-server --keep-password",
         )
-    session.output.advise("To see all servers: ood cluster")
+    session.output.advise("To see all servers", "ood cluster")
 
 
 async def show_invitation(session: CommandContext) -> None:
@@ -108,27 +111,32 @@ async def leave_cluster(session: CommandContext, *, force: bool) -> None:
     if hosted and not force and is_interactive(session.output):
         await _confirm_taking_databases(session, hosted)
     with session.waiting("leaving the cluster"):
-        floating = await _floating(session) if force else []
+        floating = await floating_addresses(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
         was_removed = await _is_removed(session)
-        request = routes.leave_cluster().with_query({"force": str(force).lower()})
-        answer = await session.client.ask(request)
-        await _wait_for_restart(session, answer, lambda status: status is None)
+        await become_standalone(session, force=force)
+    held = await local_copies(session)
     apps = (await session.client.ask(routes.list_apps()))["apps"] if elsewhere or lacking else ()
     running = {app["name"] for app in apps if app["running"]}
     stopped = [app["name"] for app in apps if app["name"] in elsewhere]
     if session.output.json:
         session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
     else:
-        session.output.sentence(
-            "This server is standalone and runs its apps with their previous data. Jobs and apps "
-            "of type worker stay stopped until you start them. Cron jobs and background workers "
-            "are off; to turn them on: ood config -a APP -s runTasks true"
-            if was_removed
-            else "This server has left the cluster; its apps keep running."
-        )
+        if was_removed:
+            session.output.sentence(
+                "This server is standalone and runs its apps with their previous data. Jobs and "
+                "apps of type worker stay stopped until you start them. Cron jobs and background "
+                "workers are off; to turn them on",
+                "ood config -a APP -s runTasks true",
+            )
+        else:
+            rest = "" if held else "; its apps keep running"
+            session.output.sentence(f"This server has left the cluster{rest}.")
+        if held:
+            text = f"{', '.join(held)}: down, but this server has a copy; {RECOVER.text}"
+            session.output.sentence(text, RECOVER.command)
         _show_floating(session, floating, "a server of the old cluster may still have it")
-        if hosted:
+        if hosted := [app for app in hosted if app not in held]:
             session.output.sentence(
                 f"{', '.join(hosted)}: the database is here, and other servers can no longer "
                 "reach it."
@@ -136,13 +144,28 @@ async def leave_cluster(session: CommandContext, *, force: bool) -> None:
         for app, machine in (found for found in lacking.items() if found[0] in running):
             session.output.sentence(
                 f"{app} runs without its database, which is on {machine}. Form a cluster with "
-                f"that server again, or: {restore_databases_command(app, machine)}"
+                "that server again, or",
+                restore_databases_command(app, machine),
             )
-        if stopped:
+        if stopped := [app for app in stopped if app not in held]:
             session.output.sentence(
                 f"{', '.join(stopped)}: stopped here, because the data is on other servers. The "
                 "apps resume there when those servers join a new cluster with --apps keep."
             )
+
+
+async def become_standalone(session: CommandContext, *, force: bool) -> None:
+    request = routes.leave_cluster().with_query({"force": str(force).lower()})
+    answer = await session.client.ask(request)
+    await _wait_for_restart(session, answer, lambda status: status is None)
+
+
+async def local_copies(session: CommandContext) -> dict[str, str]:
+    """Return when this server's copy of each app without a leader was last up to date."""
+    with suppress(ApiError):  # the service is older
+        copies = (await session.client.ask(routes.plan_recovery()))["copies"]
+        return {copy["app"]: copy["currentAt"] for copy in copies}
+    return {}
 
 
 async def _is_removed(session: CommandContext) -> bool:
@@ -177,7 +200,7 @@ async def _apps_elsewhere(session: CommandContext, *, only: bool = True) -> set[
     }
 
 
-async def _floating(session: CommandContext) -> list[str]:
+async def floating_addresses(session: CommandContext) -> list[str]:
     """Return the cluster's floating IPs; none if this machine doesn't know them."""
     with suppress(ApiError):
         answer = await session.client.ask(routes.list_addresses())
@@ -189,7 +212,7 @@ def _is_member(status: responses.ClusterStatus | None) -> bool:
     return status is not None and bool(status["majority"])
 
 
-async def _become_member(
+async def become_member(
     session: CommandContext, request: Request[responses.MembershipChange], body: dict[str, Any]
 ) -> responses.ClusterStatus:
     """Make this machine a member, and return the resulting cluster."""
@@ -228,7 +251,7 @@ async def _wait_for_restart(
     if not answer["renewed"]:
         raise UnavailableError(
             "everything is ready, but this ood can't reload itself",
-            f"restart it, then see: ood cluster; as a service: {RESTART}",
+            Remedy("restart it; as a service", RESTART),
         )
     clock = session.client.clock
     deadline = clock.seconds() + READY_SECONDS_MAX
@@ -242,6 +265,6 @@ async def _wait_for_restart(
             return status
         if clock.seconds() > deadline:
             raise failure or UnavailableError(
-                "the cluster has no quorum yet", "see: ood cluster, ood doctor"
+                "the cluster has no quorum yet", Remedy("see", "ood doctor")
             )
         await session.sleep(POLL_SECONDS)

@@ -8,7 +8,7 @@ from datetime import datetime
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.session import CommandContext
-from ood.cli.status.server_loss import STANDBY_LOSS, describe_loss
+from ood.cli.status.server_loss import describe_loss, standby_loss
 from ood.model.cluster.risks import DOWN, FAILOVER
 
 COLUMNS = ("app", "without", "the app", "and loses")
@@ -35,7 +35,7 @@ def _outage(risk: responses.LossRisk) -> str:
 def _loss(risk: responses.LossRisk, now: datetime) -> str:
     data = [*risk["databases"], *(["files"] if risk["files"] else [])]
     if risk["outage"] == FAILOVER:
-        return STANDBY_LOSS
+        return standby_loss(risk.get("gap", ""))
     if not risk["known"]:
         return f"unknown: no report from {risk['machine']}"
     return f"{describe_loss(risk['offSite'], now)} ({', '.join(data)})" if data else "nothing"

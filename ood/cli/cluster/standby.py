@@ -43,7 +43,7 @@ async def list_standbys(session: CommandContext) -> None:
         rows = [[row["app"], row["leader"], row["standby"], standby_state(row)] for row in found]
         session.output.table(("app", "leader", "standby", "state"), rows)
     else:
-        session.output.advise("No app has a standby. To add one: ood standby add APP SERVER")
+        session.output.advise("No app has a standby. To add one", "ood standby add APP SERVER")
 
 
 @subcommand("add", "ood standby add shop.example server2")
@@ -81,6 +81,12 @@ async def remove_standby(session: CommandContext, app: str, force: bool, yes: bo
     The app stays on its present server. Requests wait while its database is copied.
     """
     if force and not yes:
+        from ood.cli.cluster.membership import local_copies
+        from ood.common.clock import wall_time
+        from ood.model.cluster.recovery import describe_age
+
+        if time := (await local_copies(session)).get(app):
+            session.output.remark(f"This server's copy {describe_age(time, wall_time())}.")
         question = f"This server's copy of {app} may lack recent writes. Use it anyway?"
         require_confirmation(session.output, question, f"ood standby remove {quote(app)} --force")
     with session.waiting(f"removing the standby of {app}"):

@@ -143,6 +143,7 @@ if TYPE_CHECKING:
         inSync: bool
         reason: str
         needsChoice: bool
+        gap: NotRequired[str]
 
     class UpdateStatus(TypedDict):
         ref: str
@@ -1101,6 +1102,7 @@ if TYPE_CHECKING:
         user: str
         external: bool
         deleted: bool
+        replaced: NotRequired[bool]
         moved: NotRequired[bool]
         variables: list[str]
         machine: str
@@ -1177,6 +1179,19 @@ if TYPE_CHECKING:
         offSite: str | None
         known: bool
         standby: str
+        gap: NotRequired[str]
+
+    class RecoveryPlan(TypedDict):
+        machine: str
+        address: str
+        responding: list[str]
+        copies: list[LocalCopy]
+        lost: dict[str, str]
+
+    class LocalCopy(TypedDict):
+        app: str
+        currentAt: str
+        running: bool
 
     class Invitation(TypedDict):
         host: str

@@ -415,6 +415,10 @@ def list_loss_risks() -> Request[responses.LossRiskList]:
     return Request("GET", "/cluster/risks")
 
 
+def plan_recovery() -> Request[responses.RecoveryPlan]:
+    return Request("GET", "/cluster/recovery")
+
+
 def join_cluster() -> Request[responses.MembershipChange]:
     return Request("POST", "/cluster/join")
 

@@ -108,7 +108,8 @@ def _server(one: responses.Database) -> str:
 
 
 def _note(one: responses.Database) -> str:
-    remarks = {"external": "external", "deleted": "app deleted", "moved": "app moved"}
+    unused = "replaced by another copy" if one.get("replaced") else "app deleted"
+    remarks = {"external": "external", "deleted": unused, "moved": "app moved"}
     return ", ".join(text for key, text in remarks.items() if one.get(key))
 
 

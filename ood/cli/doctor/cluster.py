@@ -8,7 +8,7 @@ from ood.cli.connection import responses
 from ood.cli.console.text import pluralize
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 from ood.cli.status.problems import is_reported
-from ood.model.cluster.advice import merge_advice, move_command
+from ood.model.cluster.advice import gather_remedy
 from ood.model.cluster.risks import DOWN
 
 CLOCK_SKEW_MS_MAX = 1000
@@ -28,17 +28,19 @@ def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
     unreachable = [one["name"] for one in machines if not one["answers"]]
     answering = total - len(unreachable)
     summary = f"{answering} of {pluralize(total, 'server')} reachable"
+    if not facts.cluster["majority"]:
+        if "the cluster" not in facts.problem_subjects("machine"):  # it has only just begun
+            text = f"the cluster of {pluralize(total, 'server')} has no quorum: changes are refused"
+            yield CheckResult(FAIL, "cluster", text, f"start servers until {needed} are reachable")
+        return
     for one in machines:
         if one["name"] in unreachable and one["name"] not in facts.problem_subjects("machine"):
             text = f"{one['name']} ({one['address']}) doesn't respond"
             yield CheckResult(FAIL, "cluster", text, "start it, then run there: ood doctor")
-    if not facts.cluster["majority"]:
-        text = f"the cluster of {pluralize(total, 'server')} has no quorum: changes are refused"
-        yield CheckResult(FAIL, "cluster", text, f"start servers until {needed} are reachable")
-    elif answering > needed:
+    if answering > needed:
         yield CheckResult(OK, "cluster", f"{summary}; the quorum survives if one fails")
     else:
-        text = f"{summary}: if one more fails, changes are refused"
+        text = f"{summary}: if one more fails, changes are refused, and apps with a standby stop"
         add = "add a server; a witness is enough: ood help cluster join"
         yield CheckResult(
             WARN, "cluster", text, f"start {', '.join(unreachable)}" if unreachable else add
@@ -66,12 +68,17 @@ def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
         risks = [risk for risk in facts.risks if risk["app"] == name]
         holders = [risk for risk in risks if risk["files"] and app.release]
         paths = app.shared or sorted({path for risk in holders for path in risk["files"]})
-        if app.is_program and paths and len(machines) > 1:
+        if (
+            app.is_program
+            and paths
+            and len(machines) > 1
+            and name not in facts.problem_subjects("split_uploads")
+        ):
             ranked = sorted(holders or risks, key=lambda risk: not risk["databases"])
-            home = (ranked and ranked[0]["machine"]) or machines[0]
-            advice = merge_advice if len(holders) > 1 else move_command
+            homes = [risk["machine"] or machines[0] for risk in ranked] or machines
+            remedy = gather_remedy(name, homes if holders else homes[:1])
             text = f"{name} has separate files on each server: {', '.join(paths)}"
-            yield CheckResult(WARN, "data", text, f"to run it on one: {advice(name, home)}")
+            yield CheckResult(WARN, "data", text, str(remedy))
 
 
 def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -79,7 +86,7 @@ def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
     for one in facts.members:
         listed = [problem for problem in facts.problems if problem["subject"] == one["name"]]
         for text in one.get("troubles", ()):
-            if is_reported(text, listed):
+            if is_reported(text.partition("; ")[0], listed):
                 continue
             fix = f"on {one['name']}, see: journalctl -u ood -n 50"
             yield CheckResult(FAIL, "cluster", f"{one['name']}: {text}", fix)

@@ -45,6 +45,8 @@ NO_CERTIFICATE = {
 
 def standby_state(standby: responses.StandbyStatus) -> str:
     """Say whether a standby is in sync, and why not."""
+    if standby["inSync"] and (gap := standby.get("gap")):
+        return f"incomplete: {gap}"
     return "in sync" if standby["inSync"] else f"not in sync: {standby['reason']}"
 
 

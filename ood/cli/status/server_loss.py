@@ -14,7 +14,6 @@ NIGHTLY_REASONS = {
     "delays": ", because a backup has delayed requests",
     "unmeasured": ", until a backup has been timed",
 }
-STANDBY_LOSS = "no rows; up to 30s of other changes"
 NAMED_INTERVALS = {"1h": "hourly", "1d": "nightly"}
 
 
@@ -23,12 +22,17 @@ def describe_loss(off_site: str | None, now: datetime) -> str:
     return f"the last {format_age(off_site, now)} of changes" if off_site else "all data"
 
 
+def standby_loss(gap: str) -> str:
+    """Describe what a failover would lose, given the standby's unmet requirement, if any."""
+    return f"data that the standby misses: {gap}" if gap else "no rows; up to 30s of other changes"
+
+
 def loss_with_interval(
     backup: responses.AppBackup, now: datetime, standby: responses.StandbyStatus | None
 ) -> str:
     """Describe what an app would lose, and why; empty if the service is too old to tell."""
     if standby and standby["inSync"]:
-        return f"{STANDBY_LOSS} (standby on {standby['standby']})"
+        return f"{standby_loss(standby.get('gap', ''))} (standby on {standby['standby']})"
     if not (milliseconds := backup.get("intervalMs")):
         return ""
     loss = describe_loss(backup.get("offSite"), now)

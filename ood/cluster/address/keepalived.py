@@ -30,7 +30,7 @@ LOAD_SECONDS_MAX = 60.0
 """Time allowed for a new version of ood to load."""
 BEGIN_SECONDS_MAX = 20.0
 """Time allowed for the new version to start serving once it has loaded."""
-SEE_LOG = "see why: journalctl -t Keepalived -t Keepalived_vrrp -n 20"
+SEE_LOG = Remedy("see why", "journalctl -t Keepalived -t Keepalived_vrrp -n 20")
 RETRY_SECONDS = 5.0
 """Delay before keepalived is restarted. An exit within this time counts as a failed start."""
 
@@ -49,7 +49,7 @@ def find_keepalived() -> str:
     program = shutil.which(PROGRAM, path=_path())
     if program is None:
         raise NoKeepalivedError(
-            f"{PROGRAM} is not installed", f"install it: sudo apt install {PROGRAM}"
+            f"{PROGRAM} is not installed", Remedy("install it", f"sudo apt install {PROGRAM}")
         )
     try:
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW).close()

@@ -222,7 +222,7 @@ class EtcdMirror(BackgroundService):
             self.log.info("the cluster has quorum")
         else:
             self.log.warn(
-                "the cluster has no quorum: apps keep running, but changes are refused ({reason})",
+                "the cluster has no quorum: changes are refused ({reason})",
                 reason=reason,
             )
         for callback in [*self._subscribers]:

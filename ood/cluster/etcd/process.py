@@ -23,7 +23,7 @@ from ood.cluster.etcd.gateway import endpoint_url
 from ood.common.background import Background, deferred
 from ood.common.daemons import RunningProcess, find_daemon, start_daemon
 from ood.common.programs import run_program
-from ood.errors import ConflictError, OodError, StartupError
+from ood.errors import ConflictError, OodError, Remedy, StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT, ETCD_PEERS_PORT
 
 LOOPBACK = "127.0.0.1"
@@ -147,7 +147,9 @@ def find_etcd() -> str:
     """
     program = shutil.which(PROGRAM)
     if program is None:
-        raise NoEtcdError(f"{PROGRAM} is not installed", "install it: apt install etcd-server")
+        raise NoEtcdError(
+            f"{PROGRAM} is not installed", Remedy("install it", "apt install etcd-server")
+        )
     return program
 
 

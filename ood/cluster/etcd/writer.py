@@ -19,13 +19,13 @@ from twisted.internet.task import deferLater
 from ood.cluster.etcd import messages as m
 from ood.cluster.etcd.client import EtcdClient
 from ood.cluster.etcd.gateway import FULL, EtcdRefusedError, NoAnswerError
-from ood.errors import StoreError, UnavailableError
+from ood.errors import Remedy, StoreError, UnavailableError
 
 CHANGE_SECONDS = 5.0
 """Time to wait for a quorum: a new leader is usually elected within two seconds."""
 PAUSE_SECONDS = 0.2
 """Pause after a failed attempt."""
-QUORUM_HINT = "see which servers are unreachable: ood cluster status"
+QUORUM_HINT = Remedy("see which servers are unreachable", "ood cluster status")
 
 
 class NoQuorumError(UnavailableError, StoreError):

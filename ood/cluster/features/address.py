@@ -19,7 +19,7 @@ from ood.cluster.membership.memberfile import read_membership
 from ood.cluster.membership.standing import MemberState
 from ood.common.background import deferred
 from ood.common.paths import KEEPALIVED_DIRECTORY, MEMBER_FILE
-from ood.errors import ConflictError, NotFoundError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
 from ood.interfaces import IFloatingAddresses, IMembers
 from ood.model.cluster.addresses import AddressStatus, parse_address
 
@@ -125,7 +125,8 @@ class FloatingAddressAdmin:
         address = parse_address(address).address
         if address not in self._floating.addresses:
             raise NotFoundError(
-                f"{address} isn't a floating IP of the cluster", "see: ood cluster address"
+                f"{address} isn't a floating IP of the cluster",
+                Remedy("see", "ood cluster address"),
             )
         await self._floating.remove(address)
         status = await self._settled(address, lambda one: not one.machines)

@@ -45,8 +45,16 @@ from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import ClusterLock
 from ood.control.cluster import RemoteRequest
-from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
+from ood.errors import (
+    ConflictError,
+    InvalidError,
+    OodError,
+    ReleaseError,
+    Remedy,
+    UnavailableError,
+)
 from ood.model.cluster.members import runs_on
+from ood.model.cluster.recovery import QUORUM_REMEDIES
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, to_plain
 from ood.model.monitoring.findings import Finding, app_fault
@@ -95,7 +103,7 @@ class ClusterApps(BackgroundService):
         self.deleted = DeletedApps(cluster)
         self.placement = CommandPlacement(cluster, deps, local, self.deleted)
         self.relocation = RelocationChecker(cluster, deps)
-        self._remarks: dict[str, str] = {}
+        self._remarks: dict[str, Finding] = {}
         self.postponed = CommandQueue(cluster, deps.clock, self._run_postponed)
 
     # -- placement
@@ -202,10 +210,12 @@ class ClusterApps(BackgroundService):
 
     async def lock(self, name: str) -> ClusterLock:
         if self._standing.state is MemberState.REMOVED:
-            raise UnavailableError("this server was removed from the cluster", "see: ood cluster")
+            raise UnavailableError(
+                "this server was removed from the cluster", Remedy("see", "ood cluster")
+            )
         if not self._shared.quorum:
             reason = "this server has no quorum"
-            raise UnavailableError(f"{reason}, so nothing can be changed", "see: ood cluster")
+            raise UnavailableError(f"{reason}, so nothing can be changed", QUORUM_REMEDIES)
         lock = await self._acquire(name, LOCK_SECONDS_MAX)
         if lock is None and any(map(self._is_away, self._members.machines)):
             lock = await self._acquire(name, LOCK_LEASE_SECONDS)  # the holder may have failed
@@ -285,9 +295,12 @@ class ClusterApps(BackgroundService):
 
         await self._store.update(change)
         quoted = quote(",".join(self._machines(app)))
-        self._remarks[name] = (
-            f"runs on {me} only, because it writes to {', '.join(written)}; to run it on all "
-            f"servers: ood config -a {quote(name)} -s machines {quoted} --overwrite"
+        self._remarks[name] = app_fault(
+            f"runs on {me} only, because it writes to {', '.join(written)}",
+            Remedy(
+                "to run it on all servers",
+                f"ood config -a {quote(name)} -s machines {quoted} --overwrite",
+            ),
         )
 
     def _is_new(self, name: str) -> bool:
@@ -372,8 +385,10 @@ class ClusterApps(BackgroundService):
             raise ConflictError(
                 f"{machine} still has the data of the deleted app {name}, which a new app of that "
                 "name would inherit",
-                f"wait until {machine} is back, choose another name, or if it is gone for good: "
-                f"ood cluster remove {quote(machine)}",
+                (
+                    f"wait until {machine} is back, or choose another name",
+                    Remedy("if it is gone for good", f"ood cluster remove {quote(machine)}"),
+                ),
             )
 
     # -- commands for machines that are away

@@ -34,10 +34,11 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.databases.service import RemoteDatabase
-from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy, UnavailableError
 from ood.model.cluster.advice import move_command, restore_databases_command
 from ood.model.cluster.members import runs_on
 from ood.model.logins import Login
+from ood.model.monitoring.findings import Finding
 from ood.net.connect import LOOPBACK
 from ood.net.listen import port_is_free
 from ood.net.relay import PausedRelayEnd, RelayEnd
@@ -347,8 +348,10 @@ class SharedDatabases(BackgroundService):
         others = self._members.machines.keys() - {self._members.me}
         if found is not None and found.machine in others:
             reason = f"the database of {app} is on {found.machine}"
-            gone = f"if that server is gone for good: ood cluster remove {quote(found.machine)}"
-            raise ConflictError(reason, ("repeat the command there", f"{gone}"))
+            gone = Remedy(
+                "if that server is gone for good", f"ood cluster remove {quote(found.machine)}"
+            )
+            raise ConflictError(reason, ("repeat the command there", gone))
 
     async def announce(self, app: str, engine: str) -> None:
         me, found = self._members.me, self._known.get((app, engine))
@@ -453,7 +456,7 @@ class SharedDatabases(BackgroundService):
             else:
                 self._errors.pop(key, None)
 
-    def problems(self) -> Iterator[str | Consequence]:
+    def problems(self) -> Iterator[Finding | Consequence]:
         """Yield the apps' database problems, including databases missing from backups."""
         for key, one in sorted(self._known.items()):
             app, machine = self._store.document.apps.get(key[0]), one.machine
@@ -464,17 +467,22 @@ class SharedDatabases(BackgroundService):
                 self._runs_on(app, self._members.me),
             )
             if machine == self._members.me:
-                if not here:
+                if not (here or self._databases.has_standby(key[0])):
                     home = min(app.machines, default=machine)
-                    yield (
-                        f"backups don't include the {title} database of {key[0]}, which doesn't "
-                        f"run here; to bring them together: {move_command(key[0], home)}"
+                    yield Finding(
+                        kind="cluster",
+                        cause=f"backups don't include the {title} database of {key[0]}, which "
+                        "doesn't run here",
+                        remedies=(Remedy("to bring them together", move_command(key[0], home)),),
                     )
             elif here and (why := self._error(key, machine)):
-                if machine not in self._members.machines:
-                    why += f"; to restore it: {restore_databases_command(key[0], machine)}"
-                text = f"{key[0]} can't reach its {title} database on {machine}: {why}"
-                yield text if self._alerts_here(app, machine) else Consequence(text, (key[0],))
+                restore = Remedy("to restore it", restore_databases_command(key[0], machine))
+                fault = Finding(
+                    kind="cluster",
+                    cause=f"{key[0]} can't reach its {title} database on {machine}: {why}",
+                    remedies=() if machine in self._members.machines else (restore,),
+                )
+                yield fault if self._alerts_here(app, machine) else Consequence(str(fault), key[:1])
 
     def _alerts_here(self, app: Any, machine: str) -> bool:
         """Whether an app's unreachable database on ``machine`` needs an alert from this member."""

@@ -24,12 +24,16 @@ from ood.control.controller import Controller
 from ood.control.previews.lifecycle import PreviewLifecycle
 from ood.control.previews.queue import PreviewQueue
 from ood.control.pushes import PushHooks
+from ood.control.records.interruptions import InterruptedDeployments
 from ood.databases.service import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
+from ood.detect.facts import Facts
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.events.bus import EventBus
 from ood.interfaces import IAppData, IMembers, IStatsHistory, IStore
+from ood.model.document import App
+from ood.model.monitoring.findings import Finding
 from ood.problems.service import ProblemService
 from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
@@ -86,6 +90,8 @@ class FeatureDependencies:
     backups: Backups
     release_traffic: ReleaseTraffic
     database_mover: DatabaseMover
+    interruptions: InterruptedDeployments
+    facts: Callable[[str, App], Awaitable[Facts]]
 
 
 @dataclass(frozen=True)
@@ -121,7 +127,9 @@ class ClusterContext:
     members: IMembers
     shared: ISwappingStore
     routes: MemberRoutes
-    problem_sources: list[Callable[[], Iterable[str | Consequence]]] = field(default_factory=list)
+    problem_sources: list[Callable[[], Iterable[str | Finding | Consequence]]] = field(
+        default_factory=list
+    )
     catch_up: Callable[[], Awaitable[None]] = _up_to_date
     standing: MemberStanding = field(default_factory=MemberStanding)
     standbys: StandbyRecords | None = None

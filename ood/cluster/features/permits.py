@@ -21,9 +21,11 @@ from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.common.locks import ClusterLock, check_locks_held
 from ood.common.paths import CLUSTER_DIRECTORY
+from ood.databases.service import Databases
 from ood.errors import OodError
 from ood.interfaces import IStore
 from ood.model.apps.types import JOB
+from ood.model.document import App
 
 JOBS = "jobs/"
 RETRY_SECONDS = 2.0
@@ -51,6 +53,11 @@ def make_lock_manager(cluster: ClusterContext, deps: FeatureDependencies) -> Loc
     return locks
 
 
+def has_local_data(databases: Databases, name: str, app: App) -> bool:
+    """Whether an app has to wait for a quorum after this machine has booted."""
+    return bool(len(app.machines) == 1 or app.shared or databases.stored(name))
+
+
 class ClusterPermits:
     """Holds back jobs and stateful apps until the cluster confirms that they may run here.
 
@@ -76,7 +83,7 @@ class ClusterPermits:
             return self._failures.get(name, "") if is_ready else QUORUM
         if app is None or state is MemberState.MEMBER:
             return ""
-        has_data = len(app.machines) == 1 or app.shared or self._databases.stored(name)
+        has_data = has_local_data(self._databases, name, app)
         return "" if state is MemberState.WAITING and not has_data else QUORUM
 
     def _key(self, name: str) -> str:

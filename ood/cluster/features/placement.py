@@ -12,9 +12,10 @@ from shlex import quote
 from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.local_apps import LocalApps
-from ood.errors import ConflictError, OodError, Remedy, UnavailableError
+from ood.errors import ConflictError, Hint, LossyRemedy, OodError, Remedy, UnavailableError
 from ood.model.apps.types import PROXY
 from ood.model.cluster.members import runs_on
+from ood.model.cluster.recovery import QUORUM_REMEDIES
 from ood.model.document import App
 
 
@@ -28,7 +29,7 @@ class CommandPlacement:
         local: LocalApps,
         deleted: DeletedApps,
     ) -> None:
-        self._members = cluster.members
+        self._members, self._shared = cluster.members, cluster.shared
         self._store = deps.store
         self._databases = deps.databases
         self._local = local
@@ -88,7 +89,7 @@ class CommandPlacement:
             raise ConflictError(reason, f"repeat the command on {machine}")
         app = self._store.document.apps.get(name)
         if app is not None and app.type != PROXY and not self._local.runs_here(app):
-            raise ConflictError(f"{name} doesn't run on this server", "see: ood cluster")
+            raise ConflictError(f"{name} doesn't run on this server", Remedy("see", "ood cluster"))
 
     def updates_here(self, name: str) -> bool:
         """Whether this is the one machine that updates an app automatically."""
@@ -158,11 +159,13 @@ class CommandPlacement:
         restore = f"ood restore {quote(name)} --machine {quote(machines[0])}"
         if not members:
             move = f"ood config -a {quote(name)} -s machines {quote(self._members.me)}"
-            hint = (
+            hint: Hint = (
                 Remedy("to restore it here", restore),
-                Remedy("to run it here without its data", move),
+                LossyRemedy("to run it here without its data", move),
             )
             return ConflictError(f"{where}, which is not in the cluster", hint)
+        if not self._shared.quorum:
+            return UnavailableError(f"{where}, and the cluster has no quorum", QUORUM_REMEDIES)
         remove = f"ood cluster remove {quote(members[0])}"
         hint = (Remedy("try again when it is back"), Remedy("if it is gone", remove))
         return UnavailableError(f"{where}, which can't be reached now", hint)

@@ -20,7 +20,7 @@ from ood.api.router import Route, Router
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
-from ood.errors import OodError, UnavailableError
+from ood.errors import OodError, Remedy, UnavailableError
 from ood.model.deployment.previews import BranchEvent
 from ood.model.deployment.pushes import PushSecret, may_be_git
 from ood.model.document import App, Document
@@ -122,7 +122,7 @@ class SharedWebhooks(BackgroundService):
         """
         if not self._shared.quorum:
             reason = f"{self._members.me} has no quorum"
-            raise UnavailableError(reason, "see: ood cluster")
+            raise UnavailableError(reason, Remedy("see", "ood cluster"))
 
     async def renewed(self, app: str) -> None:
         last = max((record.renewal for record in self._records.get(app, {}).values()), default=0)

@@ -25,7 +25,7 @@ from ood.cluster.membership.members import cancel_if_gone
 from ood.common import userfiles
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
-from ood.errors import DataLossRiskError, Fault, InvalidError, OodError, Remedy
+from ood.errors import DataLossRiskError, Fault, InvalidError, LossyRemedy, OodError, Remedy
 from ood.model.apps.types import LONG_RUNNING, PROXY
 from ood.model.cluster.advice import move_command, restore_databases_command
 from ood.model.cluster.members import runs_on
@@ -103,7 +103,9 @@ class RelocationChecker(BackgroundService):
                     error = DataLossRiskError(
                         f"{machine} doesn't have {after.cwd}, where {name} is"
                     )
-                    error.hint = f"copy it there, or create a release: ood deploy {quote(name)}"
+                    error.set_remedies(
+                        Remedy("copy it there, or create a release", f"ood deploy {quote(name)}")
+                    )
                     raise error
             warnings.append(
                 f"{after.cwd} is not copied: each server runs {name} from its own directory"
@@ -161,7 +163,7 @@ class RelocationChecker(BackgroundService):
         else:
             restore = f"ood restore {quote(name)} --machine {quote(machine)}"
             safe = Remedy(f"to restore its data, run on {destination}", restore)
-        return [safe, Remedy("to leave the data behind, add --overwrite")]
+        return [safe, LossyRemedy("to leave the data behind, add --overwrite")]
 
     async def check_restore(self, name: str, app: App, origin: str) -> None:
         me, machines = self._members.me, self.machines_of(app)

@@ -15,20 +15,22 @@ from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.packages import PackageFollower, WantedPackages
+from ood.cluster.features.standby.copy_files import current_at
+from ood.cluster.features.view.quorum import quorum_trouble
 from ood.cluster.store.standbys import STANDBYS, StandbyRecords
 from ood.cluster.versions import choose_coordinator
 from ood.common.background import BackgroundService, deferred
-from ood.errors import ConflictError, Remedy
+from ood.common.clock import wall_time
+from ood.errors import ConflictError, LossyRemedy, Remedy, UnavailableError
 from ood.interfaces.standbys import IStandbys
-from ood.model.cluster.standbys import STANDBYS_DIRECTORY, VOTERS_MIN, Standby, StandbyStatus
-from ood.model.document import Document
+from ood.model.cluster.recovery import describe_age
+from ood.model.cluster.standbys import ALERT_SECONDS, STANDBYS_DIRECTORY, Standby, StandbyStatus
+from ood.model.document import App, Document
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 if TYPE_CHECKING:
     from ood.cluster.features.standby.commands import StandbyCommands
 
-ALERT_SECONDS = 20.0
-"""Time out of sync before an alert; after a planned switch, catching up takes half of it."""
 REFUSED = {
     "delete_app": "be deleted",
     "rename_app": "be renamed",
@@ -161,6 +163,29 @@ class Standbys(BackgroundService):
     async def prepare(self, request: WebRequest) -> object:
         return await self._commands.prepare(json_body(request))
 
+    async def system(self, _request: WebRequest) -> object:
+        return self._commands.system()
+
+    async def warn_after_update(self, app: str, before: App) -> str:
+        return await self._loaded.warn_after_update(app, before) if self._loaded else ""
+
+    def report_soon(self) -> None:
+        if self._loaded is not None and self.running:
+            self._loaded.copies.converge()
+
+    def check_startable(self, app: str) -> None:
+        """Check that an app with a standby has a leader, or is about to get one."""
+        if (standby := self._all.get(app)) is None:
+            return
+        if not self._cluster.shared.quorum:
+            trouble = quorum_trouble(self._cluster, self._deps)
+            raise UnavailableError(
+                f"{app} can't run while the cluster has no quorum", trouble.remedies
+            )
+        if self._records.describe(standby).needs_choice:
+            trouble = self._choice(standby)
+            raise ConflictError(trouble.cause.removesuffix("."), trouble.remedies)
+
     async def dispatch(
         self,
         operation: Operation,
@@ -170,6 +195,8 @@ class Standbys(BackgroundService):
     ) -> object:
         if operation.name in REFUSED and parameters["app"] in self._all:
             raise _refusal(parameters["app"], REFUSED[operation.name])
+        if operation.name in {"start_app", "restart_app"}:
+            self.check_startable(parameters["app"])
         if operation.name in {"remove_machine", "leave_cluster"} and self._cluster.shared.quorum:
             machine = parameters.get("machine", self._members.me)
             for app, standby in self._records.by_app.items():
@@ -184,39 +211,58 @@ class Standbys(BackgroundService):
         return [trouble for standby in self._all.values() for trouble in self._troubles(standby)]
 
     def _troubles(self, standby: Standby) -> Iterator[Trouble]:
-        """Yield a standby's trouble on one member: its leader, if that responds."""
+        """Yield a standby's trouble on one member: its leader, else its standby, else any."""
         status, members, app = self._records.describe(standby), self._members, standby.app
         if error := self._packages.errors.get(app):
             cause = f"{app} may not work on {members.me} after a failover: {error}."
             yield Trouble(kind="standby", subject=app, topic=members.me, cause=cause, apps=(app,))
-        is_led = status.leader in members.answering
-        reporter = status.leader if is_led else choose_coordinator(members)
+        present = (name for name in (status.leader, status.standby) if name in members.answering)
+        reporter = next(present, None) or choose_coordinator(members)
         if app in self._records.by_app and (reporter != members.me or standby.pinned):
             return
-        kind, command, relation = "standby", "ood standby", TroubleRelation.NONE
         if status.needs_choice:
-            kind, relation = "standby_choice", TroubleRelation.CAUSE
-            command = f"ood standby remove {quote(app)} --force"
-            cause = (
-                f"{app} is down: {status.reason}. It last ran on {status.leader}, and the copy on "
-                f"{status.standby} may lack rows. To choose a copy, log in to its server."
-            )
-        elif not status.in_sync:
-            cause = f"The standby of {app} on {status.standby} is not in sync: {status.reason}."
-        elif len(members.machines) < VOTERS_MIN:
-            command = "ood cluster invite"
-            cause = f"{app} can't fail over: the cluster has fewer than {VOTERS_MIN} members."
-        else:
+            if app in self._deps.store.document.apps:
+                yield self._choice(standby)
             return
-        yield Trouble(
-            kind=kind,
+        if not status.in_sync:
+            yield Trouble(
+                kind="standby",
+                subject=app,
+                cause=f"The standby of {app} on {status.standby} is not in sync: {status.reason}.",
+                remedies=(Remedy("", "ood standby"),),
+                apps=(app,),
+                after_seconds=ALERT_SECONDS,
+                is_reported_elsewhere=self._is_away(status.standby),
+            )
+        if self._loaded is not None:
+            yield from self._loaded.unmet_requirements(app)
+
+    def _choice(self, standby: Standby) -> Trouble:
+        """Describe an app that is down until its leader returns, or a copy is chosen."""
+        status, app, me = self._records.describe(standby), standby.app, self._members.me
+        cause = (
+            f"{app} is down: {status.reason}. It last ran on {status.leader}, and the copy on "
+            f"{status.standby} may lack rows."
+        )
+        if time := current_at(self._deps.home.path, standby):
+            cause += f" The copy on {me} {describe_age(time, wall_time())}."
+        command = f"ood standby remove {quote(app)} --force"
+        remedies: tuple[Remedy, ...]
+        if self._records.is_forgotten(standby):
+            text = "to choose a copy, without what only the other one has, run on its server"
+            remedies = (LossyRemedy(text, f"{command} && ood start {quote(app)}"),)
+        else:
+            text = f"if it is gone for good, give up its newer data, and run on {status.standby}"
+            wait = Remedy(f"start or reconnect {status.leader}, which loses nothing")
+            remedies = (wait, LossyRemedy(text, command))
+        return Trouble(
+            kind="standby_choice",
             subject=app,
             cause=cause,
-            remedies=(Remedy("", command),),
+            remedies=remedies,
             apps=(app,),
-            relation=relation,
+            relation=TroubleRelation.CAUSE,
             after_seconds=ALERT_SECONDS,
-            is_reported_elsewhere=kind == "standby" and self._is_away(status.standby),
         )
 
     def _is_away(self, machine: str) -> bool:
@@ -233,7 +279,14 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     standbys = Standbys(cluster, deps, cluster.standbys)
     deps.api.dispatcher = deps.api.standby_handlers.standbys = standbys
     deps.controller.machines.standby = cluster.standbys.status
+    deps.controller.machines.check_startable = standbys.check_startable
+    deps.controller.machines.standby_warning = standbys.warn_after_update
+    deps.interruptions.is_standby, deps.interruptions.saved = cluster.holds, standbys.report_soon
     deps.before_shutdown.insert(0, standbys.shut_down)
     deps.problems.add("standbys", standbys.troubles)
-    cluster.routes.mount("standbys", Router([(Route("POST", "/prepare"), standbys.prepare)]))
+    routes = [
+        (Route("POST", "/prepare"), standbys.prepare),
+        (Route("GET", "/system"), standbys.system),
+    ]
+    cluster.routes.mount("standbys", Router(routes))
     standbys.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

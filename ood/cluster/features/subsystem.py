@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -26,6 +27,8 @@ from ood.cluster.features import (
     propagation,
     pushes,
     release_traffic,
+    replaced_databases,
+    split_uploads,
     standbys,
     visitors,
 )
@@ -35,11 +38,15 @@ from ood.cluster.features.dependencies import ClusterContext, FeatureDependencie
 from ood.cluster.features.lifecycle.admin import ClusterAdmin
 from ood.cluster.features.lifecycle.admission import prepare_join
 from ood.cluster.features.lifecycle.damaged import DamagedCluster
+from ood.cluster.features.lifecycle.documents import document_after_quorum_loss
+from ood.cluster.features.lifecycle.former_cluster import NO_FORMER
 from ood.cluster.features.lifecycle.link import EtcdLink, etcd_endpoints, make_etcd_process
+from ood.cluster.features.lifecycle.recovery import plan_recovery
 from ood.cluster.features.lifecycle.rollover import CaRollover
 from ood.cluster.features.moves import service as moves
 from ood.cluster.features.view import api, problems, risks
 from ood.cluster.membership.memberfile import read_membership
+from ood.cluster.membership.probe import ProbeVerdict
 from ood.cluster.membership.standing import StandingMonitor
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.store.standbys import StandbyRecords
@@ -47,7 +54,9 @@ from ood.cluster.versions import check_all_can_read
 from ood.common.home import StateDirectory
 from ood.errors import StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT
+from ood.model.cluster.recovery import RecoveryPlan
 from ood.model.document import Document
+from ood.model.monitoring.findings import Finding
 from ood.store.config_file import FileStore
 
 FEATURES = (
@@ -65,6 +74,8 @@ FEATURES = (
     risks,
     pushes,
     release_traffic,
+    replaced_databases,
+    split_uploads,
     standbys,
     visitors,
 )
@@ -189,11 +200,21 @@ class ClusterSubsystem(Service):
                 feature.connect(cluster, deps)
             except Exception:  # apps continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
+        deps.api.cluster_handlers.recovery = partial(self._plan_recovery, deps.home)
         records = permits.JobRecordCleaner(cluster, self.store, self._has_app)
         records.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
         propagation.connect(
             cluster, deps, self.store
         )  # last, to see requests before other features
+
+    def _plan_recovery(self, home: StateDirectory) -> RecoveryPlan:
+        document, records = self.store.document, self._standbys
+        if self._link.shared.quorum:
+            led = [app for app, standby in records.by_app.items() if records.leader(standby)]
+            return plan_recovery(home, document, NO_FORMER, led)
+        alone, former = document_after_quorum_loss(document, self._link.membership.machine)
+        responding = self._standing.peers(*{*ProbeVerdict} - {ProbeVerdict.SILENT})
+        return replace(plan_recovery(home, alone, former), responding=tuple(responding))
 
     def _check_change(self, before: Document, after: Document) -> None:
         check_all_can_read(self._channel.members.machines.values(), before, after)
@@ -202,7 +223,7 @@ class ClusterSubsystem(Service):
     def _has_app(self, name: str) -> bool:
         return name in self.store.document.apps or name in self.store.unread.apps
 
-    def _problems(self) -> Iterator[str]:
+    def _problems(self) -> Iterator[str | Finding]:
         yield from self._standing.problems()
         if self._etcd is not None and self._etcd.problem:
             yield f"etcd is not running: {self._etcd.problem}"

@@ -187,7 +187,7 @@ class MemberClient:
         except TimeoutError:
             raise UnreachableError(
                 f"{machine} did not respond within {seconds:g} s",
-                "is it overloaded or disconnected? see: ood doctor",
+                Remedy("is it overloaded or disconnected? see", "ood doctor"),
             ) from None
         except TooLongError:
             raise UnavailableError(
@@ -214,7 +214,9 @@ def _unreachable(machine: str, error: Exception) -> UnreachableError:
         )
     if isinstance(error, ConnectError):
         reason = os.strerror(error.osError) if error.osError else "it doesn't respond"
-        return UnreachableError(f"{machine} can't be reached: {reason}", "see: ood doctor")
+        return UnreachableError(
+            f"{machine} can't be reached: {reason}", Remedy("see", "ood doctor")
+        )
     return ConnectionBrokenError(f"the connection to {machine} was lost", "try again").with_details(
         "ood may be restarting there"
     )

@@ -30,7 +30,7 @@ from ood.model.cluster.members import MEMBERS_PORT, Machine
 from ood.model.values.hostnames import parse_host
 
 JOIN_PATH = "/cluster/join"
-INVITE = "create a new token on a cluster member: ood cluster invite"
+INVITE = Remedy("create a new token on a cluster member", "ood cluster invite")
 GUEST_NAME = "ood cluster join"
 """Common name in a machine's certificate before it is a member."""
 JOIN_SECONDS = 60.0

@@ -8,7 +8,7 @@ import msgspec
 
 from ood.common.atomic import replace_file
 from ood.common.paths import MEMBER_FILE
-from ood.errors import StartupError
+from ood.errors import Remedy, StartupError
 from ood.model.cluster.members import Machine
 
 ETCD_DIRECTORY = "etcd"
@@ -44,8 +44,8 @@ def read_membership(home: Path) -> Membership:
         raise StartupError(f"can't read {path}: {error.strerror}") from None
     except msgspec.DecodeError as error:
         hint = (
-            "run here: sudo ood cluster leave --force; on another server: ood cluster remove; "
-            "then join again"
+            Remedy("run here", "sudo ood cluster leave --force"),
+            Remedy("then, before you join again, on another server", "ood cluster remove NAME"),
         )
         raise StartupError(f"{path} is damaged: {error}", hint) from None
 

@@ -26,7 +26,7 @@ from ood.cluster.membership.roster import Roster, RosterEntry
 from ood.cluster.membership.tls import ClientTls
 from ood.common.background import TaskService, deferred
 from ood.common.clock import PeriodicCall
-from ood.errors import NotFoundError, UnavailableError
+from ood.errors import NotFoundError, Remedy, UnavailableError
 from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.members import Machine
 from ood.net.relay import RelayEnd
@@ -177,7 +177,7 @@ class Members(TaskService):
     ) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         entry = self._roster.entries.get(host)
         if entry is None:
-            raise NotFoundError(f"the cluster has no server {host}", "see: ood cluster")
+            raise NotFoundError(f"the cluster has no server {host}", Remedy("see", "ood cluster"))
         machine = entry.machine
         endpoint = TCP6ClientEndpoint if ":" in machine.address else TCP4ClientEndpoint
         tcp = endpoint(self._reactor, machine.address, machine.port, timeout=CONNECT_SECONDS)

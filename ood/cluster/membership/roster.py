@@ -147,7 +147,7 @@ class Roster:
             if (entry.machine.address, entry.machine.port) == (machine.address, machine.port):
                 raise ConflictError(
                     f"{entry.machine.name} already has the address {machine.address}",
-                    f"if it is gone: ood cluster remove {quote(entry.machine.name)}",
+                    Remedy("if it is gone", f"ood cluster remove {quote(entry.machine.name)}"),
                 )
         joined = msgspec.structs.replace(machine, joined=to_rfc3339(self._now()))
         await self._put(RosterEntry(joined, pin))
@@ -171,7 +171,9 @@ class Roster:
         async with self.locked():
             entry = decode_roster(await self._shared.read(MACHINES)).get(name)
             if entry is None:
-                raise NotFoundError(f"the cluster has no server {name}", "see: ood cluster")
+                raise NotFoundError(
+                    f"the cluster has no server {name}", Remedy("see", "ood cluster")
+                )
             now = to_rfc3339(self._now()).encode()
             ended = [f"{REMOVED}{one}" for one, until in self._removed.items() if until < now]
             # A machine that never took part has no known certificate, but did receive the CA's key.

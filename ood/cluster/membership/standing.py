@@ -25,8 +25,10 @@ from ood.common.background import BackgroundService, wait_shielded
 from ood.common.clock import Condition
 from ood.common.recordfile import RecordFile
 from ood.common.waiting import Waiters
-from ood.errors import StoreError, UnavailableError
+from ood.errors import Remedy, StoreError, UnavailableError
 from ood.interfaces import IReplicatedStore
+from ood.model.cluster.recovery import LEAVE
+from ood.model.monitoring.findings import Finding
 from ood.system import processes
 
 STANDING_FILE = "standing.json"
@@ -34,9 +36,10 @@ PAUSE_SECONDS = 2.0
 """Pause between attempts to hear from the others."""
 PATIENCE_SECONDS = 15.0
 """Time to wait for a quorum if another machine answers: etcd may have to catch up first."""
-LEAVE = "sudo ood cluster leave --force"
-REMOVED = (
-    f"this server was removed from the cluster and runs no apps; to run it standalone: {LEAVE}"
+REMOVED = Finding(
+    kind="cluster",
+    cause="this server was removed from the cluster and runs no apps",
+    remedies=(Remedy("to run it standalone", LEAVE),),
 )
 
 
@@ -58,6 +61,7 @@ class MemberStanding:
 
     def __init__(self, state: MemberState = MemberState.MEMBER) -> None:
         self.state = state
+        self.verdicts: Mapping[str, ProbeVerdict] = {}
         self._subscribers: list[Callable[[], None]] = []
         self._changed = Waiters()
 
@@ -81,14 +85,13 @@ class MemberStanding:
         :raises OodError: it can't be confirmed.
         """
 
-    def problems(self) -> Iterator[str]:
+    def peers(self, *verdicts: ProbeVerdict) -> list[str]:
+        """Without a quorum, return the machines whose last probe had one of these results."""
+        return sorted(name for name, verdict in self.verdicts.items() if verdict in verdicts)
+
+    def problems(self) -> Iterator[Finding]:
         if self.state is MemberState.REMOVED:
             yield REMOVED
-        elif self.state is MemberState.WAITING:
-            yield (
-                "it has had no quorum since it started, so apps with data here, jobs and "
-                f"floating IPs wait; if the other servers are gone for good: {LEAVE}"
-            )
 
 
 class _Record(msgspec.Struct, frozen=True):
@@ -155,7 +158,7 @@ class StandingMonitor(MemberStanding, BackgroundService):
             self._file.change(boot=self._boot, removed=False)
         elif state is MemberState.REMOVED:
             self._file.change(boot="", removed=True)
-            self.log.warn("{problem}", problem=REMOVED)
+            self.log.warn("{problem}", problem=str(REMOVED))
         self.set(state)
         self._changes.notify()
 
@@ -172,7 +175,9 @@ class StandingMonitor(MemberStanding, BackgroundService):
 
     async def confirm(self) -> None:
         if self._roster.excludes_me(decode_roster(await self._shared.read(MACHINES))):
-            raise UnavailableError("this server was removed from the cluster", "see: ood cluster")
+            raise UnavailableError(
+                "this server was removed from the cluster", Remedy("see", "ood cluster")
+            )
         await wait_shielded(self._catch_up())
 
     async def _keep_confirming(self) -> None:
@@ -208,9 +213,11 @@ class StandingMonitor(MemberStanding, BackgroundService):
         others = {entry.pin: name for name, entry in entries.items() if name != self._members.me}
         asked = [self._members.probe(name) for name in others.values()]
         try:
-            return dict(zip(others, await gatherResults(asked, consumeErrors=True), strict=True))
+            verdicts = await gatherResults(asked, consumeErrors=True)
         except FirstError as error:
             raise cast(Exception, error.subFailure.value) from None
+        self.verdicts = dict(zip(others.values(), verdicts, strict=True))
+        return dict(zip(others, verdicts, strict=True))
 
     def _conclude(self, verdicts: Mapping[str, ProbeVerdict], *, is_patient: bool) -> None:
         refusing = {pin for pin, verdict in verdicts.items() if verdict is ProbeVerdict.REFUSES}

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from datetime import datetime
 
 import msgspec
 
@@ -19,6 +20,7 @@ from ood.cluster.etcd.messages import KeyValue
 from ood.cluster.store.values import EncryptedValues
 from ood.interfaces import IMembers, IStore
 from ood.model.cluster.standbys import Standby, StandbyStatus
+from ood.model.deployment.unfinished import UnfinishedDeployment
 
 STANDBYS = "standbys/"
 APPS, LAGS, REMOVALS = (f"{STANDBYS}{kind}/" for kind in ("apps", "lags", "removals"))
@@ -27,13 +29,20 @@ FORGOTTEN = "the cluster was recreated, and no longer knows which copy is newer"
 
 
 class LagReport(msgspec.Struct, frozen=True):
-    """Why files or Redis aren't in sync.
+    """The leader's report: why files or Redis aren't in sync, and what its successor must know.
 
     :ivar term: the revision of the reporter's leader key.
+    :ivar machine: the reporter; empty if its version reports none of the following.
+    :ivar gap: a requirement that is no longer met.
+    :ivar off_site: the time up to which the app's data is in an off-site backup.
     """
 
     term: int
     reason: str
+    machine: str = ""
+    gap: str = ""
+    deployment: UnfinishedDeployment | None = None
+    off_site: datetime | None = None
 
 
 class _SyncKey(msgspec.Struct):
@@ -113,6 +122,7 @@ class StandbyRecords:
             standby=other,
             in_sync=not reason,
             reason=reason,
+            gap=self.lags[standby.id].gap if standby.id in self.lags else "",
             needs_choice=bool(answering) and (is_stranded or self.is_forgotten(standby)),
         )
 

@@ -64,6 +64,7 @@ class AppLifecycle:
 
         :param now: whether a job also runs at once.
         """
+        self._machines.check_startable(name)
         await self._deps.snapshots.resumed(name)
         again = self._store.document.app(
             name
@@ -126,6 +127,7 @@ class AppLifecycle:
         if not app.running or (app.is_program and not app.has_workers):
             await self._start(name, warnings)
             return
+        self._machines.check_startable(name)
         async with self._deployments.restarting(name, app, _adding_to(warnings)):
             app = self._store.document.app(name)  # it may have been updated during the snapshot
             node = (

@@ -48,7 +48,7 @@ from ood.model.apps.types import PROXY
 from ood.model.data.engines import MONGODB, SQL
 from ood.model.data.snapshots import ReplacementResult, split_remarks
 from ood.model.document import FOUND, App, to_plain
-from ood.model.logins import ClientProgram, ConnectionUsage, Database, DumpFile, Login
+from ood.model.logins import ClientProgram, ConnectionUsage, Database, DumpFile, Login, former_owner
 from ood.model.values.placeholders import DATABASE
 from ood.system.requirements import create_extensions
 from ood.system.users.app_users import home_of
@@ -129,6 +129,7 @@ class DatabaseAdmin:
             user=login.user,
             external=login.external,
             deleted=app is None,
+            replaced=bool(former_owner(name, self._store.document.apps)),
             moved=app is not None and app.type == PROXY and not login.external,
             variables=() if app is None else tuple(_login_variables(app, login.engine)),
             machine=machine,

@@ -176,6 +176,8 @@ class Deployments:
                 note(text)
             await run_shielded(policy.report_success(), final=True)
             self._report_switch(name, order, apps, policy)
+        if warning := await self._machines.standby_warning(name, apps[name]):
+            note(f"warning: {warning}")
         return policy.migration_seconds
 
     def _report_switch(

@@ -14,39 +14,17 @@ from twisted.application.service import Service
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import LockLostError
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.errors import OodError, Remedy
+from ood.errors import LossyRemedy, OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.snapshots import FAILED, REPLACED, Snapshot, rollback_command
 from ood.model.deployment.command_line import deployment_command
 from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.unfinished import UnfinishedDeployment
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.snapshots.core.retention import snapshot_before_failures
 
 BEFORE_START = "the start"
 """The reason of a snapshot from before a start, which replaces no data."""
-
-
-class UnfinishedDeployment(msgspec.Struct, frozen=True):
-    """The stored progress of a running or interrupted deployment of an app and its components.
-
-    :ivar time: when the deployment began, in RFC 3339 format.
-    :ivar command: the command line that repeats the deployment.
-    :ivar release: the release with the old code; empty for the app's own directory.
-    :ivar security: whether this is a security update, which keeps the current source code.
-    :ivar copied: whether a snapshot of the old data was taken.
-    :ivar migrated: whether a release command has begun.
-    :ivar started: whether a new release has been started.
-    :ivar gone: the tables and columns that the deployment had removed when it failed.
-    """
-
-    time: str
-    command: str
-    release: str
-    security: bool = False
-    copied: bool = False
-    migrated: bool = False
-    started: bool = False
-    gone: str = ""
 
 
 class _Record(msgspec.Struct, frozen=True):
@@ -64,6 +42,8 @@ class InterruptedDeployments(Service):
 
     :param snapshots: returns an app's snapshots, newest first.
     :param changed: called when a deployment has caused or solved a problem.
+    :ivar saved: called after each change of the records.
+    :ivar is_standby: whether this server only has an app's second copy, and so reports nothing.
     """
 
     def __init__(
@@ -78,6 +58,8 @@ class InterruptedDeployments(Service):
         self._interrupted = dict(self._file.record.sites)
         self._active: dict[str, UnfinishedDeployment] = {}
         self._is_stopping = False
+        self.saved: Callable[[], None] = lambda: None
+        self.is_standby: Callable[[str], bool] = lambda _: False
 
     def stopService(self) -> None:
         """Count deployments that fail from now on as interrupted: nobody sees their errors."""
@@ -137,11 +119,24 @@ class InterruptedDeployments(Service):
             self._save()
             self._changed()
 
+    def unfinished(self, name: str) -> UnfinishedDeployment | None:
+        """Return the deployment that a failure of this server would now leave unfinished."""
+        return self._active.get(name) or self._interrupted.get(name)
+
+    def adopt(self, name: str, unfinished: UnfinishedDeployment | None) -> None:
+        """Follow the record of the server whose data this one copies."""
+        if unfinished is None:
+            self.forget(name)
+        elif unfinished != self._interrupted.get(name):
+            self._interrupted[name] = unfinished
+            self._save()
+
     def _release(self, name: str) -> str:
         return self._store.document.app(name).release or ""
 
     def _save(self) -> None:
         self._file.change(sites={**self._interrupted, **self._active})
+        self.saved()
 
     def __call__(self) -> list[Trouble]:
         idle = [name for name in self._interrupted if name not in self._active]
@@ -151,6 +146,7 @@ class InterruptedDeployments(Service):
         return [
             _trouble(name, unfinished, self._rollback_command(name, unfinished))
             for name, unfinished in self._interrupted.items()
+            if not self.is_standby(name)
         ]
 
     def _rollback_command(self, name: str, unfinished: UnfinishedDeployment) -> str:
@@ -199,14 +195,15 @@ def _trouble(name: str, unfinished: UnfinishedDeployment, back: str) -> Trouble:
         cause += " while the new release started, which may have changed its data."
     else:
         cause += " before it changed anything; the old release stays in use."
+    again = "fix and repeat the update" if unfinished.gone else "repeat the deployment"
+    remedies = [Remedy(again, unfinished.command)]
     if back and (unfinished.migrated or unfinished.started):
-        again = "Fix and repeat the update" if unfinished.gone else "Repeat the deployment"
-        cause += f" {again}, or restore the previous data ({back})."
+        remedies.append(LossyRemedy("restore the previous data, without the changes since", back))
     return Trouble(
         kind="deployment",
         subject=name,
         cause=cause,
-        remedies=(Remedy("", unfinished.command),),
+        remedies=tuple(remedies),
         apps=(name,),
         relation=TroubleRelation.CAUSE if unfinished.migrated else TroubleRelation.NONE,
     )

@@ -53,6 +53,7 @@ def analyse_databases(project: Project, request: AnalysisRequest) -> DatabaseFac
         needs=tuple(need for need in needs if need.engine in TITLES),
         accesses={engine: _access(index, engine, connections, logins) for engine in TITLES},
         uses_sqlite=main == SQLITE,
+        imports_sqlite=any(index.imports("node:sqlite", "sqlite3", "better-sqlite3")),
         file=logins.of_file(),
         in_memory=next(_in_memory(index), "") if main in {"", SQLITE} else "",
         development_settings=next(_development_settings(index, orms), ""),

@@ -97,6 +97,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar needs: its main database, if that has a server, and Redis.
     :ivar uses_sqlite: whether it has a driver for SQLite, and no other main database.
+    :ivar imports_sqlite: whether its code loads such a driver, even beside another database.
     :ivar file: the variables without a default that choose its SQLite file, the URL first.
     :ivar in_memory: where it opens an SQLite database without a file.
     :ivar development_settings: the file in which it finds no database for production.
@@ -108,6 +109,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     needs: tuple[DatabaseNeed, ...] = ()
     accesses: Mapping[str, DatabaseAccess] = {}
     uses_sqlite: bool = False
+    imports_sqlite: bool = False
     file: tuple[LoginVariable, ...] = ()
     in_memory: str = ""
     development_settings: str = ""

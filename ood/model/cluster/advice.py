@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from shlex import quote
+
+from ood.errors import Remedy
 
 
 def move_command(app: str, machine: str) -> str:
@@ -10,11 +13,15 @@ def move_command(app: str, machine: str) -> str:
     return f"ood move {quote(app)} {quote(machine)}"
 
 
-def merge_advice(app: str, machine: str) -> str:
-    """Explain how to bring an app with files on several members to one of them."""
-    return (
-        f"stop the app, copy the other servers' files to {machine} yourself, and only then run: "
-        f"ood config -a {quote(app)} -s machines {quote(machine)} --overwrite"
+def gather_remedy(app: str, holders: Sequence[str]) -> Remedy:
+    """Return the way to run an app on the first of the members that have its files."""
+    home, *others = holders
+    if not others:
+        return Remedy("to run it on one server", move_command(app, home))
+    return Remedy(
+        f"stop the app, copy its files from {', '.join(others)} to {home}, and only then run",
+        f"ood config -a {quote(app)} -s machines {quote(home)} --overwrite "
+        f"&& ood start {quote(app)}",
     )
 
 

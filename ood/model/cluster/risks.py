@@ -30,6 +30,7 @@ class LossRisk(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar off_site: the time up to which this data is in an off-site backup, as RFC 3339.
     :ivar known: false if the member didn't report its files and backups.
     :ivar standby: the member with a second copy of the data, even if it can't take over now.
+    :ivar gap: why that copy doesn't cover all of the data; normally empty.
     """
 
     app: str
@@ -40,6 +41,7 @@ class LossRisk(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     off_site: str | None = None
     known: bool = True
     standby: str = ""
+    gap: str = ""
 
 
 class LossRiskList(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,4 +85,4 @@ def with_standby(risk: LossRisk, status: StandbyStatus | None, *, keeps_quorum: 
     if status is None or risk.machine != status.leader:
         return risk
     outage = FAILOVER if status.in_sync and keeps_quorum else DOWN
-    return replace(risk, outage=outage, standby=status.standby)
+    return replace(risk, outage=outage, standby=status.standby, gap=status.gap)

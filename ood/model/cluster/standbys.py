@@ -10,6 +10,8 @@ STANDBYS_DIRECTORY = "standbys"
 """In the state directory; has a subdirectory for each standby with a copy on this server."""
 VOTERS_MIN = 3
 """Of two members, the survivor has no quorum."""
+ALERT_SECONDS = 20.0
+"""Time out of sync before an alert; after a planned switch, catching up takes half of it."""
 PORTS = range(2100, 2199, 3)
 """The first of each standby's three ports."""
 
@@ -69,6 +71,7 @@ class StandbyStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar in_sync: whether the standby could take over now, with every committed row.
     :ivar reason: why it isn't in sync.
     :ivar needs_choice: whether the app is down until its leader returns or a copy is chosen.
+    :ivar gap: a requirement that is no longer met, so that a failover may lose data even in sync.
     """
 
     app: str
@@ -77,3 +80,4 @@ class StandbyStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     in_sync: bool
     reason: str = ""
     needs_choice: bool = False
+    gap: str = ""

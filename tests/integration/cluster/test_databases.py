@@ -6,7 +6,8 @@ import json
 from functools import partial
 from pathlib import Path
 
-from tests.integration.cluster.case import ClusterCase
+from ood.common.speed import SPEED
+from tests.integration.cluster.case import ClusterCase, MachinesCase
 from tests.support.databases import NO_POSTGRES
 from tests.support.http import Client
 from tests.support.machines import Machine
@@ -21,6 +22,17 @@ require('node:http').createServer((request, response) => {
     response.statusCode = error ? 500 : 200
     response.end(JSON.stringify([hostname(), text.trim()]))
   })
+}).listen(process.env.PORT)
+"""
+UPLOADER = """
+const fs = require('node:fs')
+require('node:http').createServer((request, response) => {
+  if (request.url === '/upload') {
+    fs.mkdirSync('uploads')
+    fs.writeFileSync('uploads/a', 'x')
+    fs.utimesSync('uploads/a', 1, 1)
+  }
+  response.end()
 }).listen(process.env.PORT)
 """
 SCHEMA = 'datasource db { provider = "postgresql" url = env("DATABASE_URL") }'
@@ -75,3 +87,33 @@ class DatabaseTests(ClusterCase):
         wait_until(partial(two.sees, *self.names), "the machine is back")
         two.ood("database", "remove", "wiki", "--yes")
         self.assertEqual(one.json("database")["databases"], [])
+
+
+class FoundingTests(MachinesCase):
+    skip = NO_POSTGRES or None
+    names = ("server1", "server2")
+
+    def test_app_with_a_database_stays_and_split_uploads_are_a_problem(self) -> None:
+        one, two = self.machines.values()
+        for machine in (one, two):
+            machine.environment[SPEED] = "30"
+            machine.start()
+        source = one.directory / "source"
+        source.mkdir()
+        (source / "server.js").write_text(UPLOADER)
+        one.ood("init", "wiki", str(source), "--database", "postgres", "--user", "nobody")
+        one.ood("cluster", "create")
+        two.join(one)
+        self.assertEqual(one.api("/apps/wiki/config")["machines"], ["server1"])
+
+        def split() -> list[str]:
+            listed = one.api("/problems")["problems"]
+            return [problem["command"] for problem in listed if problem["kind"] == "split_uploads"]
+
+        one.ood("config", "-a", "wiki", "--unset", "machines")
+        one.ood("start", "wiki")
+        with self.machines.client.network(), Client(80, "wiki", one.address) as client:
+            client.ask("/upload")
+        wait_until(split, "the uploads are split")
+        one.ood(*split()[0].split()[1:])
+        self.assertEqual(split(), [])

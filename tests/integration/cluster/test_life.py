@@ -174,7 +174,7 @@ class MajorityLostTests(MachinesCase):
         self.assertIn("no quorum", one.run("cluster").stdout)
         for refused in (("config", "--set", "accessLog", "combined"), ("cluster", "leave")):
             self.assertIn("no quorum", one.run(*refused).stderr)
-        self.assertIn("leave --force", one.run("cluster", "remove", "server2").stderr)
+        self.assertIn("cluster recover", one.run("cluster", "remove", "server2").stderr)
         one.ood("cluster", "leave", "--force")
         one.ood("cluster", "create")
         wait_until(partial(one.sees, "server1"), "it is a cluster")

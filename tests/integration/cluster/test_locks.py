@@ -141,7 +141,7 @@ class StaleMachineTests(LocksCase, ClusterCase):
         three.boot()
         three.start()
         wait_until(lambda: three.api("/cluster")["waiting"], "it has reached nobody")
-        self.assertIn("leave --force", three.run("cluster").stdout)
+        self.assertIn("cluster recover", three.run("cluster").stdout)
         self.assertIn("is waiting for cluster quorum", three.run("status", "diary").stdout)
         self.assertIdle(three)
 

@@ -188,7 +188,7 @@ class FileTests(ReplicaCase):
         self.assertEqual(one.uploads(), {"new"})
         self.assertEqual([path.read_text() for path in one.unsynced()], ["uploads/late"])
         (problems,) = one.context.cluster.problem_sources
-        self.assertIn(str(one.home / "unsynced"), "".join(problems()))
+        self.assertIn(str(one.home / "unsynced"), str(*problems()))
 
     async def test_deposed_leader_cannot_send(self):
         one, two = await self.begin()

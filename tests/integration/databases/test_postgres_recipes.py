@@ -11,7 +11,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.plugins.ood_databases import SYSTEMD
-from tests.support.databases import NO_POSTGRES
+from tests.support.databases import NO_POSTGRES, NO_REDIS
 from tests.support.ood import COMMAND_SECONDS, PROGRAMS, RunningOod
 
 MANUAL = Path(__file__).parents[3] / "docs/reference/postgres.md"
@@ -38,7 +38,11 @@ SELECT tgname, tgenabled FROM pg_trigger WHERE NOT tgisinternal ORDER BY 1;
 def _missing() -> str | None:
     if os.geteuid() == 0 and SYSTEMD.is_dir():
         return "root's databases would be in this machine's own server"
-    return NO_POSTGRES or (None if shutil.which("restic") else "restic (apt install restic)")
+    return (
+        NO_POSTGRES
+        or NO_REDIS
+        or (None if shutil.which("restic") else "restic (apt install restic)")
+    )
 
 
 class RecipeTests(SynchronousTestCase):
@@ -60,7 +64,9 @@ class RecipeTests(SynchronousTestCase):
         return done.stdout
 
     def sql(self, text: str) -> list[str]:
-        return self.shell("ood database shell shop.example", text).replace("|", " ").split()
+        return (
+            self.shell("ood database shell shop.example postgres", text).replace("|", " ").split()
+        )
 
     def test_deleted_rows_and_a_dropped_table_come_back(self) -> None:
         section = MANUAL.read_text().partition("## Restoring one table")[2]
@@ -73,7 +79,7 @@ class RecipeTests(SynchronousTestCase):
         site.mkdir()
         (site / "app.js").write_text(SERVER)
         place = ("--cwd", str(site), "--script", "app.js")
-        service.ood("init", "shop.example", *place, "--database", "postgres")
+        service.ood("init", "shop.example", *place, "--database", "redis,postgres")
         self.sql(TABLES)
         definition = self.sql(DEFINITION)
         service.ood("backup")

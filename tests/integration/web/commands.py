@@ -130,6 +130,7 @@ ELSEWHERE = {
     "cluster create": "begins the service anew, as the next ones do",
     "cluster join": "",
     "cluster leave": "",
+    "cluster recover": "",
     "cluster restore": "",
     "cluster backup": "writes a file on the server",
     "lb set-services": "for scripts, as the next one",

@@ -96,7 +96,9 @@ function statusFigures(app, backup) {
     Standby:
       standby &&
       (standby.inSync
-        ? [`${standby.standby}, in sync`]
+        ? standby.gap
+          ? [`${standby.standby}, incomplete: ${standby.gap}`, 'warn']
+          : [`${standby.standby}, in sync`]
         : [`${standby.standby}, not in sync: ${standby.reason}`, 'warn']),
     'Last backup': !isProxy && backup !== undefined && backupAge(backup),
   };

@@ -4,7 +4,7 @@ import { IS_PUBLIC, request, rights } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime, number, percent } from "./format.js";
 import { apps, cluster } from "./live.js";
-import { STANDBY_LOSS } from "./storage.js";
+import { standbyLoss } from "./storage.js";
 import { button, customCell, dialog, empty, field, grid, heading, showError, stateCell, textInput, toast } from "./ui.js";
 
 /** Add totals over the workers of all apps to a machine. */
@@ -94,9 +94,9 @@ function outageText({ outage, standby }) {
   return "stays up";
 }
 
-function lossText({ outage, known, machine, databases, files, offSite }) {
+function lossText({ outage, known, machine, databases, files, offSite, gap }) {
   const data = [...databases, ...(files.length ? ["files"] : [])].join(", ");
-  if (outage === "failover") return STANDBY_LOSS;
+  if (outage === "failover") return standbyLoss(gap);
   if (!known) return `unknown: no report from ${machine}`;
   return data ? `${offSite ? `changes since ${dateTime(offSite)}` : "all data"} (${data})` : "nothing";
 }
@@ -113,7 +113,7 @@ function risks() {
   let shown = "";
   async function refresh() {
     const state = JSON.stringify([cluster.machines.map((machine) => machine.answers),
-      [...apps.values()].map((app) => [app.name, app.standby?.inSync, app.machines?.map((machine) => machine.name)])]);
+      [...apps.values()].map((app) => [app.name, app.standby?.inSync, app.standby?.gap, app.machines?.map((machine) => machine.name)])]);
     if (state === shown || !rights.isAdmin || !cluster.machines.length || !cluster.majority) return;
     shown = state;
     try {
@@ -138,7 +138,7 @@ export function machinesView(root) {
       table.update(cluster.machines.map(withWorkers));
       costs.refresh();
       const noMajority = cluster.machines.length && !cluster.majority;
-      text(none, noMajority ? "The cluster has no quorum: apps keep running, but jobs wait and changes are refused." : "This server is not in a cluster.");
+      text(none, noMajority ? "The cluster has no quorum: apps with a standby stop, jobs wait and changes are refused." : "This server is not in a cluster.");
       show(none, noMajority || !cluster.machines.length);
     },
   };

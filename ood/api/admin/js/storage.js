@@ -10,13 +10,14 @@ import { grid } from "./ui.js";
 const RELOAD_MS = 5000;
 const KINDS = { data: "Data", directory: "App directory", databases: "Databases", releases: "Releases", snapshots: "Snapshots", caches: "Build caches", logs: "Logs" };
 const NIGHTLY_REASONS = { slow: ", because a backup takes too long to run hourly", delays: ", because a backup has delayed requests", unmeasured: ", until a backup has been timed" };
-export const STANDBY_LOSS = "no rows; up to 30s of other changes";
+export const standbyLoss = (gap) =>
+  gap ? `data that the standby misses: ${gap}` : "no rows; up to 30s of other changes";
 const NAMED_INTERVALS = { 3600000: "hourly", 86400000: "nightly" };
 
 /** What an app would lose with its server; empty if that server's ood is too old to tell. */
 export function serverLoss(name, { offSite, intervalMs, intervalReason }) {
   const standby = apps.get(name)?.standby;
-  if (standby?.inSync) return `${STANDBY_LOSS} (standby on ${standby.standby})`;
+  if (standby?.inSync) return `${standbyLoss(standby.gap)} (standby on ${standby.standby})`;
   if (!intervalMs) return "";
   if (!offSite) return "all data (no off-site backup)";
   const interval = NAMED_INTERVALS[intervalMs] ?? `every ${Math.round(intervalMs / 60000)} min`;

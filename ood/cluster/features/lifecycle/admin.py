@@ -42,7 +42,7 @@ from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.home import StateDirectory
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
-from ood.errors import ConflictError, NotFoundError, OodError, Remedy, UnavailableError
+from ood.errors import ConflictError, LossyRemedy, NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin
 from ood.model.cluster.members import (
     MEMBERS_PORT,
@@ -53,10 +53,11 @@ from ood.model.cluster.members import (
     MachineStatus,
 )
 from ood.model.cluster.merge import without_machine_settings
+from ood.model.cluster.recovery import LEAVE, QUORUM_REMEDIES
 from ood.model.document import Document, to_plain
 from ood.store.config_file import encode
 
-SEE = "see: ood cluster"
+SEE = Remedy("see", "ood cluster")
 ANSWER_SECONDS = 2.0
 """Timeout for a response from a machine that is being removed."""
 MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, MACHINE_STATES, CURRENT_CA_KEY, JOBS, *QUEUES)
@@ -142,7 +143,9 @@ class ClusterAdmin:
         if name not in self._machines:
             raise NotFoundError(f"there is no server {name} in this cluster", SEE)
         if name == self._me.name:
-            raise ConflictError(f"{name} is this server", "to remove it: ood cluster leave")
+            raise ConflictError(
+                f"{name} is this server", Remedy("to remove it", "ood cluster leave")
+            )
         if await self._responds(name):
             raise ConflictError(
                 f"{name} still responds", Remedy("run on that server", "sudo ood cluster leave")
@@ -150,10 +153,7 @@ class ClusterAdmin:
         if not self._link.values.mirror.has_quorum:
             raise UnavailableError(
                 f"{name} can't be removed while the cluster has no quorum",
-                Remedy(
-                    "if the others are gone for good, start over here",
-                    "sudo ood cluster leave --force",
-                ),
+                QUORUM_REMEDIES,
             )
         await self._remove_member(self._machines[name])
         await self._replace_authority()
@@ -203,7 +203,7 @@ class ClusterAdmin:
             raise UnavailableError(
                 "the cluster has no quorum, so the other servers would still count this one as a "
                 "member",
-                "if they are gone for good: ood cluster leave --force",
+                (*QUORUM_REMEDIES, LossyRemedy("to leave without their apps and data", LEAVE)),
             )
         document = (document_after_removal if removed else standalone_document)(
             self._store.document, machine

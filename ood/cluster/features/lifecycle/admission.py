@@ -14,7 +14,7 @@ from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_u
 from ood.cluster.features.lifecycle.link import EtcdLink, read_document
 from ood.cluster.membership.roster import MACHINES, RosterEntry, decode_roster
 from ood.cluster.versions import check_all_can_read, runs_ood_0_1
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.model.cluster.members import ETCD_PEERS_PORT, Machine
 from ood.model.document import Document
 
@@ -45,7 +45,7 @@ async def _change_members(
             if clock.seconds() > end:
                 raise UnavailableError(
                     f"etcd refused the membership change: {error.message}",
-                    "see which servers are unreachable: ood cluster",
+                    Remedy("see which servers are unreachable", "ood cluster"),
                 ) from None
         await deferLater(clock, PAUSE_SECONDS)
 

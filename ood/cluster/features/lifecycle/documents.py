@@ -10,7 +10,14 @@ import msgspec
 from ood.cluster.features.lifecycle.former_cluster import NO_FORMER, FormerCluster
 from ood.control.settings.checks import single_machine_reason
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
+from ood.errors import (
+    Choice,
+    ConflictError,
+    Fault,
+    InvalidError,
+    QuestionError,
+    Remedy,
+)
 from ood.model.apps.types import HTTP_TYPES, PROXY
 from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_change
@@ -59,7 +66,7 @@ def check_name_reuse(shared: Document, machine: Machine, has_data: Callable[[str
         raise ConflictError(
             f"{', '.join(names)} ran on a former server named {machine.name}, and would run here "
             "without the data",
-            f"join under another name (--name NAME), then: {restore}",
+            Remedy("join under another name (--name NAME), then", restore),
         )
 
 
@@ -229,7 +236,13 @@ def document_after_quorum_loss(
         name: own.apps.get(name) or msgspec.structs.replace(app, running=False)
         for name, app in document.apps.items()
     }
-    former = FormerCluster(machine.name, frozenset(apps), frozenset(apps.keys() - own.apps.keys()))
+    former = FormerCluster(
+        machine.name,
+        frozenset(apps),
+        elsewhere=frozenset(apps.keys() - own.apps.keys()),
+        stopped=frozenset(name for name, app in document.apps.items() if not app.running),
+        address=machine.address,
+    )
     return msgspec.structs.replace(own, apps=apps), former
 
 

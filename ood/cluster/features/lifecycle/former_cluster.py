@@ -9,8 +9,7 @@ import msgspec
 
 from ood.common.atomic import replace_file
 from ood.common.home import StateDirectory
-
-FORMER_FILE = "former-cluster.json"
+from ood.common.paths import FORMER_CLUSTER_FILE
 
 
 class FormerCluster(msgspec.Struct, frozen=True):
@@ -19,11 +18,15 @@ class FormerCluster(msgspec.Struct, frozen=True):
     :ivar machine: this machine's name in that cluster.
     :ivar apps: the names of all apps of that cluster.
     :ivar elsewhere: those that ran only on other machines, and were stopped here.
+    :ivar stopped: those that were stopped already.
+    :ivar address: this machine's address in that cluster.
     """
 
     machine: str = ""
     apps: frozenset[str] = frozenset()
     elsewhere: frozenset[str] = frozenset()
+    stopped: frozenset[str] = frozenset()
+    address: str = ""
 
 
 NO_FORMER = FormerCluster()
@@ -31,17 +34,18 @@ NO_FORMER = FormerCluster()
 
 def read_former_cluster(home: StateDirectory) -> FormerCluster:
     """Load the record of the cluster that this machine left without a quorum; empty if none."""
+    path = home.path / FORMER_CLUSTER_FILE
     try:
-        return msgspec.json.decode((home.path / FORMER_FILE).read_bytes(), type=FormerCluster)  # noqa: TID251 - ood's own
+        return msgspec.json.decode(path.read_bytes(), type=FormerCluster)  # noqa: TID251 - ood's own
     except (OSError, msgspec.MsgspecError):
         return NO_FORMER
 
 
 def write_former_cluster(home: StateDirectory, former: FormerCluster) -> None:
     """Save the record of a cluster that this machine leaves without a quorum."""
-    replace_file(home.path / FORMER_FILE, msgspec.json.encode(former))
+    replace_file(home.path / FORMER_CLUSTER_FILE, msgspec.json.encode(former))
 
 
 def forget_former_cluster(home: StateDirectory) -> None:
     """Delete the record of the cluster that this machine left without a quorum."""
-    (home.path / FORMER_FILE).unlink(missing_ok=True)
+    (home.path / FORMER_CLUSTER_FILE).unlink(missing_ok=True)

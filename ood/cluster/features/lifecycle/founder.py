@@ -293,6 +293,13 @@ class ClusterFounder:
         root, former = os.geteuid() == 0, read_former_cluster(self._home)
         others = {member.name for member in members} - {machine.name}
         local = without_deleted_apps(self._store.document, shared, former, others)
+        recovered = [
+            name
+            for name, app in shared.apps.items()
+            if self._databases.has_standby(name) and others & {*app.machines}
+            if name in local.apps and local.apps[name].source == app.source
+        ]
+        local = without_apps(local, recovered)  # their databases here will be set aside
         new = with_local_apps(shared, local, machine, root=root, former=former)
         check_all_can_read(members, shared, new)
         return new

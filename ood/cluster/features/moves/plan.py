@@ -9,7 +9,7 @@ from ood.cluster.features.databases import SharedDatabase, is_on_loopback
 from ood.errors import ConflictError, Fault, InvalidError, Remedy, UnavailableError
 from ood.interfaces import IMembers
 from ood.model.apps.types import PROXY
-from ood.model.cluster.advice import merge_advice
+from ood.model.cluster.advice import gather_remedy, move_command
 from ood.model.data.engines import TITLES
 from ood.model.document import App
 from ood.model.logins import STANDBY_INSTANCE, Login
@@ -59,8 +59,7 @@ def check_sources(members: IMembers, name: str, machines: Iterable[str]) -> None
         if members.machines[machine].version != members.machines[members.me].version:
             raise ConflictError(
                 f"{machine} and {members.me} run different versions of ood",
-                f"upgrade them to the same version, then: ood move {quote(name)} "
-                f"{quote(members.me)}",
+                Remedy("upgrade them to the same version, then", move_command(name, members.me)),
             )
 
 
@@ -80,6 +79,6 @@ def choose_files(
         kept = destination if destination in holders else holders[0]
         raise ConflictError(
             f"{name} has separate files on {', '.join(holders)}, which a move can't merge",
-            f"{merge_advice(name, kept)}, and repeat this command",
+            gather_remedy(name, sorted(holders, key=lambda holder: holder != kept)),
         )
     return next((machine for machine in holders if machine != destination), "")

@@ -29,10 +29,13 @@ from ood.cluster.membership.members import cancel_if_gone
 from ood.cluster.store.standbys import StandbyRecords
 from ood.common.background import deferred, with_timeout
 from ood.common.clock import Condition
-from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
+from ood.errors import ConflictError, LossyRemedy, NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces.data import ISharedEngine
-from ood.model.cluster.standbys import PORTS, Standby, StandbyStatus
+from ood.model.cluster.standbys import ALERT_SECONDS, PORTS, Standby, StandbyStatus
+from ood.model.document import App
 from ood.model.logins import Login
+from ood.model.monitoring.findings import ADVICE
+from ood.model.monitoring.problems import Trouble
 
 ID_BYTES = 4
 POLL_SECONDS = 0.05
@@ -81,13 +84,16 @@ class StandbyCommands:
         copy = self.copies.by_app.get(app)
         standby = self._records.by_app.get(app) or (copy.standby if copy else None)
         if standby is None:
-            raise NotFoundError(f"{app} has no standby", "see: ood standby")
+            raise NotFoundError(f"{app} has no standby", Remedy("see", "ood standby"))
         return standby
 
     def _leading(self, app: str) -> DataCopy:
         status, copy = self._records.describe(self._standby(app)), self.copies.by_app.get(app)
         if copy is None or not copy.leads:
-            force = f"to keep this server's copy anyway: ood standby remove {quote(app)} --force"
+            force = LossyRemedy(
+                "to keep this server's copy, without any newer data",
+                f"ood standby remove {quote(app)} --force",
+            )
             reason = f"{self._members.me} isn't the leader of {app}: {status.reason or 'it moved'}"
             raise ConflictError(reason, ("try again in a minute", force))
         return copy
@@ -107,7 +113,7 @@ class StandbyCommands:
         self._deps.store.document.app(app)
         async with self._locked(app):
             if app in records.by_app or app in self.copies.by_app:
-                raise ConflictError(f"{app} already has a standby", "see: ood standby")
+                raise ConflictError(f"{app} already has a standby", Remedy("see", "ood standby"))
             requirements.check_cluster(self._cluster, app, peer)
             await requirements.check_app(self._deps, app, me)
             old, standby = self._postgres(app), await self._plan(app, peer)
@@ -154,21 +160,65 @@ class StandbyCommands:
         is_gone = await self._until(lambda: needs.app not in self.copies.by_app, SWITCH_SECONDS)
         if not is_gone or any(not one.external for one in self._deps.databases.stored(needs.app)):
             reason = f"{me} still has an earlier database of {needs.app}"
-            raise ConflictError(reason, f"see on {me}: ood database")
+            raise ConflictError(reason, Remedy(f"see on {me}", "ood database"))
         return {"ports": await requirements.prepare_server(needs, me)}
 
     async def _await_replication(self, standby: Standby, peer: str) -> DataCopy:
         """Wait until the empty instance replicates, before the app is touched."""
         if not await self._until(lambda: standby.app in self.copies.by_app, START_SECONDS):
-            raise UnavailableError("the cluster has no quorum", "see: ood cluster")
+            raise UnavailableError("the cluster has no quorum", Remedy("see", "ood cluster"))
         copy = self.copies.by_app[standby.app]
         if not await self._until(
             lambda: copy.leads and self._records.synchronous(standby) == peer, START_SECONDS
         ):
             ports = f"allow TCP ports {standby.port} and {standby.api_port} between the two servers"
             reason = copy.error or f"PostgreSQL doesn't replicate to {peer}"
-            raise UnavailableError(reason, (ports, "see on both: journalctl -u ood"))
+            raise UnavailableError(reason, (ports, Remedy("see on both", "journalctl -u ood")))
         return copy
+
+    # -- checking
+
+    def system(self) -> str:
+        return requirements.system_name()
+
+    async def warn_after_update(self, name: str, before: App) -> str:
+        if (copy := self.copies.by_app.get(name)) is None:
+            return ""
+        await copy.inspect()
+        if copy.gap:
+            return f"a failover may lose data: {copy.gap.reason}"
+        new = await self._deps.facts(name, self._deps.store.document.app(name))
+        if new.databases.imports_sqlite:
+            old = await self._deps.facts(name, before)
+            if not old.databases.imports_sqlite:
+                return "this release uses SQLite, whose rows a failover may lose"
+        return ""
+
+    def unmet_requirements(self, app: str) -> Iterator[Trouble]:
+        """Yield what would now keep an app that leads here from getting its standby."""
+
+        def trouble(topic: str, cause: str, error: requirements.RequirementError) -> Trouble:
+            return Trouble(
+                kind="standby",
+                subject=app,
+                apps=(app,),
+                topic=topic,
+                cause=cause,
+                remedies=error.remedies,
+                after_seconds=ALERT_SECONDS,
+            )
+
+        if (copy := self.copies.by_app.get(app)) and (gap := copy.gap):
+            yield trouble("gap", f"A failover of {app} may lose data: {gap.reason}.", gap)
+        try:
+            requirements.check_voters(self._cluster, app)
+        except requirements.RequirementError as error:
+            yield trouble("", f"{app} can't fail over: {error.reason}.", error)
+        try:
+            requirements.check_versions(self._cluster, app)
+        except requirements.RequirementError as error:  # as during each upgrade
+            cause = f"a failover may not work while {error.reason}"
+            yield replace(trouble("versions", cause, error), severity=ADVICE)
 
     # -- switching
 
@@ -184,7 +234,7 @@ class StandbyCommands:
         status = self._records.describe(copy.standby)
         if not status.in_sync:
             reason = f"the standby of {copy.app} is not in sync: {status.reason}"
-            raise ConflictError(reason, "see: ood standby")
+            raise ConflictError(reason, Remedy("see", "ood standby"))
         await copy.patroni.checkpoint()
         await copy.flush()
         try:
@@ -272,4 +322,4 @@ class StandbyCommands:
             reason = (
                 f"the standby of {copy.app} isn't removed yet: {copy.error or 'it is stopping'}"
             )
-            raise UnavailableError(reason, "ood keeps trying; see: ood standby")
+            raise UnavailableError(reason, Remedy("ood keeps trying; see", "ood standby"))

@@ -15,12 +15,14 @@ from twisted.logger import Logger
 
 from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.standby.copy_files import RECORD_FILE, CopyRecord, mark_current
 from ood.cluster.features.standby.decisions import Removal, publish_removal
 from ood.cluster.features.standby.gateway import EtcdGateway
 from ood.cluster.features.standby.patroni import Patroni
 from ood.cluster.features.standby.replica import ReplicaContext
 from ood.cluster.features.standby.replicas import make_replicas
 from ood.cluster.features.standby.requests import Delete
+from ood.cluster.features.standby.requirements import RequirementError, find_gap
 from ood.cluster.features.standby.watchdog import kill_app
 from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
 from ood.common.atomic import replace_file, sync_directory
@@ -30,7 +32,6 @@ from ood.control.dependencies import with_app_values
 from ood.errors import OodError
 from ood.model.cluster.standbys import STANDBYS_DIRECTORY, Standby
 
-RECORD_FILE = "standby.json"
 MARGIN_SECONDS = 3.0
 """A leader is killed this long before its lease can expire, to allow for a busy server."""
 CHECK_SECONDS = 1.0
@@ -42,16 +43,8 @@ DRAIN_SECONDS = 5.0
 """Time for requests and jobs to finish before a switch; new requests wait meanwhile."""
 LEFT_BEHIND_SECONDS = 60.0
 """Time without progress after which a follower is copied anew, as when it lacks too much WAL."""
-
-
-class CopyRecord(msgspec.Struct, frozen=True):
-    """The content of ``standby.json``, which outlives the cluster.
-
-    :ivar me: this member's name when the standby was added.
-    """
-
-    me: str
-    standby: Standby
+INSPECT_SECONDS = 15.0
+"""Interval between checks of the requirements; two of them must fail for an alert."""
 
 
 class Role(Enum):
@@ -67,6 +60,7 @@ class DataCopy:
 
     :param is_commanded: whether a command is adding or removing the standby.
     :ivar error: why the last attempt to converge failed.
+    :ivar gap: the requirement that wasn't met when this member last checked as the leader.
     :ivar is_removed: whether the standby is gone from this member.
     """
 
@@ -96,6 +90,7 @@ class DataCopy:
             leadership=self,
         )
         self.error, self.is_removed = "", False
+        self.gap: RequirementError | None = None
         self._role, self._is_due, self._is_drained = Role.NONE, False, False
         self._is_only_copy = is_commanded()  # then the app runs without the leader key
         self._is_serving = self._has_lease and self._is_placed  # workers outlive an upgrade
@@ -136,6 +131,7 @@ class DataCopy:
         self._notify()
         if not len(self._background):
             self._background.run(f"running the standby of {self.app}", self._run())
+            self._background.run(f"checking the standby of {self.app}", self._keep_inspecting())
 
     async def stop(self) -> None:
         """Stop converging."""
@@ -208,6 +204,19 @@ class DataCopy:
         self._is_drained = False
         self._deps.apps.reconverge()
 
+    # -- requirements
+
+    async def inspect(self) -> None:
+        if self.leads and self._is_placed:
+            with suppress(OodError, OSError):  # files are moving; the last result stays
+                self.gap = await find_gap(self._cluster, self._deps, self.app, self.peer)
+                self._notify()
+
+    async def _keep_inspecting(self) -> None:
+        while not self.is_removed:
+            await deferLater(self._clock, INSPECT_SECONDS)
+            await self.inspect()
+
     # -- converging
 
     async def _run(self) -> None:
@@ -237,6 +246,7 @@ class DataCopy:
         if self.standby.pinned == self.me and not self._is_commanded():  # it failed, or ood did
             await publish_removal(records, self.standby, Removal(self.me))
             return
+        self._take_notes()
         await self.patroni.set_up(records.values.key(PATRONI).decode())
         self._gateway.listen(self._deps.reactor)
         self.patroni.process.start()
@@ -246,6 +256,17 @@ class DataCopy:
             await self._lead()
         elif records.leader(self.standby) == self.peer:
             await self._follow()
+
+    def _take_notes(self) -> None:
+        """Keep on disk what this member has to know if it takes over, even without a quorum."""
+        deps, report = self._deps, self._records.lags.get(self.standby.id)
+        if self.leads or self._records.describe(self.standby).in_sync:
+            mark_current(deps.home.path, self.standby)
+        if report and report.machine == self.peer and self._role is not Role.LEADER:
+            self.gap = RequirementError(self.app, report.gap) if report.gap else None
+            deps.interruptions.adopt(self.app, report.deployment)
+            if report.off_site:
+                deps.backups.inherit(self.app, report.off_site)
 
     def _save(self, standby: Standby) -> None:
         path = self._directory / RECORD_FILE
@@ -271,7 +292,14 @@ class DataCopy:
             self.log.info("{app} leads on this server", app=self.app)
         await self._place()
         term = self._records.patroni_key(self.standby, "leader").mod_revision
-        report = LagReport(term, self._lag())
+        report = LagReport(
+            term,
+            self._lag(),
+            machine=self.me,
+            gap=self.gap.reason if self.gap else "",
+            deployment=self._deps.interruptions.unfinished(self.app),
+            off_site=self._deps.backups.off_site(self.app),
+        )
         if self.leads and report != self._records.lags.get(self.standby.id):
             await self._cluster.shared.put({LAGS + self.standby.id: msgspec.json.encode(report)})
 
@@ -324,6 +352,8 @@ class DataCopy:
         key = REMOVALS + self.standby.id
         found = (await self._cluster.shared.read(key)).get(key)
         removal = None if found is None else msgspec.json.decode(found, type=Removal)  # noqa: TID251 - ood's own
+        if removal is None and self._is_superseded():
+            removal = Removal(keeper="", forced=True)
         is_kept = removal is not None and removal.keeper == self.me
         self._is_only_copy = is_kept and self.may_run
         self.resign()
@@ -342,12 +372,22 @@ class DataCopy:
         await self._release_databases(removal)
         if is_kept:
             await self._place()
+        else:
+            self._deps.interruptions.forget(self.app)
         keys = Delete(self._prefix, prefix_end(self._prefix))
         await self._records.values.client.forward("/v3/kv/deleterange", keys, idempotent=True)
         await deferToThread(shutil.rmtree, self._directory, ignore_errors=True)
         self.is_removed = True
         self._deps.apps.reconverge()
         self._deps.database_mover.converge(self._deps.store.document)
+
+    def _is_superseded(self) -> bool:
+        """Whether this server has joined a cluster in which the app has a database of its own."""
+        shared = self._records.by_app.get(self.app)
+        return (shared is None or shared.id != self.standby.id) and any(
+            remote.login.engine == "postgres" and remote.login.instance != self.standby.instance
+            for remote in self._databases.remote(self.app)
+        )
 
     async def _release_databases(self, removal: Removal) -> None:
         databases, instance = self._databases, self.standby.instance

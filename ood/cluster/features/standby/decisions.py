@@ -9,7 +9,7 @@ import msgspec
 from ood.cluster.etcd import messages as m
 from ood.cluster.store.replicated import SHARED
 from ood.cluster.store.standbys import APPS, LAGS, REMOVALS, StandbyRecords
-from ood.errors import ConflictError
+from ood.errors import ConflictError, Remedy
 from ood.model.cluster.standbys import Standby
 
 
@@ -51,5 +51,5 @@ async def _write(
             await values.mirror.wait_for_revision(reply.header.revision)
             return
     raise ConflictError(
-        f"{standby.other(me)} has the live data of {standby.app}", "see: ood standby"
+        f"{standby.other(me)} has the live data of {standby.app}", Remedy("see", "ood standby")
     )

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from contextvars import Context
 
-import msgspec
-from twisted.logger import Logger
-
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.features.standby.data_copy import RECORD_FILE, CopyRecord, DataCopy
+from ood.cluster.features.standby.copy_files import CopyRecord, read_records
+from ood.cluster.features.standby.data_copy import DataCopy
 from ood.cluster.store.standbys import StandbyRecords
-from ood.model.cluster.standbys import STANDBYS_DIRECTORY
 
 
 class LocalCopies:
@@ -20,8 +17,6 @@ class LocalCopies:
     :ivar is_stopping: set when ood shuts down, after which nothing is started again.
     """
 
-    log = Logger()
-
     def __init__(
         self, cluster: ClusterContext, deps: FeatureDependencies, records: StandbyRecords
     ) -> None:
@@ -29,11 +24,8 @@ class LocalCopies:
         self._copies: dict[str, DataCopy] = {}
         self.commanded: set[str] = set()
         self.is_stopping = False
-        for path in (deps.home.path / STANDBYS_DIRECTORY).glob(f"*/{RECORD_FILE}"):
-            try:
-                self._add(msgspec.json.decode(path.read_bytes(), type=CopyRecord))  # noqa: TID251 - ood's own
-            except (OSError, msgspec.MsgspecError) as error:  # the cluster has the same record
-                self.log.error("can't read {path}: {error}", path=path, error=error)
+        for record in read_records(deps.home.path):
+            self._add(record)
 
     def _add(self, record: CopyRecord) -> None:
         app = record.standby.app

@@ -6,6 +6,7 @@ import os
 import platform
 import shutil
 from collections.abc import Collection, Iterator
+from contextlib import suppress
 from shlex import quote
 
 import msgspec
@@ -19,7 +20,14 @@ from ood.common.apt import PackageError
 from ood.common.system import SYSTEM_PATH
 from ood.databases.postgres.server import PROGRAMS
 from ood.databases.redis.engine import program_path
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import (
+    ConflictError,
+    Hint,
+    NotFoundError,
+    OodError,
+    Remedy,
+    remedies_of,
+)
 from ood.model.cluster.standbys import PORTS, VOTERS_MIN
 from ood.net.listen import port_is_free
 from ood.snapshots.inventory import app_trees
@@ -29,6 +37,7 @@ from ood.system.requirements import admin_extensions
 from ood.system.users.usernames import PREFIX as OWN_USERS
 
 ENGINES = ("postgres", "redis")
+MANUAL = Remedy("see", "ood help failover")
 
 
 class ServerNeeds(msgspec.Struct, frozen=True):
@@ -66,72 +75,121 @@ async def server_needs(
     return ServerNeeds(app, system_name(), postgres, redis, settings.system_packages, extensions)
 
 
-def _refusal(app: str, reason: str, hint: str = "see: ood help failover") -> ConflictError:
-    return ConflictError(f"{app} can't have a standby: {reason}", hint)
+class RequirementError(ConflictError):
+    """An app or its servers don't meet a requirement.
+
+    :ivar reason: a clause that says which.
+    """
+
+    def __init__(self, app: str, reason: str, hint: Hint = "") -> None:
+        super().__init__(f"{app} can't have a standby: {reason}", (*remedies_of(hint), MANUAL))
+        self.reason = reason.encode(errors="replace").decode()  # it may name the app's files
+
+
+def check_voters(cluster: ClusterContext, app: str) -> None:
+    if (count := len(cluster.members.machines)) < VOTERS_MIN:
+        reason = f"failover needs {VOTERS_MIN} voters, and the cluster has {count}"
+        raise RequirementError(
+            app, reason, Remedy("add a server or a witness", "ood cluster invite")
+        )
+
+
+def check_versions(cluster: ClusterContext, app: str) -> None:
+    if len({machine.version for machine in cluster.members.machines.values()}) > 1:
+        raise RequirementError(
+            app, "the members run different versions of ood", "upgrade the older ones"
+        )
+
+
+def check_system(app: str, own: str, peer: str, theirs: str) -> None:
+    """Compare the :func:`system_name` of an app's server with that of its standby."""
+    if own != theirs:
+        raise RequirementError(app, f"it runs on {own}, but {peer} has {theirs}")
+
+
+async def find_gap(
+    cluster: ClusterContext, deps: FeatureDependencies, app: str, peer: str
+) -> RequirementError | None:
+    """On an app's leader, repeat the checks of the app and the two systems."""
+    try:
+        await check_app(deps, app, cluster.members.me)
+        theirs = own = system_name()
+        if peer in cluster.members.answering:
+            with suppress(OodError):  # it has just failed, or runs an older ood
+                theirs = await cluster.members.ask(peer, "GET", "/cluster/standbys/system")
+        check_system(app, own, peer, theirs)
+    except RequirementError as error:
+        return error
+    return None
 
 
 def check_cluster(cluster: ClusterContext, app: str, peer: str) -> None:
     """Check that the cluster could fail over to ``peer``."""
     members, machines = cluster.members, cluster.members.machines
     if peer not in machines:
-        raise NotFoundError(f"there is no server {peer} in this cluster", "see: ood cluster")
-    if len(machines) < VOTERS_MIN:
-        reason = f"failover needs {VOTERS_MIN} voters, and the cluster has {len(machines)}"
-        raise _refusal(app, reason, "add a server or a witness: ood cluster invite")
+        raise NotFoundError(
+            f"there is no server {peer} in this cluster", Remedy("see", "ood cluster")
+        )
+    check_voters(cluster, app)
     if peer == members.me:
-        raise _refusal(app, f"it runs on {peer} itself", "name another server")
+        raise RequirementError(app, f"it runs on {peer} itself", "name another server")
     if machines[peer].witness:
-        raise _refusal(app, f"{peer} is a witness, which stores no data", "name another server")
+        raise RequirementError(
+            app, f"{peer} is a witness, which stores no data", "name another server"
+        )
     if peer not in members.answering:
-        raise _refusal(app, f"{peer} doesn't respond", "see: ood cluster")
-    if len({machine.version for machine in machines.values()}) > 1:
-        raise _refusal(app, "the members run different versions of ood", "see: ood cluster")
+        raise RequirementError(app, f"{peer} doesn't respond", Remedy("see", "ood cluster"))
+    check_versions(cluster, app)
 
 
 async def check_app(deps: FeatureDependencies, name: str, me: str) -> None:
     """Check that all of an app's data can be copied, and that all its writers can be fenced."""
     apps, app = deps.store.document.apps, deps.store.document.app(name)
     if not app.is_program or app.release is None or app.clone_of:
-        raise _refusal(name, "only deployed programs that aren't clones are covered")
+        raise RequirementError(name, "only deployed programs that aren't clones are covered")
     sharers = [other for other in apps if apps[other].user == app.user]
     if not (app.user or "").startswith(OWN_USERS) or sharers != [name]:
-        raise _refusal(name, "it needs a system user of its own, which ood has created")
+        raise RequirementError(name, "it needs a system user of its own, which ood has created")
     trees, account = app_trees(deps.home.apps, name, app), find_account(app.user, app.group)
     for path in await deferToThread(find_databases, [*trees.values()], account):
-        raise _refusal(name, f"SQLite can't be copied while it is in use ({path})")
+        hint = "have the developer move that data to PostgreSQL, and then delete the file"
+        raise RequirementError(name, f"SQLite can't be copied while it is in use ({path})", hint)
     _check_databases(deps, name)
     if app.machines != (me,):
-        pin = f"run it beside its database: ood config -a {quote(name)} -s machines {quote(me)}"
-        raise _refusal(name, "it runs on several servers", pin)
+        pin = Remedy(
+            "run it beside its database", f"ood config -a {quote(name)} -s machines {quote(me)}"
+        )
+        raise RequirementError(name, "it runs on several servers", pin)
     for path in deps.archives.mounts(name):
-        raise _refusal(name, f"{path} is a mount point, which isn't copied")
+        raise RequirementError(name, f"{path} is a mount point, which isn't copied")
     for other, shared in (await deps.archives.apps_sharing_data(name)).items():
-        raise _refusal(name, f"it shares {shared} with {other}")
+        raise RequirementError(name, f"it shares {shared} with {other}")
 
 
 def _check_databases(deps: FeatureDependencies, app: str) -> None:
     databases = deps.databases
     for remote in databases.remote(app):
         if is_on_loopback(remote.login):
-            raise _refusal(app, f"it has a database on {remote.machine}")
+            raise RequirementError(app, f"it has a database on {remote.machine}")
     local = [*filter(is_on_loopback, databases.of(app))]
     for login in local:
         title = databases.engine(login.engine).title
         if login.engine not in ENGINES:
-            raise _refusal(app, f"{title} isn't covered, only PostgreSQL and Redis")
+            raise RequirementError(app, f"{title} isn't covered, only PostgreSQL and Redis")
         if login.external:
-            raise _refusal(app, f"ood doesn't manage its {title} database")
+            raise RequirementError(app, f"ood doesn't manage its {title} database")
     if all(login.engine != "postgres" for login in local):
         reason = "it has no PostgreSQL database on its server, whose leader it would follow"
-        raise _refusal(app, reason, f"add one: ood database add {quote(app)} postgres")
+        raise RequirementError(
+            app, reason, Remedy("add one", f"ood database add {quote(app)} postgres")
+        )
 
 
 async def prepare_server(needs: ServerNeeds, me: str) -> list[int]:
     """Install what this server lacks; return the ports that a new standby could have here."""
     if os.geteuid() != 0:
-        raise _refusal(needs.app, f"ood doesn't run as root on {me}")
-    if needs.system != system_name():
-        raise _refusal(needs.app, f"it runs on {needs.system}, but {me} has {system_name()}")
+        raise RequirementError(needs.app, f"ood doesn't run as root on {me}")
+    check_system(needs.app, needs.system, me, system_name())
     packages = (*_missing_packages(needs), *needs.packages)
     try:
         await WantedPackages(packages, needs.extensions, int(needs.postgres)).install()

@@ -34,6 +34,7 @@ from ood.cluster.features.view.problemlist import (
     find_stranded_apps,
     find_unreachable_machines,
 )
+from ood.cluster.features.view.quorum import quorum_trouble
 from ood.cluster.membership.identity import MACHINE_FILE
 from ood.cluster.membership.standing import MemberState
 from ood.common.background import collect_in_slices
@@ -227,6 +228,9 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     problems = ClusterProblems(deps.problems, others)
 
     def unreachable() -> Iterator[Trouble]:
+        if not cluster.shared.quorum:
+            yield quorum_trouble(cluster, deps)
+            return
         is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
         records = cluster.standbys
         standbys = [*map(records.describe, records.by_app.values())] if records else []

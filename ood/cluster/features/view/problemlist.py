@@ -27,10 +27,9 @@ AWAY_SECONDS = 45.0
 def find_unreachable_machines(
     cluster: Plain, standbys: Collection[StandbyStatus] = (), *, is_member: bool = True
 ) -> Iterator[Trouble]:
-    """Yield a problem for each unreachable machine, or for the loss of quorum.
+    """Yield a problem for each unreachable machine, in a cluster with a quorum.
 
     Only the first responsive machine with a recent ood reports the others, to avoid duplicates.
-    Without a quorum no machine knows who else is alive, so each reports that.
 
     :param cluster: as :meth:`FanoutClient.summary` returns it.
     :param is_member: false if this machine already reports that it waits, or was removed.
@@ -42,12 +41,7 @@ def find_unreachable_machines(
         if found["answers"] and not found["version"].startswith(VERSION_0_1)
     )
     causes = {}
-    if not cluster["majority"]:
-        text = (
-            "The cluster has no quorum: apps keep running, but jobs wait and changes are refused."
-        )
-        causes = {"the cluster": text}
-    elif next((machine["here"] for machine in able), False):
+    if next((machine["here"] for machine in able), False):
         causes = {
             machine["name"]: f"Server {machine['name']} ({machine['address']}) doesn't respond."
             for machine in machines
@@ -57,13 +51,13 @@ def find_unreachable_machines(
         exposed = (
             f"{status.app} runs on {status.leader}, and its standby is not in sync."
             for status in standbys
-            if status.standby == subject
+            if status.standby == subject and not status.needs_choice
         )
         yield Trouble(
             kind="machine",
             subject=subject,
             cause=" ".join((cause, *exposed)),
-            remedies=(Remedy("", "ood cluster"),),
+            remedies=(Remedy(f"start or reconnect {subject}"), Remedy("see", "ood cluster")),
             after_seconds=AWAY_SECONDS,
             is_reported_elsewhere=not is_member,
         )

@@ -13,6 +13,7 @@ from ood.cluster.features.dependencies import ClusterContext, Consequence, Featu
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
 from ood.errors import Remedy
+from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Trouble, TroubleRelation, group_by_topic, with_full_stop
 
 PROBLEMS = "troubles/"
@@ -41,6 +42,7 @@ class ProblemReporter(BackgroundService):
         self._reported: frozenset[str] = frozenset()
         self._errored: frozenset[str] = frozenset()
         self._consequences: dict[str, Consequence] = {}
+        self._findings: dict[str, Finding] = {}
         self._withdraw: Callable[[], None] = lambda: None
         deps.problems.add("the cluster's programs", self._troubles)
 
@@ -48,12 +50,15 @@ class ProblemReporter(BackgroundService):
         me = self._cluster.members.me
         for topic, text in group_by_topic(sorted({*self._reported, *self._consequences})).items():
             consequence = self._consequences.get(text)
+            findings = [found for line, found in self._findings.items() if line in text]
+            cause = "; ".join(found.cause for found in findings) or text
+            remedies = tuple(remedy for found in findings for remedy in found.remedies)
             yield Trouble(
                 kind="cluster",
                 subject=me,
                 topic=topic,
-                cause=with_full_stop(f"{me}: {text}"),
-                remedies=(Remedy("", "journalctl -u ood"),),
+                cause=with_full_stop(f"{me}: {cause}"),
+                remedies=remedies or (Remedy("", "journalctl -u ood"),),
                 is_reported_elsewhere=consequence is not None,
             )
         if apps := {app for found in self._consequences.values() for app in found.apps}:
@@ -77,6 +82,7 @@ class ProblemReporter(BackgroundService):
         self._consequences = {
             fault.text: fault for fault in faults if isinstance(fault, Consequence)
         }
+        self._findings = {str(fault): fault for fault in faults if isinstance(fault, Finding)}
         self._seen = frozenset(map(str, faults))
         lasting = before & self._seen
         self._publish(lasting.difference(self._consequences))

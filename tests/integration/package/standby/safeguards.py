@@ -72,7 +72,7 @@ def choose_stale_copy(scenario: Scenario) -> None:
     leader.run(f"{CURL} {VISITOR} -d '' localhost/orders/abandoned")
     leader.cut_power()
     stale.run("systemctl start ood")
-    stale.wait_for("ood problems | grep 'choose a copy'")
+    stale.wait_for("ood problems | grep 'remove .* --force'")
     assert stale.run(f"{PSQL} -c 'SELECT pg_is_in_recovery()'").endswith("t\n")
     stale.wait_for(f"ood standby remove {APP} --force --yes || [ $? = 3 ]")  # the leader is down
     scenario.leader, scenario.standby = stale, leader

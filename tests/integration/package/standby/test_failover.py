@@ -14,7 +14,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integration.package.standby import installation, safeguards
+from tests.integration.package.standby import installation, safeguards, worst_day
 from tests.integration.package.standby.scenario import Scenario, report
 from tests.support import debian, hosts
 from tests.support.apps import require_node
@@ -57,6 +57,25 @@ class SafeguardTests(SynchronousTestCase):
             safeguards.interrupt_adding(scenario)
             scenario.add_standby()
             safeguards.choose_stale_copy(scenario)
+
+
+class WorstDayTests(SynchronousTestCase):
+    skip = debian.lacks() or None
+
+    def test_remedies_bring_back_the_shop_and_its_old_leader(self) -> None:
+        with shop_on_three_hosts() as scenario:
+            scenario.add_standby()
+            worst_day.add_sqlite(scenario)
+            worst_day.interrupt_migration(scenario)
+            worst_day.lose_quorum(scenario)
+            worst_day.take_back_old_leader(scenario)
+
+    def test_survivor_recovers_after_it_has_left_by_force(self) -> None:
+        with shop_on_three_hosts() as scenario:
+            scenario.add_standby()
+            worst_day.prefer_newer_copy(scenario)
+            worst_day.lose_quorum(scenario, leaves_first=True)
+            worst_day.join_unrelated_cluster(scenario)
 
 
 class FailoverTests(SynchronousTestCase):

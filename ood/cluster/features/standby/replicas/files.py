@@ -28,8 +28,9 @@ from ood.cluster.features.standby.replicas.mirror import (
 )
 from ood.common.background import run_shielded, wait_shielded
 from ood.databases.clients import DatabaseError
-from ood.errors import ConflictError, NotFoundError, UnavailableError
+from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
 from ood.model.document import App
+from ood.model.monitoring.findings import Finding
 from ood.system.accounts import find_account, owner_of
 
 T = TypeVar("T")
@@ -112,12 +113,11 @@ class FileReplica:
             await _in_thread(self._mirror.remove)
         await _in_thread(self._mirror.discard_spare)
 
-    def _problems(self) -> Iterator[str]:
-        for path in sorted(self._home.glob(f"{UNSYNCED}/*")):
-            yield (
-                f"{self._name} has data here that {self._context.peer} lacked when it took over; "
-                f"copy what you need from {path}, then delete it"
-            )
+    def _problems(self) -> Iterator[Finding]:
+        cause = f"{self._name} has data here that {self._context.peer} lacked when it took over"
+        if paths := sorted(self._home.glob(f"{UNSYNCED}/*")):
+            remedies = (Remedy(f"copy what you need from {path}, then delete it") for path in paths)
+            yield Finding(kind="cluster", cause=cause, remedies=tuple(remedies))
 
     async def _take_over(self) -> None:
         """Make the last copy the app's own, and finish an update that it has missed."""
