@@ -8,6 +8,7 @@ from ood.cli.connection import responses
 from ood.cli.console.text import pluralize
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 from ood.cli.status.problems import is_reported
+from ood.errors import Remedy
 from ood.model.cluster.advice import gather_remedy
 from ood.model.cluster.risks import DOWN
 
@@ -36,12 +37,14 @@ def check_quorum(facts: MachineFacts) -> Iterator[CheckResult]:
     for one in machines:
         if one["name"] in unreachable and one["name"] not in facts.problem_subjects("machine"):
             text = f"{one['name']} ({one['address']}) doesn't respond"
-            yield CheckResult(FAIL, "cluster", text, "start it, then run there: ood doctor")
+            yield CheckResult(
+                FAIL, "cluster", text, Remedy("start it, then run there", "ood doctor")
+            )
     if answering > needed:
         yield CheckResult(OK, "cluster", f"{summary}; the quorum survives if one fails")
     else:
         text = f"{summary}: if one more fails, changes are refused, and apps with a standby stop"
-        add = "add a server; a witness is enough: ood help cluster join"
+        add = Remedy("add a server; a witness is enough", "ood help cluster join")
         yield CheckResult(
             WARN, "cluster", text, f"start {', '.join(unreachable)}" if unreachable else add
         )
@@ -57,7 +60,9 @@ def check_single_points(facts: MachineFacts) -> Iterator[CheckResult]:
         ]
         if apps:
             text = f"{', '.join(apps)} can't run without {machine}"
-            yield CheckResult(WARN, "cluster", text, "to see the data at risk: ood cluster")
+            yield CheckResult(
+                WARN, "cluster", text, Remedy("to see the data at risk", "ood cluster")
+            )
 
 
 def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -78,7 +83,7 @@ def check_local_data(facts: MachineFacts) -> Iterator[CheckResult]:
             homes = [risk["machine"] or machines[0] for risk in ranked] or machines
             remedy = gather_remedy(name, homes if holders else homes[:1])
             text = f"{name} has separate files on each server: {', '.join(paths)}"
-            yield CheckResult(WARN, "data", text, str(remedy))
+            yield CheckResult(WARN, "data", text, remedy)
 
 
 def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -88,7 +93,7 @@ def check_machines(facts: MachineFacts) -> Iterator[CheckResult]:
         for text in one.get("troubles", ()):
             if is_reported(text.partition("; ")[0], listed):
                 continue
-            fix = f"on {one['name']}, see: journalctl -u ood -n 50"
+            fix = Remedy(f"on {one['name']}, see", "journalctl -u ood -n 50")
             yield CheckResult(FAIL, "cluster", f"{one['name']}: {text}", fix)
         if "time" in one:
             yield from _clock(one)
@@ -105,11 +110,14 @@ def check_floating_ips(facts: MachineFacts) -> Iterator[CheckResult]:
         elif machines:
             text = f"{address} is on {' and '.join(machines)}: visitors may reach either"
             yield CheckResult(
-                FAIL, "address", text, "check that they can reach each other: ood cluster"
+                FAIL, "address", text, Remedy("check that they can reach each other", "ood cluster")
             )
         else:
             yield CheckResult(
-                FAIL, "address", f"{address} is not assigned to any server", "ood cluster address"
+                FAIL,
+                "address",
+                f"{address} is not assigned to any server",
+                Remedy("", "ood cluster address"),
             )
 
 
@@ -118,7 +126,9 @@ def _clock(one: responses.MachineListMachine) -> Iterator[CheckResult]:
     if abs(ahead) > CLOCK_SKEW_MS_MAX:
         how = "ahead of" if ahead > 0 else "behind"
         text = f"the clock of {one['name']} is {abs(ahead) / 1000:.1f} s {how} this server's"
-        yield CheckResult(WARN, "clock", text, "on both servers: timedatectl set-ntp true")
+        yield CheckResult(
+            WARN, "clock", text, Remedy("on both servers", "timedatectl set-ntp true")
+        )
 
 
 def _version(one: responses.MachineListMachine, facts: MachineFacts) -> Iterator[CheckResult]:
@@ -132,5 +142,7 @@ def _version(one: responses.MachineListMachine, facts: MachineFacts) -> Iterator
 def _certificate(one: responses.MachineListMachine, days: int) -> Iterator[CheckResult]:
     if days < EXPIRY_WARNING_DAYS:
         text = f"the cluster certificate of {one['name']} expires in {pluralize(days, 'day')}"
-        fix = f"on {one['name']}, restart ood; if that doesn't renew it: journalctl -u ood -n 50"
+        fix = Remedy(
+            f"on {one['name']}, restart ood; if that doesn't renew it", "journalctl -u ood -n 50"
+        )
         yield CheckResult(WARN if days >= 1 else FAIL, "certificate", text, fix)

@@ -20,7 +20,7 @@ from ood.model.data.snapshots import FAILED, REPLACED, Snapshot, rollback_comman
 from ood.model.deployment.command_line import deployment_command
 from ood.model.deployment.release import DeployOrder
 from ood.model.deployment.unfinished import UnfinishedDeployment
-from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.monitoring.problems import MIGRATED, Trouble, TroubleRelation
 from ood.snapshots.core.retention import snapshot_before_failures
 
 BEFORE_START = "the start"
@@ -205,5 +205,6 @@ def _trouble(name: str, unfinished: UnfinishedDeployment, back: str) -> Trouble:
         cause=cause,
         remedies=tuple(remedies),
         apps=(name,),
+        codes=(MIGRATED,) if unfinished.migrated else (),
         relation=TroubleRelation.CAUSE if unfinished.migrated else TroubleRelation.NONE,
     )

@@ -29,7 +29,14 @@ from ood.errors import Remedy
 from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import Release
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup, RouteStats
-from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation, expiry, with_full_stop
+from ood.model.monitoring.problems import (
+    MIGRATED,
+    Problem,
+    Trouble,
+    TroubleRelation,
+    expiry,
+    with_full_stop,
+)
 from ood.text.personal_data import error_signature, mask_digit_groups
 
 KIND = "route"
@@ -295,7 +302,8 @@ class ErrorMonitor(BackgroundService):
         capture = state.captures.routes.get(route)
         if capture and any(group.first_release == previous.name for group in capture.groups):
             return None
-        if any(one.kind == "database" and name in one.apps for one in self._problems.unresolved()):
+        known = (problem for problem in self._problems.unresolved() if name in problem.apps)
+        if any(one.kind == "database" or MIGRATED in (one.codes or ()) for one in known):
             return None
         before = (one for one in self._routes.of_release(name, previous.name) if one.route == route)
         return current if any(map(state.failing[route].began_after, before)) else None

@@ -23,6 +23,8 @@ NO_UPSTREAM_LEFT = "no_upstream_left"
 """Code of a failed upstream server that was its app's last."""
 AWAITS_RESPONSE = "awaits_response"
 """Code of an upstream server that counts as failed until it answers a request."""
+MIGRATED = "migrated"
+"""Code of an unfinished deployment that may have changed the database."""
 RENEWABLE = "renewable"
 """Code of a certificate that ood can request again from its CA."""
 _LEGACY_SENTENCES = {

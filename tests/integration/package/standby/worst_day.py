@@ -101,6 +101,7 @@ def take_back_old_leader(scenario: Scenario) -> None:
     (rejoin,) = remedies(old, "is in a new cluster")
     assert old.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "the old copy was started"
     assert "still responds" in old.run("ood cluster recover --yes", 1)
+    assert not problems(old, "fails to restart")
     token = json.loads(survivor.run("ood cluster invite --json"))["token"]
     old.run(rejoin.replace("TOKEN", token))
     save_replaced_databases(old, "last")
