@@ -28,7 +28,7 @@ from zope.interface.verify import verifyObject
 
 from ood.common.clock import MonotonicClock
 from ood.deploy.releases import failed_build_cache, steps
-from ood.deploy.store import ReleaseStore
+from ood.deploy.store import CLEANING_UP, ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
 from ood.model.data.persistent_files import DOWNLOADS
@@ -397,7 +397,7 @@ class MakingTests(ReleasesCase):
         error = await self.refused(ReleaseError, source="npm:half")
         self.assertIn("a package, or this version of it, is not in the registry", error.message)
         steps = [step for step, line in self.progress if not line]
-        self.assertEqual(steps, ["looking for half@latest", "resolving dependencies"])
+        self.assertEqual(steps, ["looking for half@latest", "resolving dependencies", CLEANING_UP])
 
     @run
     async def test_packages_in_conflict(self) -> None:

@@ -155,7 +155,7 @@ _REASONS = (
     _Rule(
         r"npm (error|ERR!) code ERESOLVE",
         "the app's packages require conflicting versions of another package",
-        "another version of the app may not have this conflict; --ref chooses a tag or branch",
+        Remedy("have a developer resolve that in package.json, then", _AGAIN),
     ),
     _Rule(
         r"dubious ownership",
@@ -206,10 +206,7 @@ _REASONS = (
         r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
         r"|Couldn't find (any versions for|package) ",
         "a package, or this version of it, is not in the registry",
-        (
-            Remedy("correct its name or version, then", _AGAIN),
-            "deploy another version of the app, which may not need it",
-        ),
+        Remedy("correct its name or version, then", _AGAIN),
         detail="its name is in the lines above",
     ),
     _Rule(NO_PROGRAM, "it runs a program that can't be found"),

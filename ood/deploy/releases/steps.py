@@ -293,9 +293,8 @@ class StepRunner:
             if seconds is None and outcome.timed_out:
                 minutes = math.ceil(2 * context.build_seconds / 60)
                 longer = f"ood config -s buildTimeout {minutes:d}m"
-                longer += (
-                    "" if context.is_first else f" && ood update {quote(context.env['OOD_APP'])}"
-                )
+                if not context.is_first:
+                    longer += f" && ood update {quote(context.env['OOD_APP'])}"
                 why = Explanation("", Remedy("to give it more time", longer))
             may_be_refused = not why.cause or why.kind in {
                 FailureKind.UNSET_VARIABLE,
