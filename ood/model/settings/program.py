@@ -25,6 +25,8 @@ from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
 from ood.model.values.node_versions import NODE_VERSION
 
+_STEP_DOC = 'Leave empty to let ood decide, or enter "none" to skip this step.'
+
 
 class ProgramSettings(
     msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
@@ -599,6 +601,12 @@ class ProgramSettings(
             "Default source of new releases for ood deploy and ood update, such as a git URL.",
             needs=Needs.BUILD,
             shape=True,
+            basic=BasicRow(
+                Group.SOURCE,
+                "Source",
+                "A git URL, npm:NAME, or a directory or archive on the server.",
+                types=BUILT,
+            ),
             group=Group.SOURCE,
         ),
     ] = None
@@ -610,6 +618,12 @@ class ProgramSettings(
             "by default the repository's default branch.",
             needs=Needs.BUILD,
             shape=True,
+            basic=BasicRow(
+                Group.SOURCE,
+                "Branch, tag or commit",
+                "For git repositories. Leave empty for the default branch.",
+                types=BUILT,
+            ),
             group=Group.SOURCE,
         ),
     ] = None
@@ -788,6 +802,7 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
+            basic=BasicRow(Group.SOURCE, "Install command", f"Installs the packages. {_STEP_DOC}"),
             group=Group.SOURCE,
         ),
     ] = None
@@ -801,6 +816,7 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
+            basic=BasicRow(Group.SOURCE, "Build command", f"Builds a release. {_STEP_DOC}"),
             group=Group.SOURCE,
         ),
     ] = None
@@ -815,6 +831,11 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
+            basic=BasicRow(
+                Group.SOURCE,
+                "Release command",
+                f"Runs before a release goes live, such as a migration. {_STEP_DOC}",
+            ),
             group=Group.SOURCE,
         ),
     ] = None
@@ -828,6 +849,9 @@ class ProgramSettings(
             needs=Needs.BUILD,
             for_developers=True,
             in_project=True,
+            basic=BasicRow(
+                Group.SOURCE, "Start command", "Starts the app. Leave empty to let ood decide."
+            ),
             group=Group.SOURCE,
         ),
     ] = None

@@ -3,7 +3,8 @@
 from typing import Annotated
 
 from ood.model.apps import program
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.apps.types import BUILT
+from ood.model.settings.key import BasicRow, Group, Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
 
@@ -25,6 +26,13 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
         Key(
             program.SCHEDULE_OR_OFF,
             "Schedule for automatic updates from git or npm. Each version is tried once.",
+            basic=BasicRow(
+                Group.UPDATES,
+                "Update schedule",
+                "When to deploy new versions, as in cron: 0 4 * * 1 is Mondays at 4:00. "
+                "Leave empty to update by hand.",
+                types=BUILT,
+            ),
             needs=Needs.NOTHING,
             group=Group.UPDATES,
         ),
