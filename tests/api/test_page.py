@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gzip
 import re
+from graphlib import TopologicalSorter
 from pathlib import Path
 from typing import Any
 
@@ -18,19 +19,22 @@ from tests.api.support import BASE, Answer, ApiCase
 
 SENT_BYTES_MAX = 200 * 1024
 """All views together, compressed: under two seconds on a slow mobile connection."""
-FIRST_BYTES_MAX = 120 * 1024
+FIRST_BYTES_MAX = 132 * 1024
+STATIC_IMPORT = r"""(?m)^(?:import|export) [^;]*?["'](\.[\w./-]+\.js)["'];"""
+ANY_IMPORT = r"""["'](\.[\w./-]+\.js)["']"""
+"""Also matches modules that are loaded on demand, and imports of types."""
 
 
-def imported(name: str) -> set[str]:
-    """Return the script ``name`` and its transitive static imports."""
-    found, left = set[str](), [name]
+def imports(script: Path, pattern: str) -> set[Path]:
+    return {(script.parent / name).resolve() for name in re.findall(pattern, script.read_text())}
+
+
+def imported(script: Path) -> set[Path]:
+    """Return a script and its transitive static imports."""
+    found, left = set[Path](), [script]
     while left:
-        script = left.pop()
-        found.add(script)
-        text = (FILES / script).read_text()
-        for target in re.findall(r'^import .*? from "(.+?)";', text, re.DOTALL | re.MULTILINE):
-            path = (FILES / script).parent.joinpath(target).resolve().relative_to(FILES)
-            left += {str(path)} - found
+        found.add(left[-1])
+        left += imports(left.pop(), STATIC_IMPORT) - found
     return found
 
 
@@ -94,8 +98,12 @@ class PageFilesTests(ApiCase):
         sent = [one.compressed or one.content for one in found.values() if one is not None]
         self.assertEqual(len(sent), len(names))
         self.assertLess(sum(map(len, sent)), SENT_BYTES_MAX)
-        first = {"index.html", "page.css", "theme.js", "icon.svg", *imported("page.js")}
+        first = {"index.html", "page.css", "theme.js", "icon.svg", *imported(FILES / "page.js")}
         self.assertLess(sum((FILES / name).stat().st_size for name in first), FIRST_BYTES_MAX)
+
+    def test_modules_have_no_import_cycle(self) -> None:
+        graph = {path.resolve(): imports(path, ANY_IMPORT) for path in FILES.rglob("*.js")}
+        TopologicalSorter(graph).prepare()
 
     def test_page_subscribes_to_every_event_kind(self) -> None:
         """The page subscribes to every event kind, because EventSource drops unlisted kinds."""

@@ -35,7 +35,9 @@
   HTMLDialogElement.prototype.showModal = function () {
     const { stack } = new Error();
     found.stacks.push(stack);
-    this.dataset.origin = stack.match(/[\w-]+\.js:\d+/g).find((line) => !/^(ui|tour)\./.test(line));
+    this.dataset.origin = stack
+      .match(/[\w-]+\.js:\d+/g)
+      .find((line) => !/^(dialog|tour)\./.test(line));
     showModal.call(this);
   };
 
@@ -62,10 +64,11 @@
     const before = heldBack;
     action();
     await settle();
-    for (const node of visible('.toast.bad, .empty:has(.lines, .error)')) {
+    for (const node of visible('.failure, .toast:not(.ok), .empty:has(.lines, .error)')) {
       if (heldBack === before) fault(`the page says: ${node.textContent}`);
     }
     for (const toast of visible('.toast')) toast.remove();
+    for (const dismiss of visible('.failure > button')) dismiss.click();
   }
 
   const open = (hash) =>

@@ -33,8 +33,9 @@ require('http').createServer((request, response) => {
 TIDY = """
 document.querySelectorAll("dialog").forEach((one) => one.close());
 document.querySelectorAll(".toast").forEach((one) => one.remove());
+document.querySelectorAll(".failure > button").forEach((one) => one.click());
 """
-"""Closes the dialogs and toasts that a failed test left open."""
+"""Closes the dialogs, toasts and errors that a failed test left open."""
 OPEN = """
 (hash) => {
   delete document.querySelector("main").dataset.view;
@@ -167,8 +168,8 @@ class WebPageCase(SynchronousTestCase):
         page.locator(f"main[data-view='{view}']:not(:has(.tab[aria-busy]))").wait_for()
 
     def said(self, text: str) -> None:
-        """Wait for a toast with this text, then dismiss it."""
-        self.page.locator(".toast", has_text=text).first.wait_for()
+        """Wait for a toast or an error with this text, then dismiss it."""
+        self.page.locator(".toast, .failure", has_text=text).first.wait_for()
         self.page.evaluate(TIDY)
 
     def button(self, name: str, within: Locator | None = None) -> Locator:

@@ -2,9 +2,11 @@
 
 import { IS_PUBLIC, KEY, lazy, logOut, postForm, request, rights, session, sessionKey, storeKey } from "./js/api.js";
 import { h, icon, keepFocus, show, text } from "./js/dom.js";
-import { apps, builds, cluster, connect, disconnect, link, live, problems } from "./js/live.js";
+import { clearFailures, clearPageFailures, drawFailures, loadError } from "./js/failures.js";
+import { advice, apps, builds, cluster, connect, disconnect, link, live, problems } from "./js/live.js";
 import { overview } from "./js/overview.js";
-import { empty, errorText, field, loadError, showError, toast } from "./js/ui.js";
+import { provideRemedyButtons } from "./js/remedies.js";
+import { empty, errorText, field, toast } from "./js/ui.js";
 
 const NAV = [["", "Apps"], ["machines", "Cluster"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["events", "History"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
@@ -55,6 +57,7 @@ let version = "";
 let lastUser = null;
 let bannerTimer = 0;
 
+provideRemedyButtons(lazy("./remedy-buttons.js", "remedyButton"));
 nav.append(...NAV.map(([path, label]) => h("a", { href: `#/${path}`, "data-view": path }, label)));
 
 // On a phone, the navigation is folded behind a button.
@@ -84,6 +87,7 @@ async function route() {
   const id = lastRouteId;
   view?.close?.();
   view = null;
+  clearPageFailures();
   const root = h("div.view");
   const sameApp = name === "apps" && rest[0] === main.dataset.app;
   main.dataset.app = name === "apps" ? rest[0] : "";
@@ -119,6 +123,7 @@ async function route() {
   main.dataset.view = location.hash;
   document.title = view?.title ? `${view.title} – ood` : "ood";
   view?.draw?.();
+  drawFailures();
   if (!sameApp) scrollTo(0, 0);
   if (routed) focusTitle(sameApp);
   routed = true;
@@ -128,6 +133,7 @@ const machines = nav.querySelector("[data-view=machines]");
 live.addEventListener("draw", () => {
   show(machines, cluster.machines.length);
   view?.draw?.();
+  drawFailures();
 });
 
 live.addEventListener("again", () => loadFailed && route());
@@ -193,9 +199,11 @@ function showLogin(message) {
   for (const item of document.querySelectorAll("dialog")) item.close();
   view?.close?.();
   view = null;
+  clearFailures();
   apps.clear();
   builds.length = 0;
   problems.length = 0;
+  advice.length = 0;
   link.loaded = false;
   showChrome(false);
   show(offlineBanner, false);
@@ -224,11 +232,11 @@ function showLogin(message) {
 }
 
 session.addEventListener("missed", ({ detail: { machine, reason } }) => {
-  toast(machine ? `Not in effect on ${machine}` : "Not confirmed by the other cluster members", "bad", reason);
+  toast(machine ? `Not in effect on ${machine}` : "Not confirmed by the other cluster members", "warn", reason);
 });
 session.addEventListener("ended", () => showLogin(LOGIN_ERRORS[initialHash] ?? (sessionKey() ? SESSION_ENDED : LOGIN_PROMPT)));
 document.getElementById("logout").addEventListener("click", async () => {
-  await logOut().catch(showError);
+  await logOut().catch(({ message }) => toast("Logged out only in this browser", "warn", message));
   showLogin(LOGGED_OUT);
 });
 

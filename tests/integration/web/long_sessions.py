@@ -185,7 +185,7 @@ class Lasting(WebPageCase):
         page.locator(".output", has_text="building it").wait_for()
         page.goto("about:blank")
         self.show("#/")
-        row = self.page.locator(".apps tbody tr", has_text="long")
+        row = self.page.locator(".installations tbody tr", has_text="long")
         row.get_by_text("building", exact=True).wait_for()
         row.get_by_role("link", name="long").click()
         self.page.locator(".output", has_text="building it").wait_for()

@@ -261,7 +261,7 @@ class WebPageTests(
         slow = write_app(self.service.directory / "slow", "slow", {"build": SLOW_BUILD})
         self.show("#/apps/shop/releases")
         self.deploy("/no/such/place")
-        self.page.locator(".toast.bad, form .error:visible, .job .error:visible").first.wait_for()
+        self.page.locator(".failure, form .error:visible").first.wait_for()
         self.page.evaluate(TIDY)
         self.deploy(second)
         self.said("deployment succeeded")
@@ -518,7 +518,7 @@ class RenewTests(WebPageCase):
         self.show("#/certificates")
         row.get_by_text("waiting").first.wait_for()
         self.button(f"Renew {SHOP}").click()
-        self.page.locator(".toast.bad", has_text="no CA is configured").wait_for()
+        self.page.locator("tr + tr .failure", has_text="no CA is configured").wait_for()
         self.page.evaluate(TIDY)
         self.show("#/settings")
         for key, value in (("acmeDirectory", self.ca.url), ("acmeCaFile", str(self.ca.ca_file))):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from twisted.trial.unittest import SkipTest
+
+from ood.system.packages import installable_packages
 from tests.support.plannedapp import OWN_BUILD, OWN_PAGE, write_project
 from tests.support.webpage import WebPageCase
 
@@ -44,3 +47,16 @@ class PlanTests(WebPageCase):
         self.said("deployment succeeded")
         self.page.get_by_role("heading", name="Current release").wait_for()
         self.assert_corrected("blog")
+
+    def test_aptfile_of_a_new_app_is_applied_with_a_button(self) -> None:
+        if not installable_packages(["sl"]):
+            raise SkipTest("apt has no package sl to install")
+        source = write_project(self.service.directory / "trains")
+        (self.service.directory / "trains/Aptfile").write_text("sl\n")
+        self.show("#/add")
+        self.page.locator("[name=name]").fill("trains")
+        self.page.locator("[name=source]").fill(source)
+        self.button("Show the plan").click()
+        self.button("Set systemPackages").click()
+        self.button("Save", self.dialog()).click()
+        self.page.get_by_role("cell", name="systemPackages sl").wait_for()

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from playwright.sync_api import Locator
 
 SHOW_ERROR = """
-async (remedy) => (await import("/ui/js/ui.js")).showError({ message: "No", remedies: [remedy] })
+async (remedy) => (await import("/ui/js/failures.js"))
+  .beginAction("Test").failed({ message: "No", remedies: [remedy] })
 """
 ASK = "Ask an administrator."
 OFFERS = {
@@ -25,6 +26,8 @@ OFFERS = {
     "ood config -a blog -s env.KEY VALUE && ood restart blog": ("Set KEY", "Set KEY", ASK),
     "ood config -a blog -s confine false": ("Set confine", ASK, ASK),
     "ood config -s buildTimeout 30m": ("Set buildTimeout", ASK, ASK),
+    "ood restart blog && ood config -a blog -s confine false": ("Restart blog", ASK, ASK),
+    "ood deploy blog /srv/blog --ref v2 --build": ("Deploy blog", ASK, ASK),
     "ood start blog": ("Start blog", ASK, ASK),
     "ood cert renew blog.example": ("Renew blog.example", ASK, ASK),
     "sudo ood backup": ("Back up now", ASK, ASK),
@@ -142,7 +145,7 @@ class RemedyTests(CheckedCase):
     def remedy(self, command: str, text: str = "") -> Locator:
         self.page.evaluate(TIDY)
         self.page.evaluate(SHOW_ERROR, {"text": text, "command": command})
-        return self.page.locator(".toast .remedy")
+        return self.page.locator(".failure .remedy")
 
     def test_crash_is_fixed_with_its_button(self) -> None:
         source = write_app(self.service.directory / "keyed", "works")

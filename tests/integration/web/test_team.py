@@ -96,7 +96,7 @@ class AppTests(TeamCase):
         self.button("Change invoices").click()
         self.submit("Save", command="exit 3")
         self.button("Run invoices now").click()
-        self.page.locator(".toast.bad").wait_for()
+        self.page.locator(".failure", has_text="Running invoices failed").wait_for()
         self.row("status 3").wait_for()
         for command in ("sleep 600", "true"):
             self.button("Add background worker").click()
@@ -265,7 +265,7 @@ class LimitedAccessTests(TeamCase):
                     found.update(self.page.locator("main .btn:visible").evaluate_all(LABELS))
         self.page.goto(f"{self.base}#/backups")
         self.page.get_by_role("heading", name="Your apps").wait_for()
-        self.assertEqual(self.page.locator(".toast.bad").all_inner_texts(), [])
+        self.assertEqual(self.page.locator(".failure").all_inner_texts(), [])
         return found
 
     def test_developer_and_viewer_get_only_what_they_may_use(self) -> None:
@@ -284,7 +284,7 @@ class LimitedAccessTests(TeamCase):
 
         self.page = self.log_in("dev")
         self.show("#/apps/blog/settings")
-        self.page.get_by_label("releaseCommand", exact=True).fill("true")
+        self.page.get_by_label("Release command", exact=True).fill("true")
         self.button("Save").click()
         self.said("Saved")
         self.check_view()
@@ -307,7 +307,7 @@ class LimitedAccessTests(TeamCase):
         self.assertEqual(self.page.get_by_role("menuitem").all_inner_texts(), ["Restart"])
         allowed = {"More actions", "Restart blog", "Deploy", "Roll back", "Output"}
         allowed |= {"Record a CPU profile", "Download report", "Recent runs"}
-        allowed |= {"Add a variable", "Reset", "Add cron job", "Add background worker"}
+        allowed |= {"Add a variable", "Add cron job", "Add background worker"}
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
 
         self.page = admin

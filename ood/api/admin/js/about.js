@@ -2,7 +2,8 @@
 
 import { request } from "./api.js";
 import { h } from "./dom.js";
-import { button, factRows, grid, heading, showError, toast } from "./ui.js";
+import { tryAction } from "./failures.js";
+import { button, factRows, grid, heading, toast } from "./ui.js";
 
 const COLUMNS = [["Node.js", "name", (item) => (item.version === "system" ? "system" : item.version)],
   ["Apps", "whole", (item) => item.apps.join(", ") || "none"]];
@@ -12,12 +13,10 @@ let documentUrl;
 /** Open the OpenAPI document in a new tab. On the public domain it needs the session key, which a link doesn't send. */
 async function openDocument(event) {
   event.preventDefault();
-  try {
+  await tryAction("Opening the document", async () => {
     documentUrl ??= URL.createObjectURL(new Blob([JSON.stringify(await request("GET", "/openapi.json"), null, 2)], { type: "application/json" }));
     window.open(documentUrl);
-  } catch (problem) {
-    showError(problem);
-  }
+  });
 }
 
 export async function aboutView(root) {
@@ -26,13 +25,11 @@ export async function aboutView(root) {
   table.update(nodes);
   const update = button("Update Node.js", async () => {
     update.disabled = true;
-    try {
+    await tryAction("Updating Node.js", async () => {
       const changed = (await request("POST", "/node/update", {})).updates.filter((item) => item.before !== item.after);
       toast(changed.length ? changed.map((item) => `${item.app} runs on ${item.after}`).join("; ") : "All apps already run on the newest version");
       table.update((await request("GET", "/node")).versions);
-    } catch (problem) {
-      showError(problem);
-    }
+    });
     update.disabled = false;
   }, { title: "Move each app to the newest release of its major version, without downtime" });
   root.append(heading("About"),

@@ -1,10 +1,12 @@
 // The user's own account: password, second factor and recovery codes.
 
 import { IS_PUBLIC, request } from './api.js';
+import { dialog } from './dialog.js';
 import { h, saveFile } from './dom.js';
+import { showLoadError } from './failures.js';
 import { count, dateTime } from './format.js';
 import { accessText } from './roles.js';
-import { button, dialog, factRows, field, heading, showError, toast } from './ui.js';
+import { button, factRows, field, heading, toast } from './ui.js';
 
 export const PASSWORD_HINT = 'At least 8 characters.';
 const OTHER_SESSIONS = 'You will be logged out in all other browsers.';
@@ -54,7 +56,10 @@ export function recoveryCodes(user, codes) {
   const lines = codes.join('\n');
   const file = `Recovery codes of ${user} for ${location.origin}\n\n${lines}\n`;
   const copy = button('Copy', () =>
-    navigator.clipboard.writeText(lines).then(() => (copy.textContent = 'Copied'), showError)
+    navigator.clipboard.writeText(lines).then(
+      () => (copy.textContent = 'Copied'),
+      () => (copy.textContent = "Can't copy")
+    )
   );
   const download = () => saveFile(`${location.hostname}-recovery-codes.txt`, [file], 'text/plain');
   return [
@@ -102,7 +107,7 @@ function replaceRecoveryCodes(user, reload) {
         body: recoveryCodes(user, codes),
         cancel: 'I have saved them',
       });
-      reload().catch(showError);
+      reload().catch(showLoadError);
     },
   });
 }

@@ -1,9 +1,12 @@
 // Actions on an app, shared by the overview and the app's page.
 
 import { appPath, followSteps, request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { tryAction } from "./failures.js";
 import { apps, isSite, redraw } from "./live.js";
-import { dialog, field, showError, textInput, toast } from "./ui.js";
+import { findingView } from "./remedies.js";
+import { field, textInput, toast } from "./ui.js";
 
 /** The action in progress for each app, as a label such as "Restarting". */
 export const work = new Map();
@@ -26,18 +29,25 @@ export async function occupy(name, doing, command) {
 }
 
 export const isCrashed = (app) => Boolean(app?.running) && ["errored", "waiting-restart"].includes(app.state);
+export const hasFault = ({ running, remarks }) => running && remarks?.some(({ severity }) => severity === "problem");
 
-/** Run an action and report the app's resulting state in a toast; `done` may depend on that. Returns whether it was done. */
-const runAction = (name, doing, done, command) => occupy(name, doing, async () => {
-  const app = await command();
+/** Report the findings in a command's response, which has the status `app`; `said` is what the command did. */
+export function reportResult({ incomplete }, said, app) {
   const { notes = [], gaps = [] } = app.replaced ?? {};
-  const said = `${name} ${typeof done === "string" ? done : done(app)}`;
-  const details = [...gaps.map(({ text }) => `Not restored: ${text}.`), ...notes, ...(app.running && app.trouble || [])].join(" ");
-  if (gaps.length) toast(`${said}, but not completely`, "bad", details);
-  else if (isCrashed(app)) toast(`${said}, but it keeps crashing`, "bad", details);
-  else toast(said, "ok", details);
+  const remarks = (app.running && app.remarks) || [];
+  const lines = [...gaps.map(({ text }) => `Not restored: ${text}.`), ...notes];
+  const flaw = gaps.length ? "not completely" : isCrashed(app) ? "the app keeps crashing"
+    : hasFault(app) && "the app has a problem";
+  if (flaw) incomplete(`${said}, but ${flaw}`, [lines.map((line) => h("p", line)), remarks.map(findingView)]);
+  else toast(said, "ok", [...lines, ...remarks.map(({ cause }) => cause)].join("\n"));
+}
+
+/** Run an action and report its result; `done` may depend on the app's new status. Returns whether it was done. */
+const runAction = (name, doing, done, command, changes = "workers") => occupy(name, doing, () => tryAction(doing, async (attempt) => {
+  const app = await command();
+  reportResult(attempt, `${name} ${typeof done === "string" ? done : done(app)}`, app);
   return true;
-}).catch(showError);
+}, { app: name, changes }));
 
 /** Call `attempt(overwrite)`; if the service names a risk, ask the user, and repeat it. Declining throws an AbortError. */
 export async function unlessUnsafe(verb, attempt, code = "unsafe") {
@@ -64,12 +74,12 @@ export const restart = (name) => runAction(name, "Restarting", "restarted", post
 export const scale = (name, instances) =>
   runAction(name, "Scaling", "scaled", post(name, "scale", { instances }));
 export const rollback = (name, release, label) =>
-  runAction(name, "Rolling back", switchedTo(label), () => postWithSteps(name, "Rolling back", "rollback", { release }));
+  runAction(name, "Rolling back", switchedTo(label), () => postWithSteps(name, "Rolling back", "rollback", { release }), "code");
 
 export function restoreSnapshot(name, snapshot) {
   const done = snapshot.partial ? `has its earlier ${snapshot.filesOnly ? "files" : "database"}` : switchedTo(`${snapshot.release || "cwd"} with its earlier data`);
   const attempt = (overwrite) => postWithSteps(name, "Restoring", "rollback", { copy: snapshot.name, overwrite });
-  return runAction(name, "Restoring", done, () => unlessUnsafe("Restore", attempt));
+  return runAction(name, "Restoring", done, () => unlessUnsafe("Restore", attempt), "code");
 }
 
 export function confirmStop(name) {
@@ -94,10 +104,7 @@ export function dismissSigns(name) {
 }
 
 export function maintain(name, on) {
-  if (on) {
-    runAction(name, "Ending maintenance", "is back from maintenance", post(name, "maintenance", { on: false }));
-    return;
-  }
+  if (on) return runAction(name, "Ending maintenance", "is back from maintenance", post(name, "maintenance", { on: false }));
   const message = field("message", "Message for visitors", h("textarea", { rows: 3 }), "Leave empty for the default message.");
   const hold = field("hold", "Hold requests for", textInput("0"),
     "How long requests wait for the maintenance to end before visitors see the message, such as 30s.");

@@ -3,14 +3,17 @@
 import * as actions from "./actions.js";
 import { appPath, request, sessionKey } from "./api.js";
 import { jobView } from "./builds.js";
-import { archive, deploy, sourceOf } from "./deploying.js";
+import { archive, install, sourceOf } from "./deploying.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
+import { beginAction } from "./failures.js";
 import { firstPlan } from "./first-plan.js";
 import { apps, isProgram, isSite } from "./live.js";
 import { databaseField, variablesField } from "./new-app.js";
 import { appLink, siteUrls } from "./overview.js";
-import { errorView } from "./remedies.js";
-import { ariaDisable, button, clearErrors, dialog, field, heading, showError, showFaults, textInput, toast } from "./ui.js";
+import { errorView, findingView } from "./remedies.js";
+import { plannedApps } from "./remedy-settings.js";
+import { ariaDisable, button, field, heading, showFaults, textInput, toast } from "./ui.js";
 
 /** Unsent input by field, kept across navigation and a new login. */
 let draft = {};
@@ -80,7 +83,7 @@ function resultContent(name, job, title, tone, whyTab) {
     return [h("h2", title), notStarted && h("div.error", errorView({ ...notStarted, hint: "", remedies })),
       h("div.actions", link("See why", whyTab), link("Environment variables", "env"), isProgram(app) && link("Database", "database"))];
   }
-  return [h("h2", title), ...(app.trouble ?? []).map((line) => h("p.warn", line)),
+  return [h("h2", title), ...(app.remarks ?? []).map(findingView),
     app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
     h("div.actions", link("View app"))];
 }
@@ -99,7 +102,7 @@ export function addView(root) {
   const submit = h("button.btn.primary", "Install and start");
   const progress = h("span.summary", { role: "status" });
   const plan = firstPlan(progress);
-  const planButton = button("Show the plan", () => attempt(async (app) => plan.load(app, await order())));
+  const planButton = button("Show the plan", () => attempt("Planning", async (app) => plan.load(app, await order())));
   // Corrections belong to one project.
   source.control.addEventListener("input", plan.reset);
   file.control.addEventListener("change", plan.reset);
@@ -121,7 +124,7 @@ export function addView(root) {
   async function add(app) {
     view = jobView(app);
     job.replaceChildren(view.node);
-    const ended = await deploy(app, appPath(app, "init"), { ...plan.corrected(await order()), start: true });
+    const ended = await install(app, { ...plan.corrected(await order()), start: true });
     if (!ended.app) return;
     form.reset();
     plan.reset();
@@ -146,15 +149,19 @@ export function addView(root) {
   }
 
   /** Run `work(app)` for the form, and show its faults. */
-  async function attempt(work) {
+  async function attempt(action, work) {
     if (submit.hasAttribute("aria-disabled")) return;
-    clearErrors();
+    const { failed } = beginAction(action);
     showFaults(fields, []);
     const app = name.control.value.trim();
     if (!app) {
       showFaults(fields, [{ key: "name", problem: "is missing" }]);
       return;
     }
+    plannedApps.set(app, async (changes) => {
+      if (actions.work.has(app)) throw new Error("Please wait until the installation has finished.");
+      await plan.load(app, await order(), changes);
+    });
     added = null;
     show(result, false);
     for (const item of [submit, planButton]) ariaDisable(item, true);
@@ -166,19 +173,20 @@ export function addView(root) {
       view = null;
       job.replaceChildren();
       const unmatched = showFaults(fields, problem.faults ?? []);
-      if (unmatched.length || !problem.faults?.length) showError(problem);
+      if (unmatched.length || !problem.faults?.length) failed(problem);
     }
     for (const item of [submit, planButton]) ariaDisable(item, false);
   }
 
   const form = h("form.card.stack", { novalidate: true, "aria-label": "Add an app", onsubmit: (event) => {
     event.preventDefault();
-    attempt(add);
+    attempt("Adding the app", add);
   } }, name.node, h("div.fields", source.node, ref.node), file.node, h("div.fields", variables.node, database.node),
   h("p.doc", "ood detects the framework, installs and builds the app, and runs it under its own user account. You can leave this page in the meantime."),
   h("div.actions", submit, planButton, progress));
   root.append(heading("Add an app", button("Add from this server", addFromServer)), form, plan.node, result, job);
   function close() {
+    plannedApps.clear();
     plan.reset();
     // Don't leave the draft to the next user after a logout.
     draft = sessionKey() ? Object.fromEntries(textFields.map((item) => [item.name, item.control.value])) : {};

@@ -66,7 +66,8 @@ async function send(method, path, body, signal) {
     method, headers, signal, cache: "no-store",
     body: body === undefined || bytes ? body : JSON.stringify(body),
   }));
-  if (!response.ok) throw await problemFrom(response);
+  if (!response.ok) throw Object.assign(await problemFrom(response), { path });
+  session.dispatchEvent(new CustomEvent("answered", { detail: path }));
   return response;
 }
 

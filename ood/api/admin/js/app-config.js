@@ -1,8 +1,8 @@
 // An app's settings, for tabs that show a few of them.
 
 import { appPath, request, rights } from "./api.js";
+import { showLoadError } from "./failures.js";
 import { redraw, reloadOn } from "./live.js";
-import { showError } from "./ui.js";
 
 /** Return `{ values, save(changes), close() }`. The values stay current, and are empty for read-only users. */
 export async function watchConfig(name) {
@@ -21,6 +21,6 @@ export async function watchConfig(name) {
   }
   await load();
   // The app's page reports a deleted app.
-  config.close = reloadOn("configured", name, () => load().catch((problem) => problem.status !== 404 && showError(problem)));
+  config.close = reloadOn("configured", name, () => load().catch((problem) => problem.status !== 404 && showLoadError(problem)));
   return config;
 }

@@ -3,12 +3,13 @@
 import * as actions from './actions.js';
 import { lazy, rights } from './api.js';
 import { h, rendered, show, text } from './dom.js';
+import { tryAction } from './failures.js';
 import { appLink } from './format.js';
-import { apps, isSite, originalOf } from './live.js';
+import { advice, apps, isSite, originalOf, problems } from './live.js';
 import { menu } from './menu.js';
 import { canRestart, shownState, siteLink } from './overview.js';
 import { rename } from './rename.js';
-import { ariaDisable, badge, button, hostName, showError } from './ui.js';
+import { ariaDisable, badge, button, hostName } from './ui.js';
 
 const deployDialog = lazy('./deploy-dialog.js', 'deployDialog');
 
@@ -21,12 +22,16 @@ function actionsOn(app) {
   const { name, running, maintenance } = app;
   const { isAdmin, mayDevelop } = rights;
   if (!mayDevelop) return [];
-  const hasAlerts = app.findings?.some(
-    (/** @type {{ kind: string }} */ { kind }) => kind === 'intrusion'
+  const hasAlerts = [...problems, ...advice].some(
+    (item) => item.kind === 'intrusion' && item.apps.includes(name)
   );
   return [
     { label: 'Start', when: !running && isAdmin, run: () => actions.start(name) },
-    { label: 'Deploy', when: app.type !== 'proxy', run: () => deployDialog(name).catch(showError) },
+    {
+      label: 'Deploy',
+      when: app.type !== 'proxy',
+      run: () => tryAction('Deployment', () => deployDialog(name)),
+    },
     {
       label: running ? 'Restart' : 'Start',
       when: canRestart(app),
@@ -73,6 +78,7 @@ export function appHeader(name) {
   return {
     node: h(
       'div.app-header',
+      { 'data-home-of': name },
       h(
         'div.named',
         h('h1', { tabindex: '-1' }, hostName(name)),

@@ -1,19 +1,18 @@
 // The cards at the top of an app's overview: does it work, what is running, and what changed?
 
-import { lazy, rights } from './api.js';
+import { lazy } from './api.js';
 import { h, icon, rendered } from './dom.js';
 import { feed } from './events.js';
+import { tryAction } from './failures.js';
 import { ago, appLink, commitId, count, dateTime, day, lastRun, number } from './format.js';
 import { apps, isSite, problemsOf } from './live.js';
-import { forRole } from './role-text.js';
-import { button, factRows, showError } from './ui.js';
+import { button, factRows } from './ui.js';
 import { verdictView } from './verdict.js';
 
 /**
  * @typedef {[text: string, tone?: string]} Figure
  * @typedef {{ state: string, good?: string }} Backup
- * @typedef {{ ref: string, pinned: boolean, current: string, newer: string, newerRef: string,
- *   nextUpdate: string, skipped: string }} Update
+ * @typedef {{ ref: string, pinned: boolean, current: string, nextUpdate: string }} Update
  */
 
 /** As many as fit beside the other cards. */
@@ -48,21 +47,17 @@ const BACKUP_NOTES = {
 };
 
 const showRuns = lazy('./job-runs.js', 'showRuns');
-const deployDialog = lazy('./deploy-dialog.js', 'deployDialog');
 
 /**
  * @param {any} app its status
- * @param {number} diagnoses how many it has
  * @returns {Figure}
  */
-function headline(app, diagnoses) {
+function headline(app) {
   const ofState = HEADLINES[app.state] ?? [app.state, 'idle'];
   const { length } = problemsOf(app.name);
   if (!app.running || ofState[1] === 'bad') return ofState;
   if (app.maintenance) return ['In maintenance', 'warn'];
-  if (length) return [count(length, 'problem'), 'bad'];
-  if (app.errorsPerSecond) return ['Some requests fail', 'warn'];
-  return diagnoses || app.trouble.length ? ['Needs attention', 'warn'] : ofState;
+  return length ? [count(length, 'problem'), 'bad'] : ofState;
 }
 
 /**
@@ -87,6 +82,7 @@ function statusFigures(app, backup) {
       !job &&
       sum.wanted > 0 && [`${sum.online} of ${sum.wanted} online`],
     Traffic: app.running && isSite(app) && [`${number(app.requestsPerSecond)} requests/s`],
+    Errors: app.errorsPerSecond > 0 && [`${number(app.errorsPerSecond)} requests/s`, 'warn'],
     'Last run': job?.lastRun && [lastRun(job.lastRun)],
     'Next run': job?.nextRun && [dateTime(job.nextRun)],
     HTTPS:
@@ -104,30 +100,16 @@ function statusFigures(app, backup) {
   };
 }
 
-/** @param {{ lead: Figure, trouble: string[], figures: Record<string, Figure | false> }} status */
-function statusView({ lead: [words, tone = ''], trouble, figures }) {
+/** @param {{ lead: Figure, figures: Record<string, Figure | false> }} status */
+function statusView({ lead: [words, tone = ''], figures }) {
   const facts = Object.entries(figures).map(([label, figure]) => [
     label,
     figure && h('span', { class: figure[1] }, figure[0]),
   ]);
   return [
     h('p.lead', h('span', { class: `disc ${tone}` }, icon(ICONS[tone] ?? 'warning')), words),
-    ...trouble.map((line) => h('p.doc', forRole(line))),
     h('dl.facts', factRows(Object.fromEntries(facts))),
   ];
-}
-
-/**
- * @param {string} name
- * @param {Update} update
- */
-function newerVersion(name, { newer, newerRef, skipped }) {
-  const open = () => deployDialog(name, newerRef ? { ref: newerRef } : {}).catch(showError);
-  return h(
-    'p.offer',
-    h('span.grow', `${newer} is available`, newer === skipped && ', but was already tried'),
-    rights.mayDevelop && button('Update', open, { class: 'btn small' })
-  );
 }
 
 /** @param {any} app its status */
@@ -136,8 +118,8 @@ function codeOrigin({ type, release }) {
   return release ? `Release ${release}` : 'The files in its own directory';
 }
 
-/** @param {{ name: string, origin: string, version: string, update?: Update, release?: any, built?: string }} running */
-function versionView({ name, origin, version, update, release, built }) {
+/** @param {{ origin: string, version: string, update?: Update, release?: any, built?: string }} running */
+function versionView({ origin, version, update, release, built }) {
   const { commit, verdict } = release ?? {};
   const isTag = update?.current && !commit?.name.startsWith(update.current);
   const facts = {
@@ -149,11 +131,7 @@ function versionView({ name, origin, version, update, release, built }) {
     Verdict: verdictView(verdict)?.[0],
     'Next update': update?.nextUpdate && dateTime(update.nextUpdate),
   };
-  return [
-    h('p.lead', commit?.message || origin),
-    h('dl.facts', factRows(facts)),
-    ...(update?.newer ? [newerVersion(name, update)] : []),
-  ];
+  return [h('p.lead', commit?.message || origin), h('dl.facts', factRows(facts))];
 }
 
 /**
@@ -173,7 +151,8 @@ const card = (title, content, label, href) =>
 /** @param {{ name: string, type: string }} app */
 export function appSummary({ name, type }) {
   const status = rendered(statusView);
-  const openRuns = () => showRuns(name, '', apps.get(name).job?.recentRuns).catch(showError);
+  const openRuns = () =>
+    tryAction('Loading the runs', () => showRuns(name, '', apps.get(name).job?.recentRuns));
   const runs = type === 'job' && h('p', button('Recent runs', openRuns, { class: 'btn small' }));
   const running = rendered(versionView);
   const changes = feed(() => ({ limit: CHANGES_SHOWN, app: name }));
@@ -192,17 +171,15 @@ export function appSummary({ name, type }) {
     ready: changes.ready,
     /**
      * @param {any} app its status
-     * @param {{ release?: { time: string }, backup?: Backup | null, diagnoses?: object[] }} known
+     * @param {{ release?: { time: string }, backup?: Backup | null }} known
      */
-    draw(app, { release, backup, diagnoses = [] }) {
+    draw(app, { release, backup }) {
       const { version, update } = app;
       status.update({
-        lead: headline(app, diagnoses.length),
-        trouble: app.running ? app.trouble : [],
+        lead: headline(app),
         figures: statusFigures(app, backup),
       });
       running.update({
-        name,
         origin: codeOrigin(app),
         version,
         update,

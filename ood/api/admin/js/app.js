@@ -6,9 +6,10 @@ import { appHeader } from "./app-header.js";
 import { appNavigation, findPage } from "./app-pages.js";
 import { pendingAppView } from "./builds.js";
 import { attribute, h, icon, show, text } from "./dom.js";
+import { loadError } from "./failures.js";
 import { apps, builds, link, live, reloadOn } from "./live.js";
 import { canRestart } from "./overview.js";
-import { button, empty, loadError } from "./ui.js";
+import { button, empty } from "./ui.js";
 
 /** A progress bar for rolling restarts, driven by their events. */
 function progress(name) {
@@ -89,7 +90,7 @@ export function appView(root, name, key = "", moment = "") {
       navigation.reveal();
       loadTab();
     }
-    // The overview has this among its remarks.
+    // The overview has this among its advice.
     show(unapplied, current.key && app.pendingRestart && rights.mayDevelop && canRestart(app) && !actions.work.has(name));
     restartProgress.draw();
     content?.draw?.(app);

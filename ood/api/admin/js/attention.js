@@ -1,30 +1,17 @@
-// ood's list of problems, with their remedies and silencing, and remarks on apps that are no problems.
+// ood's list of problems and advice, with their remedies and silencing.
 
-import { request, rights } from "./api.js";
+import { request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { List, attribute, h, icon, rendered, show, text } from "./dom.js";
-import { ago, appLink, count, dateTime, onMachine } from "./format.js";
-import { apps, problems, sorted } from "./live.js";
-import { remedyView } from "./remedies.js";
+import { tryAction } from "./failures.js";
+import { ago, count, dateTime, onMachine } from "./format.js";
+import { advice, apps, problems } from "./live.js";
+import { findingView } from "./remedies.js";
 import { forRole } from "./role-text.js";
-import { button, dialog, field, showError, toast } from "./ui.js";
+import { button, field, toast } from "./ui.js";
 
 const SHOWN_AT_FIRST = 5;
 const SILENCES = [[3600, "1 hour"], [4 * 3600, "4 hours"], [86400, "1 day"], [7 * 86400, "1 week"], [30 * 86400, "30 days"]];
-/** Where to look by kind of problem: a view, or a tab of the app. */
-const PLACES = {
-  crash: ["See why", "deaths"], upstream: ["See its servers", "workers"], hole: ["See vulnerabilities", "releases"],
-  flood: ["See its traffic", "deaths"],
-  route: ["See why", "deaths"], leak: ["See why", "deaths"], regression: ["See its deployments", "releases"],
-  task: ["See its jobs", "jobs"], backup: ["See backups", "#/backups"], certificate: ["See certificates", "#/certificates"],
-  balancer: ["See the load balancer", "#/services"], cluster: ["See the cluster", "#/machines"], machine: ["See the cluster", "#/machines"],
-};
-
-function placeOf({ kind, command, apps: affected }) {
-  if (!PLACES[kind] && command.startsWith("ood log ")) return [];
-  const [label, place] = PLACES[kind] ?? ["See the log", "log"];
-  if (place.startsWith("#")) return rights.isLimited ? [] : [label, place];
-  return affected.length === 1 ? [label, appLink(affected[0], place)] : [];
-}
 
 const silencePath = (id) => `/problems/${encodeURIComponent(id)}/silence`;
 
@@ -40,81 +27,48 @@ function silence({ id, cause }) {
   });
 }
 
-/** A link that is hidden on the page that it leads to. */
-function setLink(node, label, href) {
-  text(node, label ?? "");
-  attribute(node, "href", href);
-  show(node, href && !location.hash.startsWith(href));
-}
-
-const commandRemedy = () => rendered((command) => remedyView({ command }));
-
-/** Return a problem's command, unless it only shows what the row's link leads to. */
-function commandOf(problem) {
-  const { kind, subject, command, codes } = problem;
-  if (codes?.includes("renewable")) return oodCommand("cert", "renew", subject);
-  const isView = /^ood (why|log|status|traffic|audit|cert show|lb show-servers) \S+$|^ood cluster$/.test(command);
-  return isView && PLACES[kind] && placeOf(problem).length ? "" : command;
-}
-
 function problemRow(first) {
   let problem = first;
-  const cause = h("p"), since = h("small"), look = h("a.more");
-  const remedy = commandRemedy();
-  const toggle = button("", () => (problem.silencedUntil ? request("DELETE", silencePath(problem.id)).catch(showError) : silence(problem)), { class: "btn changes" });
-  const node = h("li", h("span.pic", icon("warning")), h("div.grow", cause, remedy.node, since), h("div.actions", look, toggle));
+  const finding = rendered(findingView), since = h("small");
+  const unsilence = () => tryAction("Unsilencing", () => request("DELETE", silencePath(problem.id)));
+  const toggle = button("", () => (problem.silencedUntil ? unsilence() : silence(problem)), { class: "btn changes" });
+  const node = h("li", h("span.pic", icon("warning")), h("div.grow", finding.node, since), h("div.actions", toggle));
   return {
     node,
     update(latest) {
-      problem = latest;
-      attribute(node, "class", problem.silencedUntil ? "silenced" : null);
-      text(cause, forRole(problem.cause));
-      remedy.update(commandOf(problem));
-      text(since, `Began ${ago(problem.since)}${onMachine(problem)}${problem.silencedUntil ? ` · silenced until ${dateTime(problem.silencedUntil)}` : ""}`);
-      text(toggle, problem.silencedUntil ? "Unsilence" : "Silence");
-      setLink(look, ...placeOf(problem));
+      const { cause, evidence, remedies, command, silencedUntil } = problem = latest;
+      attribute(node, "class", silencedUntil ? "silenced" : null);
+      // An older cluster member sends only the command.
+      finding.update({ cause, evidence, remedies: remedies.length || !command ? remedies : [{ command }] });
+      text(since, `Began ${ago(problem.since)}${onMachine(problem)}${silencedUntil ? ` · silenced until ${dateTime(silencedUntil)}` : ""}`);
+      text(toggle, silencedUntil ? "Unsilence" : "Silence");
     },
   };
 }
 
-const oodCommand = (...words) => `ood ${words.map((word) => (/^[\w.,/-]+$/.test(word) ? word : `'${word.replaceAll("'", `'"'"'`)}'`)).join(" ")}`;
-
-/** Return remarks on an app, each as `[message, link text, tab, command]`. */
-function remarksOf(app) {
-  const found = [];
-  for (const { cause, urgent, kind, command } of app.findings ?? []) if (!urgent) found.push(kind === "intrusion" ? [cause, "View app", ""] : [cause, ...PLACES.hole, command]);
-  // Closed ports need no action.
-  for (const { text: advice, key, value, code, summary } of app.advice ?? []) {
-    if (code === "no_password") found.push([summary ?? advice, "Set a password", "settings"]);
-    else if (key && key !== "openPorts") found.push([`${advice}: set ${key}`, "See all settings", "all", oodCommand("config", "-a", app.name, "-s", key, value || "VALUE")]);
+/** Return the advice for an app's page or the start page, as lists with one cause each, and each app once. */
+function adviceGroups(name) {
+  // Most closed ports are meant to be, and the start page has its own notice for the CA's terms.
+  const isForStartPage = ({ kind, subject }) => kind !== "openPorts" && !(kind === "certificate" && apps.get(subject)?.certificate?.needsTerms);
+  const groups = new Map();
+  for (const { cause, evidence, remedies, apps: about } of advice.filter(name ? (item) => item.apps.includes(name) : isForStartPage)) {
+    if (!groups.has(cause)) groups.set(cause, new Map());
+    groups.get(cause).set(about.join(), { cause, evidence, remedies, names: name ? [name] : about });
   }
-  if (app.pendingRestart) found.push(["restart it to apply its changed settings", "View app", "", oodCommand("restart", app.name)]);
-  if (app.maintenance) found.push(["in maintenance: visitors get 503", "View app", ""]);
-  return found;
+  return [...groups.values()].map((group) => [...group.values()]);
 }
 
-/** Merge equal remarks on several apps. */
-function remarks(ofApps) {
-  const found = new Map();
-  for (const app of ofApps) {
-    for (const [message, label, tab, command] of remarksOf(app)) {
-      if (found.has(message)) found.get(message).others += 1;
-      else found.set(message, { name: app.name, others: 0, message, label, tab, command });
-    }
-  }
-  return [...found.values()];
+/** One line for a cause. Evidence and remedies that differ between its apps are folded. */
+function groupView(group) {
+  const [first, ...others] = new Set(group.flatMap(({ names }) => names));
+  const cause = [first && `${first}${others.length ? ` and ${count(others.length, "other app")}` : ""}`, group[0].cause].filter(Boolean).join(": ");
+  if (new Set(group.map(({ evidence, remedies }) => JSON.stringify([evidence, remedies]))).size === 1) return findingView({ ...group[0], cause });
+  return h("details", h("summary", forRole(cause)), group.map((item) => findingView({ ...item, cause: item.names.join(", ") })));
 }
 
-function remarkRow(withName) {
-  const line = h("span.grow"), look = h("a.more"), remedy = commandRemedy();
-  return {
-    node: h("li", h("span.pic.warn", icon("warning")), line, remedy.node, look),
-    update({ name, others, message, label, tab, command }) {
-      text(line, withName ? `${name}${others ? ` and ${count(others, "other app")}` : ""}: ${forRole(message)}` : forRole(message));
-      remedy.update(!others && command);
-      setLink(look, label, (others || !command) && appLink(name, tab));
-    },
-  };
+function adviceRow() {
+  const { node, update } = rendered(groupView);
+  return { node: h("li", h("span.pic.warn", icon("warning")), h("div.grow", node)), update };
 }
 
 /** A card with the first items of a list, and a button for the rest. */
@@ -135,10 +89,17 @@ function card(label, kind, listKind, makeRow) {
   };
 }
 
+/** Return the diagnoses that the list doesn't repeat, apart from their figures, which keep changing. */
+export function unlisted(name, diagnoses) {
+  const gist = (words) => words.toLowerCase().replace(/[\d.,]/g, "");
+  const listed = gist([...problems, ...advice].filter((item) => item.apps.includes(name)).flatMap(({ cause, evidence }) => [cause, ...evidence]).join("\n"));
+  return diagnoses?.filter(({ summary }) => !listed.includes(gist(summary)));
+}
+
 /** What needs attention: about the app `name`, or about everything. */
 export function attention(name) {
   const trouble = card("Problems", "notice.trouble", "problems", problemRow);
-  const notes = card("Good to know", "notice", "alerts", () => remarkRow(!name));
+  const notes = card("Good to know", "notice", "alerts", adviceRow);
   return {
     nodes: [trouble.node, notes.node],
     draw() {
@@ -147,7 +108,7 @@ export function attention(name) {
       text(trouble.title, open.length ? count(open.length, "problem") : count(own.length, "silenced problem"));
       trouble.node.classList.toggle("calm", !open.length);
       trouble.update([...open, ...own.filter((problem) => problem.silencedUntil)], (problem) => `${problem.machine} ${problem.id}`);
-      notes.update(remarks(name ? [apps.get(name)] : sorted()), ({ message }) => message);
+      notes.update(adviceGroups(name), ([{ cause }]) => cause);
     },
   };
 }

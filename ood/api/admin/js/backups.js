@@ -2,12 +2,14 @@
 
 import { unlessUnsafe } from "./actions.js";
 import { followSteps, request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
+import { showLoadError, tryAction } from "./failures.js";
 import { bytes, dateTime } from "./format.js";
 import { reloadOn } from "./live.js";
-import { serverLoss } from "./storage.js";
 import { forRole } from "./role-text.js";
-import { badge, button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
+import { serverLoss } from "./storage.js";
+import { badge, button, customCell, empty, field, grid, heading, textInput, toast } from "./ui.js";
 
 const DESCRIPTIONS = {
   good: "Backups run every night, and at each app's interval.",
@@ -67,19 +69,15 @@ export async function backupsView(root) {
   ], (item) => item.name + item.machine);
 
   const follow = async (path, body) => (await followSteps(path, body, (step) => text(running, `${step} …`))).result;
-  const run = async (path, body, done, attempt = follow) => {
+  const run = async (action, path, body, done, attempt = follow) => {
     for (const item of [backUp, test]) item.disabled = true;
-    try {
-      done(await attempt(path, body));
-    } catch (problem) {
-      showError(problem);
-    }
+    await tryAction(action, async () => done(await attempt(path, body)));
     text(running, "");
     for (const item of [backUp, test]) item.disabled = false;
     await load();
   };
-  const backUp = button("Back up now", () => run("/backups", undefined, ({ gaps }) => (gaps.length ? toast("Backup created, but it is incomplete", "bad") : toast("Backup complete"))), { class: "btn primary" });
-  const test = button("Test latest backup", () => run("/backups/check", undefined, () => toast("The latest backup can be restored")));
+  const backUp = button("Back up now", () => run("Backup", "/backups", undefined, ({ gaps }) => (gaps.length ? toast("Backup created, but it is incomplete", "bad") : toast("Backup complete"))), { class: "btn primary" });
+  const test = button("Test latest backup", () => run("Testing the backup", "/backups/check", undefined, () => toast("The latest backup can be restored")));
 
   /** The result stays on the page, because it may contain things to do. */
   function showRestored(result, only) {
@@ -88,8 +86,8 @@ export async function backupsView(root) {
       ...Object.entries(result.down).map(([name, why]) => `${name} is restored, but ${why}`),
     ];
     outcome.replaceChildren(...problems.map((line) => h("p.error", line)), ...restoredLines(result, only).map((line) => h("p", line)));
-    show(outcome, true);
-    if (problems.length) showError(new Error(problems[0]));
+    show(outcome, true).scrollIntoView({ block: "nearest" });
+    if (problems.length) toast(problems[0], "bad");
     else if (result.gaps.length || result.unrestored.length) toast(`${result.sites.join(", ")} restored, but not completely`, "bad");
     else toast(`${result.sites.join(", ")} restored`, "ok", result.replaced.length ? "ood keeps a snapshot of the previous data" : "");
   }
@@ -109,7 +107,7 @@ export async function backupsView(root) {
       submit: async () => {
         const only = scope.control.value || undefined;
         const body = { sites: [site.control.value], at: name, machine, only };
-        run("/backups/restore", body, (result) => showRestored(result, only), restoreUnlessUnsafe);
+        run("Restore", "/backups/restore", body, (result) => showRestored(result, only), restoreUnlessUnsafe);
       },
     });
   }
@@ -124,7 +122,7 @@ export async function backupsView(root) {
       submit: async () => {
         const status = await request("PUT", "/backups/place", { place: place.control.value.trim(), key: key.control.value });
         toast("Backup repository changed", "ok", "Keep a copy of the recovery key off this server: sudo ood backup key");
-        for (const [name, reason] of Object.entries(status.notShared ?? {})) toast(`${name} doesn't back up there yet`, "bad", reason);
+        for (const [name, reason] of Object.entries(status.notShared ?? {})) toast(`${name} doesn't back up there yet`, "warn", reason);
         load();
         if (status.state !== "off") backUp.click();
       },
@@ -148,7 +146,7 @@ export async function backupsView(root) {
       show(none, !backups.length);
       show(test, backups.length);
     } catch (problem) {
-      showError(problem);
+      showLoadError(problem);
     }
   }
   root.append(heading("Backups", button("Change repository", changeLocation, { class: "btn changes" }), test, backUp),

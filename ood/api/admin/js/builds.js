@@ -2,12 +2,14 @@
 
 import * as actions from "./actions.js";
 import { appPath, request, rights, streamJson } from "./api.js";
+import { dialog } from "./dialog.js";
 import { List, attribute, h, rendered, show, text } from "./dom.js";
+import { hasFailure, showLoadError, tryAction } from "./failures.js";
 import { dateTime, duration, stripAnsi, taskText } from "./format.js";
 import { apps, builds, live, redraw } from "./live.js";
 import { changeLines } from "./plan-text.js";
 import { errorView, remedyView } from "./remedies.js";
-import { badge, button, dialog, showError } from "./ui.js";
+import { badge, button } from "./ui.js";
 
 const LINES_KEPT = 400;
 
@@ -97,23 +99,18 @@ function attach(app) {
   jobs.set(app, job);
   // Read-only users see the progress, but not the output.
   if (!rights.mayDevelop) job.readOnly = true;
-  else read(app, job).catch((problem) => (problem.status ? showError(problem) : jobs.delete(app)));
+  else read(app, job).catch((problem) => (problem.status ? showLoadError(problem) : jobs.delete(app)));
 }
 
-async function dismiss(app) {
-  try {
+export async function dismiss(app) {
+  await tryAction("Discarding the build", async () => {
     const [last] = (await request("GET", appPath(app, "builds"))).builds;
     if (last) await request("DELETE", path(app, last.name));
-  } catch (problem) {
-    showError(problem);
-  }
+  });
 }
 
 /** A build's record doesn't know whether the app works, so its best state is "built". */
 const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"] };
-
-/** Return what a job's app lacks of its database, if anything. */
-export const unreadiness = (job) => job.app?.codedTrouble?.find(({ code }) => code === "not_ready")?.text;
 
 /** Return the badge's state and label for a job; `now` is the app's latest status. */
 export function outcome(job, now) {
@@ -121,7 +118,7 @@ export function outcome(job, now) {
   if (job.ended !== "succeeded") return BADGES[job.ended] ?? ["errored", job.ended];
   if (job.notStarted || actions.isCrashed(now)) return ["errored", "built, but the app doesn't work"];
   if (!job.app) return BADGES.succeeded;
-  if (unreadiness(job)) return ["errored", "built, but the app is not ready"];
+  if (actions.hasFault(job.app)) return ["errored", "built, but the app has a problem"];
   return job.app.running ? ["online", "succeeded"] : ["built", "built, but not started"];
 }
 
@@ -170,7 +167,7 @@ export function jobBody() {
       const allLines = [job.lost ? `… ${job.lost} earlier lines` : null, ...job.lines, ...rest];
       text(output, stripAnsi(allLines.filter((entry_) => entry_ !== null).join("\n")));
       if (atBottom) output.scrollTop = output.scrollHeight;
-      failure.update(job.ended === "question" ? null : job.failure);
+      failure.update(job.ended === "question" || job.isReported ? null : job.failure);
     },
   };
 }
@@ -198,7 +195,8 @@ export function jobView(app, { isAboveList = false } = {}) {
       const current = builds.find((entry_) => entry_.app === app);
       const isBrief = isAboveList && job?.ended;
       if (isBrief) job.endedIn ??= node;
-      show(node, isBrief ? job.endedIn === node && !job.readOnly : job);
+      const isSettled = job?.isReported && !hasFailure(app);
+      show(node, !isSettled && (isBrief ? job.endedIn === node && !job.readOnly : job));
       if (!job) return;
       if (job.readOnly) Object.assign(job, { steps: current ? [{ step: current.step, at: current.elapsedMs }] : job.steps, ended: current?.state === "running" ? "" : current?.state ?? "succeeded" });
       state.set(...outcome(job, apps.get(app)));

@@ -2,11 +2,13 @@
 
 import { request } from "./api.js";
 import { upload } from "./deploying.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
+import { showLoadError, tryAction } from "./failures.js";
 import { dateTime, day } from "./format.js";
 import { reloadOn } from "./live.js";
 import { termsNotice } from "./terms.js";
-import { button, customCell, dialog, empty, field, grid, heading, hostName, showError, stateCell, textInput, toast } from "./ui.js";
+import { button, customCell, empty, field, grid, heading, hostName, stateCell, textInput, toast } from "./ui.js";
 
 const path = (name, ...rest) => ["/certificates", encodeURIComponent(name), ...rest].join("/");
 const SOURCES = { acme: "automatic", file: "files", "self-signed": "self-signed" };
@@ -60,7 +62,7 @@ const rowActions = (load, domain) => customCell(({ name }) => {
   const renew = button("Renew", async () => {
     renew.disabled = true;
     text(renew, "Renewing …");
-    await request("POST", path(name, "renew")).then(() => toast(`${name} renewed`), showError);
+    await tryAction(`Renewing ${name}`, () => request("POST", path(name, "renew")).then(() => toast(`${name} renewed`)));
     text(renew, "Renew");
     renew.disabled = false;
     load();
@@ -112,7 +114,7 @@ export async function certificatesView(root) {
       table.update(certificates);
       show(none, !certificates.length);
     } catch (problem) {
-      showError(problem);
+      showLoadError(problem);
     }
   }
   const unsubscribe = reloadOn("certificate", null, load);

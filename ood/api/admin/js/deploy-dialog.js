@@ -1,21 +1,13 @@
 // The Deploy dialog, which says what it will deploy.
 
-import { work } from './actions.js';
 import { appPath, request, rights } from './api.js';
 import { archive, deploy, sourceOf } from './deploying.js';
+import { dialog } from './dialog.js';
 import { h, text } from './dom.js';
 import { appLink } from './format.js';
 import { apps } from './live.js';
-import {
-  button,
-  checkField,
-  clearErrors,
-  dialog,
-  factRows,
-  field,
-  showError,
-  textInput,
-} from './ui.js';
+import { maskCredentials } from './secrets.js';
+import { button, checkField, factRows, field, textInput } from './ui.js';
 import { releaseText } from './verdict.js';
 
 /**
@@ -43,26 +35,31 @@ function targetText({ source, ref }, origin, update) {
 }
 
 /**
+ * Returns the stored source in place of its masked form, which is all that the page shows.
+ * @param {string} source
+ * @param {Origin} origin
+ */
+function unmasked(source, { source: stored = '' }) {
+  if (!source.includes('***')) return source;
+  if (stored && source === maskCredentials(stored)) return stored;
+  throw new Error('Replace *** in the source with its token or password.');
+}
+
+/**
  * Resolves once the deployment has begun, and rejects if it is refused.
  * @param {string} name
  * @param {object} order
  */
 export async function startDeployment(name, order) {
-  if (work.has(name)) throw new Error(`${name} is busy. Please wait until that has finished.`);
-  clearErrors();
-  let onStart = () => {};
-  const started = new Promise((resolve) => (onStart = () => resolve(null)));
-  const ended = deploy(name, appPath(name, 'deploy'), order, onStart);
-  await Promise.race([started, ended]);
-  ended.catch(showError);
+  await deploy(name, order);
   location.hash = appLink(name, 'releases');
 }
 
 /**
  * @param {string} name
- * @param {Order} preset
+ * @param {Order} [preset] the initial values of the fields
  */
-async function openDialog(name, preset) {
+export async function deployDialog(name, preset = {}) {
   const [origin, { releases }] = await Promise.all(
     ['config', 'releases'].map((part) => request('GET', appPath(name, part)))
   );
@@ -103,7 +100,7 @@ async function openDialog(name, preset) {
       source: source.control.value.trim() || file.file?.name,
       ref: ref.control.value.trim(),
     };
-    text(target, targetText(order, origin, update));
+    text(target, maskCredentials(targetText(order, origin, update)));
     pin.hidden = !update?.pinned || Boolean(order.source || order.ref);
     useNewer.hidden = !update?.newerRef || update.newerRef === (order.ref || update.ref);
   }
@@ -147,7 +144,7 @@ async function openDialog(name, preset) {
       const from = await sourceOf(source, file, progress);
       if (!body.isConnected) return; // cancelled during the upload
       await startDeployment(name, {
-        source: from || undefined,
+        source: unmasked(from, origin) || undefined,
         ref: ref.control.value.trim() || undefined,
         build: build.control.checked || undefined,
         fresh: fresh.control.checked || undefined,
@@ -156,9 +153,3 @@ async function openDialog(name, preset) {
     },
   });
 }
-
-/**
- * @param {string} name
- * @param {Order} [preset] the initial values of the fields
- */
-export const deployDialog = (name, preset = {}) => openDialog(name, preset).catch(showError);

@@ -1,10 +1,13 @@
 // Starting a deployment: the source field, uploads, and questions from the build.
 
-import { request, rights } from "./api.js";
-import { begin, outcome, unreadiness } from "./builds.js";
+import { reportResult, work } from "./actions.js";
+import { appPath, request, rights } from "./api.js";
+import { begin, outcome } from "./builds.js";
+import { dialog } from "./dialog.js";
 import { h, text } from "./dom.js";
+import { beginAction, tryAction } from "./failures.js";
 import { bytes, percent } from "./format.js";
-import { dialog, field, newId, textInput, toast } from "./ui.js";
+import { field, newId, textInput, toast } from "./ui.js";
 
 /** Show a question from the build; resolve with the answer, or null if there is none. */
 export function askQuestion({ message, option, choices }) {
@@ -23,19 +26,48 @@ export function askQuestion({ message, option, choices }) {
   });
 }
 
-/**
- * Start a deployment with a POST to `path` and follow it to its end, starting over whenever it asks a question. Returns
- * the job; throws if the request is refused.
- */
-export async function deploy(name, path, params, onStart = () => {}) {
+/** Report the end of an existing app's deployment. */
+function report(name, job, attempt) {
+  const failure = job.failure ?? job.notStarted;
+  job.isReported = job.ended === "failed" || Boolean(job.notStarted);
+  if (job.isReported) attempt.failed(failure ?? {});
+  else if (job.app?.running) reportResult(attempt, `${name}: deployment succeeded`, job.app);
+  else announce(name, job);
+}
+
+function announce(name, job) {
+  const [state, label] = outcome(job, job.app);
+  toast(`${name}: ${label === job.ended ? `deployment ${label}` : label}`, state === "errored" ? "bad" : "ok");
+}
+
+/** Add an app; returns the job, which the caller shows. */
+export async function install(name, order) {
+  const job = await build(name, appPath(name, "init"), order);
+  announce(name, job);
+  return job;
+}
+
+/** Deploy an app, and report how that ends. Resolves once it has begun, and rejects if it is refused. */
+export function deploy(name, order) {
+  if (work.has(name)) throw new Error(`${name} is busy. Please wait until that has finished.`);
+  return new Promise((resolve, reject) => {
+    let attempt;
+    const started = () => {
+      resolve();
+      return attempt ??= beginAction("Deployment", { app: name, changes: "code" });
+    };
+    build(name, appPath(name, "deploy"), order, started).then((job) => report(name, job, started()), (problem) => (attempt?.failed ?? reject)(problem));
+  });
+}
+
+/** Deploy without a dialog that could show a refusal. */
+export const deployNow = (name, order) => tryAction("Deployment", () => deploy(name, order), { app: name, changes: "code" });
+
+/** Follow a build to its end, starting over whenever it asks a question. Throws if the request is refused. */
+async function build(name, path, params, onStart = () => {}) {
   for (;;) {
     const job = await begin(name, path, params, onStart);
-    if (job.ended !== "question" || !rights.isAdmin) {
-      const [state, label] = outcome(job, job.app);
-      const isBad = state === "errored";
-      toast(`${name}: ${label === job.ended ? `deployment ${label}` : label}`, isBad ? "bad" : "ok", isBad ? (job.failure ?? job.notStarted)?.message ?? unreadiness(job) ?? "" : "");
-      return job;
-    }
+    if (job.ended !== "question" || !rights.isAdmin) return job;
     const answer = await askQuestion(job.failure);
     if (answer === null) return job;
     params = { ...params, answers: { ...params.answers, [job.failure.option]: answer } };

@@ -5,15 +5,15 @@ import { appPath, request, rights } from "./api.js";
 import { outcome, showOutput } from "./builds.js";
 import { deployDialog } from "./deploy-dialog.js";
 import { deploymentRows } from "./deployment-rows.js";
-import { escapeControls } from "./diagnoses.js";
 import { h, show, text } from "./dom.js";
 import { who } from "./events.js";
-import { commitId, dateTime, duration } from "./format.js";
+import { showLoadError, tryAction } from "./failures.js";
+import { commitId, dateTime, duration, escapeControls } from "./format.js";
 import { apps, builds as runningBuilds, redraw, reloadOn } from "./live.js";
-import { OWN_DIRECTORY, rollbackDialog } from "./rollback-dialog.js";
 import { forRole } from "./role-text.js";
+import { OWN_DIRECTORY, rollbackDialog } from "./rollback-dialog.js";
 import { snapshotView, takeSnapshot } from "./snapshots.js";
-import { badge, button, customCell, empty, grid, showError } from "./ui.js";
+import { badge, button, customCell, empty, grid } from "./ui.js";
 import { isPending, verdictView } from "./verdict.js";
 
 /** No event announces the end of a dump in the background, or a verdict. */
@@ -57,7 +57,7 @@ export async function deploymentList(name, ...tools) {
     const [{ builds }, { releases }, { copies }] = await Promise.all(["builds", "releases", "copies"].map((list) =>
       request("GET", appPath(name, list)).catch((problem) => {
         // In a cluster, the releases are known even while the machine with the data is down.
-        if (id === lastLoad) showError(problem);
+        if (id === lastLoad) showLoadError(problem);
         return {};
       })));
     if (id !== lastLoad || !releases) return;
@@ -69,11 +69,12 @@ export async function deploymentList(name, ...tools) {
     else if (builds?.some(({ verdict }) => isPending(verdict))) timer = setTimeout(load, VERDICT_RELOAD_MS);
     redraw();
   }
+  const rollBack = (release) => tryAction("Rolling back", () => rollbackDialog(name, release), { app: name });
   const buttons = ({ time, build, release }) => [
-    release && !release.current && button("Roll back", () => rollbackDialog(name, release.name).catch(showError),
+    release && !release.current && button("Roll back", () => rollBack(release.name),
       { class: "btn develop", "aria-label": `Roll back to ${release.name}` }),
-    build?.state === "question" && button("Answer", () => deployDialog(name, build), { class: "btn changes" }),
-    build && build.state !== "running" && button("Output", () => showOutput(name, build).catch(showError), { "aria-label": `Output of ${dateTime(time)}` }),
+    build?.state === "question" && button("Answer", () => tryAction("Deployment", () => deployDialog(name, build)), { class: "btn changes" }),
+    build && build.state !== "running" && button("Output", () => tryAction("Loading the output", () => showOutput(name, build)), { "aria-label": `Output of ${dateTime(time)}` }),
   ];
   const table = grid("Deployments", "deployments", [
     ["Deployment", "source", fixedCell(description)],
@@ -87,8 +88,8 @@ export async function deploymentList(name, ...tools) {
   const none = show(empty("No deployments yet: the app runs from its own directory."), false);
   // The app's own progress line is above the tabs, and usually out of sight from here.
   const doing = h("small");
-  const cwd = button("Run from its own directory", () => rollbackDialog(name, OWN_DIRECTORY).catch(showError), { class: "btn changes" });
-  const take = button("Take a snapshot", () => takeSnapshot(name).catch(showError), { class: "btn changes" });
+  const cwd = button("Run from its own directory", () => rollBack(OWN_DIRECTORY), { class: "btn changes" });
+  const take = button("Take a snapshot", () => takeSnapshot(name), { class: "btn changes" });
   const node = h("section.stack", h("div.heading", h("h2", "Deployments"), doing, h("div.actions", cwd, tools, take)), table.node, none);
   const directory = rights.isAdmin && (await request("GET", appPath(name, "config"))).cwd;
   const revision = () => [apps.get(name)?.release, actions.work.has(name), runningBuilds.some(({ app }) => app === name)].join();

@@ -1,7 +1,7 @@
 // An app's diagnoses, as on its Overview and Diagnostics tabs and in its report.
 
 import { h } from './dom.js';
-import { dateTime, onMachine, stripAnsi } from './format.js';
+import { dateTime, escapeControls, onMachine } from './format.js';
 import { remedyView } from './remedies.js';
 
 /**
@@ -10,17 +10,6 @@ import { remedyView } from './remedies.js';
  * @typedef {{ summary: string, evidence: Evidence[], time: string, advice: string,
  *   command: string, remedies?: { text: string, command: string }[], machine: string }} Diagnosis
  */
-
-/**
- * Escapes the characters with which an app's text could hide or reorder what surrounds it.
- * @param {string} value
- * @returns {string}
- */
-export const escapeControls = (value) =>
-  stripAnsi(value).replace(
-    /[\p{Cc}\p{Bidi_Control}]/gu,
-    (/** @type {string} */ found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, '0')}`
-  );
 
 /** @param {CodeLocation} location */
 export const locationText = ({ file, line }) => escapeControls(line ? `${file}:${line}` : file);

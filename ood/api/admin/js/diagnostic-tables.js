@@ -1,8 +1,8 @@
 // The tables of errors and routes, for the Diagnostics tab and the report.
 
-import { escapeControls, locatedText } from './diagnoses.js';
+import { locatedText } from './diagnoses.js';
 import { h } from './dom.js';
-import { dateTime, ms, percent, whole } from './format.js';
+import { dateTime, escapeControls, ms, percent, whole } from './format.js';
 import { customCell, empty, grid } from './ui.js';
 
 /**

@@ -93,6 +93,7 @@ export class List {
       let part = this.parts.get(key);
       if (!part) this.parts.set(key, (part = this.make(item)));
       stale.delete(key);
+      while (next?.matches?.(".attached")) next = next.nextSibling; // a notice below its row
       if (part.node === next) next = next.nextSibling;
       else this.parent.insertBefore(part.node, next);
       part.update?.(item);

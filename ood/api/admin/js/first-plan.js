@@ -28,12 +28,13 @@ export function firstPlan(status) {
   let answered = {};
   let loading = new AbortController();
 
-  async function load(app, order, wanted = settings) {
+  async function load(app, order, changes = {}) {
+    const wanted = { ...settings, ...changes };
     const sent = corrected(order, answered, wanted);
     const { plans, answers } = await dryRun(appPath(app, "first-plan"), sent, status, loading.signal);
     for (const [key, value] of Object.entries(answers)) if (value !== sent.answers[key]) answered[key] = value;
     settings = wanted;
-    const save = (key, value) => load(app, order, { ...settings, [key]: value });
+    const save = (key, value) => load(app, order, { [key]: value });
     node.replaceChildren(...Object.entries(plans).flatMap(([name, plan]) =>
       [h("h2", `Plan of ${name}`), planView(name, plan, settings, save, name === app ? undefined : reachesApi)]));
     show(node, true).scrollIntoView({ block: "nearest" });

@@ -120,3 +120,7 @@ export const SIZES = [["G", 2 ** 30], ["M", 2 ** 20], ["K", 2 ** 10]];
 export const databaseName = ({ database, title }) => (/^\d+$/.test(database) ? title : `${database} in ${title}`);
 
 export const ENGINES = [["postgres", "PostgreSQL"], ["mariadb", "MariaDB"], ["mongodb", "MongoDB"], ["redis", "Redis"]];
+
+/** Escape the characters with which an app's text could hide or reorder what surrounds it. */
+export const escapeControls = (value) =>
+  stripAnsi(value).replace(/[\p{Cc}\p{Bidi_Control}]/gu, (found) => `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`);

@@ -2,10 +2,11 @@
 
 import * as actions from "./actions.js";
 import { appPath, request } from "./api.js";
-import { deploy } from "./deploying.js";
+import { deployNow } from "./deploying.js";
 import { h, show, text } from "./dom.js";
+import { beginAction } from "./failures.js";
 import { count, dateTime } from "./format.js";
-import { button, grid, showError } from "./ui.js";
+import { button, grid } from "./ui.js";
 
 /** Pause before a report is fetched again while the check of a new release runs; no event tells of its end. */
 const PENDING_MS = 2000;
@@ -19,8 +20,8 @@ function summary({ fault, checked, packages, holes, skipped }) {
 
 export function holeList(name) {
   const state = h("p.summary", { role: "status" });
-  const check = button("Scan now", () => load("POST"));
-  const close = button("Patch vulnerabilities", () => deploy(name, appPath(name, "deploy"), { security: true }).catch(showError), { class: "btn develop" });
+  const check = button("Scan now", () => load("POST", beginAction("Scan").failed));
+  const close = button("Patch vulnerabilities", () => deployNow(name, { security: true }), { class: "btn develop" });
   const table = grid("Known vulnerabilities", "", [["Package", "name", (hole) => `${hole.package} ${hole.version}`],
     ["Severity", "", (hole) => (hole.acknowledged ? "acknowledged" : hole.malware ? "malware" : hole.severity)],
     ["Advisory", "source", (hole) => `${hole.advisory}: ${hole.title}`], ["Fixed in", "", (hole) => hole.fixedIn || hole.remedy]],
@@ -28,7 +29,7 @@ export function holeList(name) {
   const node = show(h("section.stack", h("div.heading", h("h2", "Vulnerabilities"), h("div.actions", check, close)), state, table.node), false);
   let shown = null;
   let staleAt = Infinity;
-  async function load(method) {
+  async function load(method, onError) {
     check.disabled = true;
     staleAt = Infinity;
     try {
@@ -41,7 +42,7 @@ export function holeList(name) {
       show(close, report.fixes.length > 0);
       show(node, true);
     } catch (problem) {
-      if (method === "POST") showError(problem); // otherwise checks may be turned off
+      onError?.(problem); // without a click, checks may be turned off
     }
     check.disabled = false;
   }

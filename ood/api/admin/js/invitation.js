@@ -3,7 +3,8 @@
 import { newPassword, recoveryCodes } from "./account.js";
 import { postForm, storeKey } from "./api.js";
 import { h, svg } from "./dom.js";
-import { button, errorText, field, showError, showFaults } from "./ui.js";
+import { beginAction } from "./failures.js";
+import { button, errorText, field, showFaults } from "./ui.js";
 
 function qrCode(rows) {
   const squares = rows.flatMap((row, y) => [...row].map((dark, x) => (dark === "1" ? `M${x} ${y}h1v1h-1z` : "")));
@@ -35,12 +36,13 @@ function showSetup(main, invitation, { user, key, qr }) {
   ).addEventListener("submit", async (event) => {
     event.preventDefault();
     submit.disabled = true;
+    const { failed } = beginAction("Accepting the invitation");
     try {
       const accepted = await postForm("login/accept", { invitation, key, password: password.get(), otp: code.control.value });
       storeKey(accepted.key);
       showRecoveryCodes(main, user, accepted.recoveryCodes);
     } catch (problem) {
-      if (!problem.faults?.length || showFaults([...password.fields, code], problem.faults).length) showError(problem);
+      if (!problem.faults?.length || showFaults([...password.fields, code], problem.faults).length) failed(problem);
     }
     submit.disabled = false;
   });

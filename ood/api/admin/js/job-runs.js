@@ -1,9 +1,10 @@
 // A job's recent runs, each with its log.
 
 import { appPath, request } from './api.js';
+import { dialog } from './dialog.js';
 import { h, text } from './dom.js';
 import { dateTime, escapeRegExp, runTime, stripAnsi } from './format.js';
-import { badge, dialog, empty } from './ui.js';
+import { badge, empty } from './ui.js';
 
 /**
  * @typedef {{ started: string, durationMs: number, outcome: string, reason: string,

@@ -18,6 +18,8 @@ export const cluster = { machines: [], majority: true };
 export const builds = [];
 /** The problems that last, oldest first. */
 export const problems = [];
+/** What is merely worth knowing, in the same form. */
+export const advice = [];
 export const live = new EventTarget();
 /** The connection to ood; `actions` changes whenever the history does. */
 export const link = { state: "", loaded: false, actions: 0 };
@@ -103,6 +105,9 @@ export const isProgram = ({ type }) => ["node", "worker", "job"].includes(type);
 export const hasWorkers = ({ type }) => ["node", "worker"].includes(type);
 export const isSite = ({ type }) => !["worker", "job"].includes(type);
 
+/** Whether an app has a worker, or would start one, for the next request. */
+export const isUp = (app) => app.running && [app, ...app.workers].some(({ state }) => ["online", "asleep"].includes(state));
+
 function sum(app) {
   let cpu = 0, memory = 0, online = 0;
   const parts = app.type === "proxy" ? app.upstreams : app.workers;
@@ -178,9 +183,10 @@ async function probe() {
 }
 
 function apply({ full, apps: fields, removed, machines = cluster.machines, majority = cluster.majority, builds: current = builds,
-  problems: lasting = problems, actions = link.actions }) {
+  problems: lasting = problems, advice: notes = advice, actions = link.actions }) {
   link.actions = actions;
   problems.splice(0, problems.length, ...lasting);
+  advice.splice(0, advice.length, ...notes);
   Object.assign(cluster, { machines, majority });
   builds.splice(0, builds.length, ...current);
   if (full) {

@@ -1,11 +1,13 @@
 // The Cluster view: members and floating IPs.
 
 import { IS_PUBLIC, request, rights } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
+import { showLoadError, tryAction } from "./failures.js";
 import { bytes, dateTime, number, percent } from "./format.js";
 import { apps, cluster } from "./live.js";
 import { standbyLoss } from "./storage.js";
-import { button, customCell, dialog, empty, field, grid, heading, showError, stateCell, textInput, toast } from "./ui.js";
+import { button, customCell, empty, field, grid, heading, stateCell, textInput, toast } from "./ui.js";
 
 /** Add totals over the workers of all apps to a machine. */
 function withWorkers(machine) {
@@ -29,16 +31,14 @@ const COLUMNS = [
 
 /** Show the command that joins another machine to the cluster. */
 async function invite() {
-  try {
+  await tryAction("Creating an invitation", async () => {
     const { host, token, expires } = await request("POST", "/cluster/invitations");
     dialog({
       title: "Add a server",
       body: h("div.stack", h("p", "Install ood on the new server, then run:"), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command" }, `sudo ood cluster join ${host} --token ${token}`),
         h("p.doc", `The token is valid for one server, until ${dateTime(expires)}.`)),
     });
-  } catch (problem) {
-    showError(problem);
-  }
+  });
 }
 
 /** A Remove button with a confirmation dialog. */
@@ -81,7 +81,7 @@ function addresses() {
       table.update((await request("GET", "/cluster/addresses")).addresses);
       show(node, true);
     } catch (problem) {
-      if (problem.status !== 404) showError(problem);
+      if (problem.status !== 404) showLoadError(problem);
     }
   }
   load();
@@ -121,7 +121,7 @@ function risks() {
       table.update(found);
       show(node, found.length > 0);
     } catch (problem) {
-      showError(problem);
+      showLoadError(problem);
     }
   }
   return { node, refresh };

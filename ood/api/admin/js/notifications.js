@@ -1,10 +1,12 @@
 // The Notifications view: who is told of problems.
 
 import { request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
+import { showLoadError, tryAction } from "./failures.js";
 import { count } from "./format.js";
 import { apps, reloadOn } from "./live.js";
-import { button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
+import { button, customCell, empty, field, grid, heading, textInput, toast } from "./ui.js";
 
 const TARGETS = "/notify/targets";
 const KINDS = {
@@ -71,7 +73,7 @@ export async function notificationsView(root) {
   const state = ({ id, error, waiting }) =>
     [error || (tested.has(id) && "test sent"), waiting && `${count(waiting, "message")} waiting`].filter(Boolean).join("; ") || "–";
   const rowActions = customCell((row) => {
-    const remove = () => request("DELETE", `${TARGETS}/${row.id}`).then(load).then(() => toast("Removed"), showError);
+    const remove = () => tryAction("Removing the channel", () => request("DELETE", `${TARGETS}/${row.id}`).then(load).then(() => toast("Removed")));
     const label = `Remove ${row.target}${row.apps.length ? ` for ${row.apps.join(", ")}` : ""}`;
     return [[button("Remove", remove, { class: "btn danger", "aria-label": label })], null];
   });
@@ -89,16 +91,14 @@ export async function notificationsView(root) {
   const none = empty("Nobody is notified of problems yet. Add your email address, or the webhook of your team's chat.");
   const test = button("Send a test message", async () => {
     test.disabled = true;
-    try {
+    await tryAction("Sending a test message", async () => {
       const { results } = await request("POST", "/notify/test");
       for (const { id, error } of results) tested[error ? "delete" : "add"](id);
       await load();
       const failed = results.filter(({ error }) => error).length;
       if (!results.length) toast("There are no notification channels yet");
       else toast(failed ? `${failed} of ${count(results.length, "channel")} not reached` : `Sent to ${count(results.length, "channel")}`, failed ? "bad" : "ok");
-    } catch (problem) {
-      showError(problem);
-    }
+    });
     test.disabled = false;
   });
   root.append(heading("Notifications", test, button("Add channel", () => add(load), { class: "btn primary", picture: "plus" })), table.node, none);
@@ -108,5 +108,5 @@ export async function notificationsView(root) {
     show(none, targets.every(({ kind }) => kind === "heartbeat"));
   }
   await load();
-  return { title: "Notifications", close: reloadOn("configured", "", () => load().catch(showError)) };
+  return { title: "Notifications", close: reloadOn("configured", "", () => load().catch(showLoadError)) };
 }

@@ -1,15 +1,16 @@
 // The start page: the server, its problems, all apps, and the latest actions.
 
 import * as actions from "./actions.js";
-import { rights } from "./api.js";
+import { lazy, rights } from "./api.js";
 import { attention } from "./attention.js";
 import { attribute, h, icon, show, svg, text } from "./dom.js";
 import { feed } from "./events.js";
+import { showLoadError } from "./failures.js";
 import { appLink, bytes, count, number, percent, whole } from "./format.js";
-import { apps, builds, isProgram, isSite, link, originalOf, polled, sorted } from "./live.js";
+import { apps, builds, isProgram, isSite, link, originalOf, polled, problemsOf, sorted } from "./live.js";
 import { server } from "./server.js";
 import { termsNotice } from "./terms.js";
-import { ariaDisable, customCell, grid, heading, hostName, iconButton, searchInput, stateCell } from "./ui.js";
+import { ariaDisable, button, customCell, grid, heading, hostName, iconButton, searchInput, stateCell } from "./ui.js";
 
 /** Bars for the requests of each hour. Hidden from screen readers, since the totals are next to them. */
 function hourBars() {
@@ -32,11 +33,10 @@ export const logLink = (name, time) => appLink(name, `log/${encodeURIComponent(n
 
 const KINDS = { static: "static files", proxy: "proxy", worker: "worker", job: "job" };
 
-/** An app whose processes run isn't shown as online while it has a problem of its own, or one with its servers. */
-export function shownState({ name, state, maintenance, problems = [] }) {
-  if (state !== "online") return state;
-  const troubled = problems.some(({ kind, subject }) => subject === name || ["database", "upstream"].includes(kind));
-  return maintenance ? "maintenance" : troubled ? "troubled" : state;
+/** An app whose processes run isn't shown as online while it has a problem. */
+export function shownState({ name, state, maintenance }) {
+  if (!["online", "scheduled", "asleep"].includes(state)) return state;
+  return maintenance ? "maintenance" : problemsOf(name).length ? "troubled" : state;
 }
 
 /** Static apps have no workers to replace, and restarting a job would run it. Developers start an app by restarting it. */
@@ -70,16 +70,18 @@ export function siteLink() {
   };
 }
 
-/** Placeholder rows for apps whose first build is running or has failed. */
-const pendingApps = () => builds.filter((item) => !apps.has(item.app)).map((build) => ({
-  name: build.app, type: "node", state: { running: "building", question: "question" }[build.state] ?? "failed", running: true, build,
-  workers: [], upstreams: [], urls: [], trouble: [], sum: { cpu: NaN, memory: NaN, online: 0, wanted: 0 },
-}));
+const stepOf = (build) => (build ? build.reason || `${build.step} …` : "");
+const dismissBuild = lazy("./builds.js", "dismiss");
 
-/** Return the current step of an app's build, or why it failed. */
-function stepOf({ name, build = builds.find((item) => item.app === name && item.state === "running") }) {
-  return build ? build.reason || `${build.step} …` : "";
-}
+/** First builds that are running or have failed. They are no apps yet, so no command knows them. */
+const INSTALLATION_COLUMNS = [
+  ["Name", "name", customCell(({ app }) => [h("a", { href: appLink(app) }, app)])],
+  ["State", "source", stateCell(({ state }) => ({ running: "building", question: "question" }[state] ?? "failed"), stepOf)],
+  ["", "acts", customCell(({ app }) => {
+    const dismiss = button("Dismiss", () => dismissBuild(app).catch(showLoadError), { class: "btn changes", "aria-label": `Dismiss ${app}` });
+    return [dismiss, ({ state }) => show(dismiss, state !== "running")];
+  })],
+];
 
 /** Sort apps by name, with clones and previews under their original if that is listed too. */
 export function grouped(list) {
@@ -101,7 +103,7 @@ export function grouped(list) {
 
 export const nameCell = customCell(({ name }) => {
   const version = h("small"), site = siteLink();
-  return [[h("a", { href: appLink(name) }, hostName(name)), version, site.node], (app) => {
+  return [[h("a", { href: appLink(name), "data-home-of": name }, hostName(name)), version, site.node], (app) => {
     text(version, [app.previewOf ? `preview of ${app.previewBranch}` : app.cloneOf && "clone", app.type !== "node" && KINDS[app.type], app.version && `v${app.version}`].filter(Boolean).join(" · "));
     version.parentNode.classList.toggle("nested", Boolean(app.isNested));
     site.update(app);
@@ -134,13 +136,13 @@ const actionCell = customCell(({ name }) => {
       toggle.setAttribute("aria-label", label);
       toggle.replaceChildren(icon(app.running ? "stopped" : "play"));
     }
-    toggle.style.visibility = app.build ? "hidden" : "";
-    restart.style.visibility = !app.build && canRestart(app) ? "" : "hidden";
+    restart.style.visibility = canRestart(app) ? "" : "hidden";
     for (const item of [toggle, restart]) ariaDisable(item, actions.work.has(name));
   }];
 });
 
-export const stateColumn = ["State", "state", stateCell(shownState, (app) => actions.work.get(app.name) ?? stepOf(app))];
+export const stateColumn = ["State", "state", stateCell(shownState,
+  ({ name }) => actions.work.get(name) ?? stepOf(builds.find(({ app, state }) => app === name && state === "running")))];
 
 const COLUMNS = [
   ["App", "name", nameCell],
@@ -162,12 +164,15 @@ export async function overview(root) {
   const search = searchInput("Find an app");
   const table = grid("Apps", "apps", COLUMNS, (app) => app.name);
   const none = h("div.empty", { hidden: true });
+  const installations = grid("Unfinished installations", "installations", INSTALLATION_COLUMNS, (build) => build.app);
+  const unfinished = h("section", h("h2", "Unfinished installations"), installations.node);
   const recent = feed(() => ({ limit: 8 }));
   const terms = termsNotice();
   root.append(...machine.nodes, ...trouble.nodes, terms.node,
     h("section", { "aria-label": "Apps" },
       h("div.heading", h("h2", "Apps"), summary, h("div.actions", search, h("a.btn.primary.changes", { href: "#/add" }, icon("plus"), "Add app"))),
       table.node, none),
+    unfinished,
     h("section", { "aria-label": "History" },
       h("div.heading", h("h2", "History"), h("a.more", { href: "#/events" }, "See all")),
       recent.node));
@@ -176,11 +181,13 @@ export async function overview(root) {
     const allApps = sorted();
     const query = search.value.trim().toLowerCase();
     const totals = new Map(traffic.get(apps.size)?.apps.map((site) => [site.app, site]));
-    const found = [...allApps, ...pendingApps()]
+    const found = allApps
       .filter((app) => !query || app.name.toLowerCase().includes(query)
         || app.urls.some((url) => url.includes(query)) || app.state.includes(query));
     for (const app of found) app.traffic = isSite(app) ? totals.get(app.name) : undefined;
     table.update(grouped(found));
+    installations.update(builds.filter(({ app }) => !apps.has(app)));
+    show(unfinished, !installations.node.hidden);
     show(none, !found.length);
     text(none, !link.loaded ? "Loading …" : query ? `No app matches ${query}.`
       : rights.isLimited ? "You don't have access to any apps. Ask the server's administrator." : "No apps yet. Add one here, or run: ood init NAME SOURCE");

@@ -2,10 +2,11 @@
 
 import { Problem, streamJson } from "./api.js";
 import { askQuestion } from "./deploying.js";
+import { dialog } from "./dialog.js";
 import { h, text } from "./dom.js";
 import { advice, summary } from "./plan-text.js";
 import { remedyView } from "./remedies.js";
-import { button, customCell, dialog, field, grid, textInput } from "./ui.js";
+import { button, customCell, field, grid, textInput } from "./ui.js";
 
 const SKIP = "skipDetected";
 const STEPS = ["install", "build", "release", "start"];

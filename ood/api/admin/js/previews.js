@@ -4,12 +4,13 @@ import { unlessUnsafe } from "./actions.js";
 import { appPath, request, rights } from "./api.js";
 import { watchConfig } from "./app-config.js";
 import { webhook } from "./basic-settings.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
 import { dateTime } from "./format.js";
 import { isSite, sorted } from "./live.js";
 import { nameCell, stateColumn } from "./overview.js";
 import { veiled } from "./secrets.js";
-import { button, checkField, dialog, empty, factRows, field, grid, textInput, toast } from "./ui.js";
+import { button, checkField, empty, factRows, field, grid, textInput, toast } from "./ui.js";
 
 const valueOf = ({ control }) => (control.type === "checkbox" ? control.checked : control.value.trim() || null);
 

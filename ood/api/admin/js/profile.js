@@ -1,10 +1,10 @@
 // A CPU profile: the functions with the most time, and a flame graph.
 
 import { d3 } from '../vendor/d3-flame-graph.js';
-import { escapeControls, locatedText, locationText } from './diagnoses.js';
+import { locatedText, locationText } from './diagnoses.js';
 import { tableSection } from './diagnostic-tables.js';
 import { h } from './dom.js';
-import { dateTime, ms, percent } from './format.js';
+import { dateTime, escapeControls, ms, percent } from './format.js';
 
 /**
  * @typedef {import('./diagnoses.js').CodeLocation} CodeLocation

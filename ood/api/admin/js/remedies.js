@@ -1,12 +1,25 @@
 // Shows remedies: as buttons where the user's role allows them, and otherwise in words.
 
 import { h } from './dom.js';
-import { forRole, hasShell, inWords, pageAccess } from './role-text.js';
+import { escapeControls } from './format.js';
+import { forRole, hasShell, inWords } from './role-text.js';
 
 /**
  * @typedef {{ text?: string, command?: string }} Remedy
  * @typedef {{ message?: string, hint?: string, details?: string[], remedies?: Remedy[] }} Failure
+ * @typedef {{ cause: string, evidence?: string[], remedies?: Remedy[] }} Finding
  */
+
+/** @type {(command: string) => Promise<HTMLElement | null>} */
+let buttonFor = async () => null;
+
+/**
+ * Lets the page supply the buttons, whose actions show remedies in turn. A report has none.
+ * @param {typeof buttonFor} make
+ */
+export function provideRemedyButtons(make) {
+  buttonFor = make;
+}
 
 /** @param {string} command */
 function commandView(command) {
@@ -21,12 +34,7 @@ function commandView(command) {
 
 /** @param {string} command */
 async function remedyControl(command) {
-  // Loaded on demand, because most visits meet no remedy. That fails while ood is down.
-  const control =
-    pageAccess() &&
-    (await import('./remedy-buttons.js')
-      .then(({ remedyButton }) => remedyButton(command))
-      .catch(() => null));
+  const control = await buttonFor(command).catch(() => null); // fails while ood is down
   if (control) return control;
   if (hasShell()) return commandView(command);
   return h('span', command.startsWith('ood help ') ? inWords(command) : 'Ask an administrator.');
@@ -39,7 +47,8 @@ export function remedyView({ text = '', command }) {
   if (command) {
     remedyControl(command).then((control) => {
       // A link's label says as much as a lead such as "see its log".
-      if (control.href && words && /^see[\w ]*$/.test(text)) words.remove();
+      if (control.href && words && /^(see|for the)[\w ]*$/.test(text)) words.remove();
+      else if (words) control.hidden = false; // the words lead to it, even on its own page
       node.append(control);
     });
   }
@@ -58,3 +67,12 @@ export function adviceView({ details = [], remedies = [], hint = '' }) {
 /** @param {Failure} failure */
 export const errorView = (failure) =>
   h('div', h('p', forRole(failure.message ?? '')), adviceView(failure));
+
+/** @param {Finding} finding */
+export const findingView = ({ cause, evidence = [], remedies = [] }) =>
+  h(
+    'div.finding',
+    h('p', forRole(cause)),
+    evidence.map((line) => h('p.doc', escapeControls(line))),
+    remedies.map(remedyView)
+  );

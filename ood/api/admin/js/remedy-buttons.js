@@ -3,17 +3,19 @@
 import * as actions from './actions.js';
 import { appPath, followSteps, request, rights } from './api.js';
 import { deployDialog, startDeployment } from './deploy-dialog.js';
+import { dialog } from './dialog.js';
 import { h } from './dom.js';
+import { beginAction, tryAction } from './failures.js';
 import { appLink } from './format.js';
 import { apps } from './live.js';
-import { matchForm, settingsChange, splitCommands } from './remedy-commands.js';
+import { deploymentOrder, matchForm, settingsChange, splitCommands } from './remedy-commands.js';
 import { settingsRemedy } from './remedy-settings.js';
 import { rollbackDialog } from './rollback-dialog.js';
 import { confirmRestore, takeSnapshot } from './snapshots.js';
-import { button, dialog, showError, toast } from './ui.js';
+import { button, toast } from './ui.js';
 
 /**
- * @typedef {{ label: string, href?: string, open?: () => unknown }} Offer
+ * @typedef {import('./remedy-commands.js').Offer} Offer
  * @typedef {Record<string, (values: Record<string, string>) => Offer>} Offers by form of command
  */
 
@@ -22,22 +24,17 @@ const link =
   (label, page) =>
   ({ APP }) => ({ label, href: APP ? appLink(APP, page) : `#/${page}` });
 
-/** @type {(label: string, effect: string, run: () => Promise<unknown>) => Offer} */
+/** @type {(label: string, effect: string, run: () => Promise<unknown>) => Offer} `run` tells whether it has succeeded */
 const confirmed = (label, effect, run) => ({
   label,
-  open: () =>
+  continues: true,
+  open: (next) =>
     dialog({
       title: `${label}?`,
       body: h('p', effect),
       ok: label,
-      submit: () => void run().catch(showError),
+      submit: () => void tryAction(`"${label}"`, async () => (await run()) && next?.()),
     }),
-});
-
-/** @type {(app: string, preset?: import('./deploy-dialog.js').Order) => Offer} */
-const deployment = (app, preset) => ({
-  label: `Deploy ${app}`,
-  open: () => deployDialog(app, preset),
 });
 
 /** @type {(app: string, release?: string) => Offer} */
@@ -58,14 +55,16 @@ async function restore(app, wanted) {
 async function backUp() {
   toast('Backup started');
   const { result } = /** @type {any} */ (await followSteps('/backups', undefined, () => {}));
-  if (result.gaps.length) toast('Backup created, but it is incomplete', 'bad');
+  if (result.gaps.length) toast('Backup created, but it is incomplete', 'warn');
   else toast('Backup complete');
+  return !result.gaps.length;
 }
 
 /** @param {string} name */
 async function renew(name) {
   await request('POST', `/certificates/${encodeURIComponent(name)}/renew`);
   toast(`${name} renewed`);
+  return true;
 }
 
 /** @type {Offers} */
@@ -95,10 +94,6 @@ const FOR_DEVELOPERS = {
     confirmed(`Restart ${APP}`, 'New workers replace the current ones.', () =>
       actions.restart(APP)
     ),
-  'deploy|update APP': ({ APP }) => deployment(APP),
-  'deploy|update APP --build': ({ APP }) => deployment(APP, { build: true }),
-  'deploy|update APP --fresh': ({ APP }) => deployment(APP, { fresh: true }),
-  'deploy|update APP --ref REF': ({ APP, REF }) => deployment(APP, { ref: REF }),
   'update APP --security': ({ APP }) =>
     confirmed(
       `Patch ${APP}`,
@@ -122,6 +117,14 @@ const FOR_ADMINISTRATORS = {
     label: 'Start maintenance',
     open: () => actions.maintain(APP, false),
   }),
+  'maintenance APP off': ({ APP }) =>
+    confirmed('End maintenance', `Visitors can use ${APP} again.`, async () =>
+      actions.maintain(APP, true)
+    ),
+  'dismiss APP': ({ APP }) => ({
+    label: 'Dismiss the alerts',
+    open: () => actions.dismissSigns(APP),
+  }),
   'rollback APP --snapshot NAME': ({ APP, NAME }) => ({
     label: 'Restore the snapshot',
     open: () => restore(APP, NAME),
@@ -131,6 +134,8 @@ const FOR_ADMINISTRATORS = {
       takeSnapshot(APP)
     ),
   'database add APP ENGINE': link('Add a database', 'database'),
+  'password APP *': link('Set a password', 'settings'),
+  'config -a APP --git-token': link('Change the source', 'settings'),
   'notify --test': link('Test notifications', 'notifications'),
   backup: () =>
     confirmed(
@@ -147,7 +152,12 @@ const FOR_ADMINISTRATORS = {
 };
 
 /** @param {string[]} words */
-function offerFor(words) {
+async function offerFor(words) {
+  const change = settingsChange(words);
+  if (change) return settingsRemedy(change);
+  const order = deploymentOrder(words);
+  if (order && apps.has(order.app) && (order.source ? rights.isAdmin : rights.mayDevelop))
+    return { label: `Deploy ${order.app}`, open: () => deployDialog(order.app, order) };
   const allowed = {
     ...FOR_ALL,
     ...(!rights.isLimited && FOR_WHOLE_SERVER),
@@ -161,24 +171,40 @@ function offerFor(words) {
   return null;
 }
 
+/**
+ * Puts a step before the others. It may end the problem, and so remove the buttons, which is why
+ * the next dialog follows by itself where it can.
+ * @param {Offer[]} later
+ * @param {Offer} offer
+ * @returns {Offer[]}
+ */
+function chain(later, offer) {
+  const [next, ...rest] = later;
+  if (!offer.continues || !next?.open) return [offer, ...later];
+  return [{ label: offer.label, open: () => offer.open?.(next.open) }, ...rest];
+}
+
 /** @param {Offer} offer */
 const control = ({ label, href, open }) =>
   href
     ? h('a.btn.small', { href, hidden: href === location.hash }, label)
-    : button(label, () => Promise.resolve().then(open).catch(showError), { class: 'btn small' });
+    : button(
+        label,
+        () =>
+          Promise.resolve()
+            .then(() => open?.())
+            .catch((problem) => beginAction(`"${label}"`).failed(problem)),
+        { class: 'btn small' }
+      );
 
 /**
  * Returns the buttons for a remedy's command, or null unless the user may take all of its steps.
  * @param {string} command
  */
 export async function remedyButton(command) {
-  const steps = splitCommands(command);
-  const change = settingsChange(steps[0] ?? []);
-  const offers = steps.slice(change ? 1 : 0).map(offerFor);
-  // Saving may end the problem, and remove its buttons, so the next dialog follows by itself.
-  if (change) offers.unshift(await settingsRemedy(change, offers[0]?.open ? offers.shift() : null));
-  const controls = offers.map((offer) => offer && control(offer));
-  if (!controls.length || controls.includes(null)) return null;
+  const offers = await Promise.all(splitCommands(command).map(offerFor));
+  if (!offers.length || !offers.every((offer) => offer !== null)) return null;
+  const controls = offers.reduceRight(chain, []).map(control);
   return controls.length > 1
     ? h(
         'span.actions',

@@ -5,6 +5,11 @@
 
 /**
  * @typedef {{ app?: string, changes: [string, string | null][] }} SettingsChange
+ * @typedef {object} Offer the page's equivalent of a command
+ * @property {string} label
+ * @property {string} [href]
+ * @property {(next?: () => unknown) => unknown} [open]
+ * @property {boolean} [continues] whether `open` calls `next` after it has succeeded
  */
 
 /** A separator, or a word as Python's shlex.quote writes it. */
@@ -34,6 +39,7 @@ export function splitCommands(command) {
 
 /**
  * Returns the values for the capitals in a form such as "deploy|update APP", if `words` fit it.
+ * A star is any word, even a placeholder.
  * @param {string} form
  * @param {string[]} words
  * @returns {Record<string, string> | null}
@@ -45,7 +51,7 @@ export function matchForm(form, words) {
     pairs.every(([part, word]) =>
       isPlaceholder(part)
         ? !word.startsWith('-') && !isPlaceholder(word)
-        : part.split('|').includes(word)
+        : part === '*' || part.split('|').includes(word)
     );
   return fits ? Object.fromEntries(pairs.filter(([part]) => isPlaceholder(part))) : null;
 }
@@ -66,4 +72,16 @@ export function settingsChange([verb, ...rest]) {
     changes.push([key, value]);
   }
   return changes.length ? { app, changes } : null;
+}
+
+/**
+ * Returns the values for the Deploy dialog, if the command is a deployment that it can do.
+ * @param {string[]} words
+ */
+export function deploymentOrder([verb, app, ...rest]) {
+  if (!['deploy', 'update'].includes(verb)) return null;
+  const source = rest[0]?.startsWith('-') ? undefined : rest.shift();
+  const ref = rest[0] === '--ref' ? rest.splice(0, 2)[1] : undefined;
+  if (!rest.every((word) => ['--build', '--fresh'].includes(word))) return null;
+  return { app, source, ref, build: rest.includes('--build'), fresh: rest.includes('--fresh') };
 }

@@ -2,14 +2,16 @@
 
 import { unlessUnsafe } from './actions.js';
 import { appPath, request, rights } from './api.js';
+import { dialog } from './dialog.js';
 import { h } from './dom.js';
 import { DURATIONS, SIZES, shortest } from './format.js';
 import { apps } from './live.js';
 import { isPlaceholder } from './remedy-commands.js';
-import { dialog, field, textInput, toast } from './ui.js';
+import { maskCredentials } from './secrets.js';
+import { field, textInput, toast } from './ui.js';
 
 /**
- * @typedef {import('./remedy-buttons.js').Offer} Offer
+ * @typedef {import('./remedy-commands.js').Offer} Offer
  * @typedef {{ doc: string, unit: string, secret: boolean, forDevelopers: boolean,
  *   needsRestart: boolean, needsBuild: boolean }} Layout
  * @typedef {{ key: string, value: string | null, layout: Layout }} Change
@@ -17,6 +19,12 @@ import { dialog, field, textInput, toast } from './ui.js';
 
 /** @type {Record<string, Record<string, Layout>> | undefined} */
 let layouts;
+
+/**
+ * The app in the form "Add an app", with the function that puts settings into its plan.
+ * @type {Map<string | undefined, (settings: object) => Promise<void>>}
+ */
+export const plannedApps = new Map();
 
 /** @param {string} key */
 const nameOf = (key) => key.replace(/^env\./, '');
@@ -40,17 +48,18 @@ function description({ key, layout }, settings) {
   if (String(value ?? '') === '') return doc;
   if (layout.secret || entry) return `${doc} This replaces its current value.`;
   const units = { ms: DURATIONS, bytes: SIZES }[layout.unit];
-  return `${doc} Currently: ${units && typeof value === 'number' ? shortest(value, units) : JSON.stringify(value)}`;
+  return `${doc} Currently: ${units && typeof value === 'number' ? shortest(value, units) : maskCredentials(JSON.stringify(value))}`;
 }
 
 /**
  * @param {string | undefined} app
  * @param {Change[]} changes
- * @param {Offer | null} [next]
+ * @param {() => unknown} [next] called after saving
  */
 async function openDialog(app, changes, next) {
   const path = app ? appPath(app) : '/settings';
-  const settings = await request('GET', app ? `${path}/config` : path);
+  const savePlanned = !apps.has(app) && plannedApps.get(app);
+  const settings = savePlanned ? {} : await request('GET', app ? `${path}/config` : path);
   const resets = changes.filter(({ value }) => value === null);
   const fields = changes.flatMap((change) => {
     if (change.value === null) return [];
@@ -77,6 +86,7 @@ async function openDialog(app, changes, next) {
     ],
     allowed: () => entries().length > 0,
     submit: async () => {
+      if (savePlanned) return savePlanned(Object.fromEntries(entries()));
       await unlessUnsafe('Save', (/** @type {boolean} */ overwrite) =>
         request('PATCH', path, {
           ...Object.fromEntries(entries()),
@@ -84,18 +94,22 @@ async function openDialog(app, changes, next) {
         })
       );
       toast('Saved');
-      await next?.open?.();
+      await next?.();
     },
   });
 }
 
 /**
  * @param {import('./remedy-commands.js').SettingsChange} wanted
- * @param {Offer | null} [next] opened after saving
  * @returns {Promise<Offer | null>} null unless the user may change all of these settings
  */
-export async function settingsRemedy({ app, changes: pairs }, next) {
-  if (app === undefined ? !rights.isAdmin : !rights.mayDevelop || !apps.has(app)) return null;
+export async function settingsRemedy({ app, changes: pairs }) {
+  if (
+    app === undefined
+      ? !rights.isAdmin
+      : !rights.mayDevelop || !(apps.has(app) || plannedApps.has(app))
+  )
+    return null;
   layouts ??= await request('GET', '/ui/settings.json');
   const declared = layouts?.[app ? 'App' : 'Settings'] ?? {};
   const changes = pairs.map(([key, value]) => ({
@@ -107,5 +121,9 @@ export async function settingsRemedy({ app, changes: pairs }, next) {
     return null;
   if (changes.some(({ key }) => key === 'env.NAME'))
     return { label: 'Set a variable', href: `#${appPath(app, 'env')}` };
-  return { label: labelOf(changes), open: () => openDialog(app, changes, next) };
+  return {
+    label: labelOf(changes),
+    continues: true,
+    open: (next) => openDialog(app, changes, next),
+  };
 }

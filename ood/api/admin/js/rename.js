@@ -2,9 +2,10 @@
 
 import { occupy } from "./actions.js";
 import { appPath, request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { appLink } from "./format.js";
-import { checkField, dialog, field, textInput, toast } from "./ui.js";
+import { checkField, field, textInput, toast } from "./ui.js";
 
 export function rename(name) {
   const newName = field("name", "New name", textInput(), "A name with a dot is also the app's domain.");

@@ -2,10 +2,10 @@
 
 import { appCharts, deploymentMarks, storedRange } from './app-charts.js';
 import { deploymentRows } from './deployment-rows.js';
-import { diagnosisCard, escapeControls } from './diagnoses.js';
+import { diagnosisCard } from './diagnoses.js';
 import { errorTable, routeTable, tableSection } from './diagnostic-tables.js';
 import { h } from './dom.js';
-import { dateTime } from './format.js';
+import { dateTime, escapeControls } from './format.js';
 import { profileSections } from './profile.js';
 import { empty, factRows } from './ui.js';
 import { commitText, verdictView } from './verdict.js';

@@ -33,7 +33,7 @@ const FOR_DEVELOPERS = [
 ];
 
 /** Undefined in a report, which has no user. */
-export const pageAccess = () => document.documentElement.dataset.access;
+const pageAccess = () => document.documentElement.dataset.access;
 export const hasShell = () => !['develop', 'read'].includes(pageAccess() ?? '');
 
 /**

@@ -2,10 +2,11 @@
 
 import { restoreSnapshot, rollback } from './actions.js';
 import { appPath, request, rights } from './api.js';
+import { dialog } from './dialog.js';
 import { h, text } from './dom.js';
 import { commitId, dateTime } from './format.js';
 import { REPLACING, cautions, occasion } from './snapshots.js';
-import { checkField, dialog, factRows } from './ui.js';
+import { checkField, factRows } from './ui.js';
 import { releaseText } from './verdict.js';
 
 /**

@@ -1,12 +1,19 @@
 // Secrets stay out of the document until the user asks for them. No mask is ever a field's value, so none can be saved.
 
+import { dialog } from "./dialog.js";
 import { h, text } from "./dom.js";
-import { button, dialog, field } from "./ui.js";
+import { button, field } from "./ui.js";
 
 export const DOTS = "••••••••";
 
 /** Whether a value has a URL with a login or a query, which often are tokens. */
 export const hasLogin = (value) => /:\/\/[^\s"/]*@|:\/\/[^\s"]*\?/.test(JSON.stringify(value ?? null));
+
+/** Mask the logins and queries in URLs, as the service does in its messages. */
+export const maskCredentials = (value) => value
+  .replace(/([a-z][\w+.-]*:\/\/)([^\s/:]*)(:[^\s/]*)?@/gi,
+    (login, scheme, user, password) => (/https?:/i.test(scheme) ? `${scheme}***@` : password ? `${scheme}${user}:***@` : login))
+  .replace(/(https?:\/\/[^\s"?]*\?)[^\s"]+/gi, "$1***");
 
 /** Show a secret that ood hands out only once. */
 export function copyDialog(title, label, value, doc) {

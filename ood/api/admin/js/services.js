@@ -2,9 +2,10 @@
 
 import { request } from "./api.js";
 import { withChanges } from "./changes.js";
+import { dialog } from "./dialog.js";
 import { List, h, show, text } from "./dom.js";
 import { apps, isSite } from "./live.js";
-import { button, customCell, dialog, empty, errorText, field, grid, heading, stateCell, textInput, toast } from "./ui.js";
+import { button, customCell, empty, errorText, field, grid, heading, stateCell, textInput, toast } from "./ui.js";
 
 const POLL_MS = 3000;
 const FORWARDERS = { g: "routed", i: "tunnel", m: "NAT", r: "relayed" };

@@ -2,9 +2,11 @@
 
 import * as actions from "./actions.js";
 import { appPath, request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { tryAction } from "./failures.js";
 import { bytes, dateTime } from "./format.js";
-import { button, dialog, toast } from "./ui.js";
+import { button, toast } from "./ui.js";
 
 export const REPLACING = "Newer data is replaced, but ood keeps a snapshot of it. Visitors wait during the switch.";
 export const occasion = ({ kind, reason }) => (kind === "manual" ? "taken manually" : `before ${reason || "an update or a restore"}`);
@@ -43,11 +45,12 @@ const confirmRemoval = (name, snapshot, reload) => dialog({
   },
 });
 
-export const takeSnapshot = (name) => actions.occupy(name, "Taking a snapshot", async () => {
+export const takeSnapshot = (name) => actions.occupy(name, "Taking a snapshot", () => tryAction("Taking a snapshot", async ({ incomplete }) => {
   const { gaps } = await actions.postWithSteps(name, "Taking a snapshot", "copies");
-  if (gaps.length) toast("Snapshot taken, but it is incomplete", "bad", gaps.map((gap) => `${gap.app}: ${gap.text}.`).join(" "));
+  if (gaps.length) incomplete("Snapshot taken, but it is incomplete", gaps.map((gap) => `${gap.app}: ${gap.text}.`).join(" "));
   else toast("Snapshot taken", "ok", "It is kept until you remove it.");
-});
+  return !gaps.length;
+}, { app: name }));
 
 /** A snapshot's size, name and content, with its buttons. */
 export function snapshotView(name, snapshot, reload) {

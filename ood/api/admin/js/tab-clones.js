@@ -2,13 +2,14 @@
 
 import { rights } from "./api.js";
 import { cloningView, startCloning } from "./cloning.js";
+import { dialog } from "./dialog.js";
 import { h, show } from "./dom.js";
 import { appLink } from "./format.js";
 import { sorted } from "./live.js";
 import { nameCell, stateColumn } from "./overview.js";
 import { previewList } from "./previews.js";
 import { veiled } from "./secrets.js";
-import { button, checkField, customCell, dialog, empty, factRows, field, grid, textInput } from "./ui.js";
+import { button, checkField, customCell, empty, factRows, field, grid, textInput } from "./ui.js";
 
 function clone(original) {
   const name = field("name", "Name", textInput(original.includes(".") ? `staging.${original}` : `${original}-staging`));

@@ -2,12 +2,14 @@
 
 import * as actions from "./actions.js";
 import { appPath, request } from "./api.js";
-import { deploy, withUpload } from "./deploying.js";
+import { deployNow, withUpload } from "./deploying.js";
+import { dialog } from "./dialog.js";
 import { List, h, show, text } from "./dom.js";
+import { showLoadError, tryAction } from "./failures.js";
 import { ENGINES, bytes, databaseName, percent } from "./format.js";
 import { redraw, reloadOn } from "./live.js";
 import { errorView } from "./remedies.js";
-import { ariaDisable, button, dialog, empty, field, showError, textInput, toast } from "./ui.js";
+import { ariaDisable, button, empty, field, textInput, toast } from "./ui.js";
 
 /** The result of the last load or removal for each app. It outlasts the tab, because it has the way back. */
 const outcomes = new Map();
@@ -33,12 +35,12 @@ const replaced = (title, lead, { copy, undo, notes, gaps }) => ({
   errors: gaps.map((gap) => `${lead}: ${gap.text}`), notes, copy, undo,
 });
 
-const dump = (database) => actions.occupy(database.app, "Writing the dump", async () => {
+const dump = (database) => actions.occupy(database.app, "Writing the dump", () => tryAction("Writing the dump", async ({ incomplete }) => {
   const { path: href, name, size, gaps } = await request("POST", path(database, "dump"));
   h("a", { href, download: name }).click();
-  if (gaps.length) toast(`Downloading ${name}, which is not complete`, "bad", gaps.map((gap) => `Not in the dump: ${gap}.`).join(" "));
+  if (gaps.length) incomplete(`Downloading ${name}, which is not complete`, gaps.map((gap) => `Not in the dump: ${gap}.`).join(" "));
   else toast(`Downloading ${name} (${bytes(size)})`);
-}).catch(showError);
+}, { app: database.app }));
 
 function load(database) {
   const { app } = database;
@@ -80,7 +82,7 @@ function add(app, taken, done) {
     submit: async () => {
       const { needsRelease, notes, variables } = await request("POST", appPath(app, "databases"), { engine: kinds.value });
       outcomes.delete(app);
-      if (needsRelease) deploy(app, appPath(app, "deploy"), { repeat: true }).catch(showError);
+      if (needsRelease) deployNow(app, { repeat: true });
       const next = needsRelease ? "The app is being deployed again to create its tables." : "Restart the app to use it.";
       toast(`Database added to ${app}`, "ok", [variables.length ? next : "The usual environment variables were already set, so the app doesn't use it yet.", ...notes].join(" "));
       await done();
@@ -139,7 +141,7 @@ export async function databaseTab(root, app) {
     if (id === reads) databases = all.filter((item) => item.app === app);
     redraw();
   }
-  const reread = () => read().catch(showError);
+  const reread = () => read().catch(showLoadError);
   await read();
   root.append(h("div.heading", h("h2", "Databases"), h("div.actions", more)), result, list, none);
   return {

@@ -2,12 +2,13 @@
 
 import { appPath, request } from "./api.js";
 import { List, h, show, text } from "./dom.js";
+import { showLoadError } from "./failures.js";
 import { bytes, dateTime, duration, onMachine, stripAnsi } from "./format.js";
 import { reloadOn } from "./live.js";
 import { logLink } from "./overview.js";
 import { adviceView } from "./remedies.js";
 import { forRole } from "./role-text.js";
-import { empty, showError } from "./ui.js";
+import { empty } from "./ui.js";
 
 /** Slower memory growth per minute is too small to explain a crash. */
 const GROWTH_SHOWN_BYTES = 1 << 20;
@@ -67,7 +68,7 @@ export async function crashList(root, name, hasErrorGroups) {
       show(list, deaths.length);
       show(none, !deaths.length);
     } catch (problem) {
-      showError(problem);
+      showLoadError(problem);
     }
   }
   // The report is complete only a moment after the event.

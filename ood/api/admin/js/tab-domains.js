@@ -2,21 +2,12 @@
 
 import { appPath } from './api.js';
 import { watchConfig } from './app-config.js';
+import { dialog } from './dialog.js';
 import { attribute, h, show, text } from './dom.js';
 import { hostOf, siteUrls } from './overview.js';
 import { basicForm, saveSettings } from './tab-settings.js';
 import { termsNotice } from './terms.js';
-import {
-  badge,
-  button,
-  customCell,
-  dialog,
-  field,
-  grid,
-  hostName,
-  textInput,
-  toast,
-} from './ui.js';
+import { badge, button, customCell, field, grid, hostName, textInput, toast } from './ui.js';
 
 /**
  * @typedef {[state: string, words: string, reason?: string]} Https

@@ -3,11 +3,13 @@
 import { occupy } from "./actions.js";
 import { appPath, request, rights } from "./api.js";
 import { watchConfig } from "./app-config.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
+import { tryAction } from "./failures.js";
 import { bytes, dateTime, lastRun } from "./format.js";
 import { showRuns } from "./job-runs.js";
 import { veiled } from "./secrets.js";
-import { button, customCell, dialog, empty, field, grid, showError, stateCell, textInput, toast } from "./ui.js";
+import { button, customCell, empty, field, grid, stateCell, textInput, toast } from "./ui.js";
 
 const total = ({ workers }, key) => workers.reduce((sum, worker) => sum + (worker[key] ?? 0), 0);
 const commandField = (example) => field("command", "Command", textInput(example), "A shell command. It runs in the app's release, with its user, environment variables and data.");
@@ -79,12 +81,12 @@ const confirmRemoval = ({ setting, noun }, config, task) => dialog({
   },
 });
 
-const run = (app, task) => occupy(app, `Running ${task}`, async () => {
+const run = (app, task) => occupy(app, `Running ${task}`, () => tryAction(`Running ${task}`, async () => {
   const { tasks } = await request("POST", appPath(app, "cron", task, "run"));
   const { state, job } = tasks.find(({ kind, name }) => kind === "cron" && name === task);
   const outcome = (!["launching", "online"].includes(state) && job.lastRun?.outcome) || "is running";
   toast(`${task} ${outcome}`, "ok", "Its output is under Recent runs.");
-}).catch(showError);
+}, { app }));
 
 function taskList(app, kind, config) {
   const commandCell = customCell(({ name }) => {
@@ -119,7 +121,7 @@ export async function jobsTab(root, name) {
   const config = await watchConfig(name);
   const lists = KINDS.map((kind) => taskList(name, kind, config));
   const off = h("div.card.notice", "This app's cron jobs and background workers are turned off.",
-    button("Turn them on", () => config.save({ runTasks: null }).catch(showError), { class: "btn changes" }));
+    button("Turn them on", () => tryAction("Turning them on", () => config.save({ runTasks: null })), { class: "btn changes" }));
   root.append(off, ...lists.map(({ node }) => node));
   return {
     draw(app) {

@@ -2,9 +2,10 @@
 
 import { appPath, request, streamJson } from "./api.js";
 import { h, saveFile, show, text } from "./dom.js";
+import { beginAction, showLoadError, tryAction } from "./failures.js";
 import { clock, count, dateTime, escapeRegExp, onMachine, stripAnsi } from "./format.js";
 import { link, live } from "./live.js";
-import { button, newId, searchInput, showError, toast } from "./ui.js";
+import { button, newId, searchInput, toast } from "./ui.js";
 
 const LINES_KEPT = 2000;
 const LINES_SHOWN = 600;
@@ -154,22 +155,20 @@ export function logTab(root, name, moment = "") {
       redrawAll();
       box.scrollTop = scrollTop + box.scrollHeight - scrollHeight;
     } catch (problem) {
-      showError(problem);
+      beginAction("Loading older lines").failed(problem);
     }
     older.disabled = false;
   }
 
   async function download() {
     save.disabled = true;
-    try {
+    await tryAction("Download", async () => {
       const found = await search(DOWNLOAD_LINES);
       const written = found.map((line) => (isAccess() ? `${line.text}\n`
         : `${line.time} ${[line.machine, line.instance].filter((item) => item !== undefined).join(" ")} ${line.stream} ${stripAnsi(line.text)}\n`));
       saveFile(`${name}.log`, written, "text/plain");
       if (found.length === DOWNLOAD_LINES) toast(`These are the last ${DOWNLOAD_LINES} lines; choose a time range for earlier ones`);
-    } catch (problem) {
-      showError(problem);
-    }
+    });
     save.disabled = false;
   }
 
@@ -259,7 +258,7 @@ export function logTab(root, name, moment = "") {
         (values) => enqueue(isNew ? values.filter((line) => matches(line) && isNew(line)) : values));
     } catch (problem) {
       if (controller.signal.aborted || problem.name === "AbortError") return;
-      if (problem.status) showError(problem);
+      if (problem.status) showLoadError(problem);
     }
     if (reader !== controller) return;
     if (link.state === "open" && !paused) timer = setTimeout(() => reader === controller && read(), RETRY_MS);

@@ -3,14 +3,15 @@
 import { appPath, request, rights } from "./api.js";
 import { appCharts, deploymentMarks, rollbackMarks, storedRange, storedSeries } from "./app-charts.js";
 import { appSummary } from "./app-summary.js";
-import { attention } from "./attention.js";
+import { attention, unlisted } from "./attention.js";
 import { diagnosisCard } from "./diagnoses.js";
 import { h, rendered, show, text } from "./dom.js";
+import { showLoadError } from "./failures.js";
 import { appLink, databaseName, percent, whole } from "./format.js";
 import { SAMPLES, apps, builds as runningBuilds, isProgram, isSite, link, originalOf, polled, redraw, series, sorted } from "./live.js";
 import { logLink, nameCell, siteUrls, stateColumn } from "./overview.js";
 import { serverLoss } from "./storage.js";
-import { factRows, grid, showError } from "./ui.js";
+import { factRows, grid } from "./ui.js";
 
 /** A chart's time range: the number of samples, and their labels and times. */
 const LIVE = { samples: SAMPLES, from: "5 min ago", ago: (age) => `${age} s ago`, time: (age) => Date.now() - age * 1000, description: "the last five minutes" };
@@ -140,7 +141,7 @@ export async function overviewTab(root, name) {
   if (!rights.isLimited) request("GET", "/databases").then((known) => {
     databases = known.databases.filter(({ app }) => app === name).map(databaseName).join(", ");
     redraw();
-  }, showError);
+  }, showLoadError);
   const findings = attention(name);
   const summary = appSummary(apps.get(name));
   const totals = requestTotals(name);
@@ -167,9 +168,8 @@ export async function overviewTab(root, name) {
       const release = known?.find(({ current }) => current);
       const marks = marksAt(revision, known);
       const backup = backups.get(link.actions)?.backup;
-      const found = diagnostics.get()?.diagnoses;
-      diagnoses.update(found);
-      summary.draw(app, { release, backup, diagnoses: found });
+      diagnoses.update(unlisted(name, diagnostics.get()?.diagnoses));
+      summary.draw(app, { release, backup });
       for (const part of [findings, totals, clones]) part.draw(app);
       for (const item of charts) {
         const visible = measured(app, item.kinds[0]);

@@ -3,11 +3,12 @@
 import * as actions from "./actions.js";
 import { appPath, request } from "./api.js";
 import { jobView } from "./builds.js";
-import { deploy } from "./deploying.js";
+import { deployNow } from "./deploying.js";
 import { h, text } from "./dom.js";
+import { beginAction, showLoadError } from "./failures.js";
 import { apps } from "./live.js";
 import { dryRun, planView } from "./plan.js";
-import { ariaDisable, button, clearErrors, empty, showError, toast } from "./ui.js";
+import { ariaDisable, button, empty, toast } from "./ui.js";
 
 export async function planTab(root, name) {
   const title = h("h2");
@@ -41,26 +42,26 @@ export async function planTab(root, name) {
   const showCurrent = () => load("Current release", async (signal) => ({ [name]: await request("GET", appPath(name, "plan"), undefined, signal) }));
 
   function showNext() {
-    clearErrors();
+    const { failed } = beginAction("Planning");
     load("Next deployment", async (signal) => {
       const result = await dryRun(appPath(name, "plan"), {}, status, signal);
       ({ answers = {} } = result);
       return result.plans;
     }).catch((problem) => {
-      showError(problem);
-      if (problem.name !== "AbortError") showCurrent().catch(showError);
+      failed(problem);
+      if (problem.name !== "AbortError") showCurrent().catch(showLoadError);
     });
   }
 
   const deployButton = button("Deploy now", () => {
-    if (!actions.work.has(name)) deploy(name, appPath(name, "deploy"), { answers }).catch(showError);
+    if (!actions.work.has(name)) deployNow(name, { answers });
   });
   root.append(h("div.heading", title, status, h("div.actions", button("Plan the next deployment", showNext), deployButton)), job.node, body);
   let shownRelease = apps.get(name).release;
   await showCurrent();
   return {
     draw({ release }) {
-      if (release !== shownRelease) showCurrent().catch(showError);
+      if (release !== shownRelease) showCurrent().catch(showLoadError);
       shownRelease = release;
       ariaDisable(deployButton, actions.work.has(name));
       job.draw();

@@ -3,10 +3,11 @@
 import { jobView } from "./builds.js";
 import { cloningView, startCloning } from "./cloning.js";
 import { deploymentList } from "./deployments.js";
+import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { ms } from "./format.js";
 import { holeList } from "./holes.js";
-import { button, dialog, factRows, field, textInput } from "./ui.js";
+import { button, factRows, field, textInput } from "./ui.js";
 
 function rehearse(name) {
   const ref = field("ref", "Branch, tag or commit", textInput("the app's own branch"));

@@ -5,10 +5,11 @@ import { appPath, request, rights, sessionKey } from "./api.js";
 import { basicEditors, extras } from "./basic-settings.js";
 import { same } from "./changes.js";
 import { h, moveFocus, show, text } from "./dom.js";
+import { beginAction, showLoadError, tryAction } from "./failures.js";
 import { count } from "./format.js";
 import { apps, reloadOn } from "./live.js";
 import { settingRow } from "./setting-row.js";
-import { button, clearErrors, heading, newId, searchInput, showError, showFaults, toast } from "./ui.js";
+import { button, clearWarnings, heading, newId, searchInput, showFaults, toast } from "./ui.js";
 
 /** Basic settings that are on the pages Environment and Domains. */
 const ON_OTHER_PAGES = ["env", "redirects"];
@@ -26,20 +27,20 @@ async function descriptions() {
 
 /**
  * Return the keys that `app` has among its basic settings, each with its label, description and editor. Developers get
- * those that they may change instead, except for the lists that the Jobs page edits. `only` selects one key.
+ * those that they may change. `only` selects one key.
  */
 function basicRows(declared, app, only) {
   const editors = basicEditors(app);
-  const isOffered = ({ basic, forDevelopers, parts }) => (rights.isAdmin ? basic?.types.includes(app.type) : forDevelopers && (basic || !parts));
+  const isOffered = ({ basic, forDevelopers }) => basic?.types.includes(app.type) && (rights.isAdmin || forDevelopers);
   return Object.entries(declared)
     .filter(([key, layout]) => (only ? key === only : isOffered(layout) && !ON_OTHER_PAGES.includes(key)) && layout.types.includes(app.type))
-    .map(([key, { basic }]) => [key, basic && { ...basic, make: editors[key] }]);
+    .map(([key, { basic }]) => [key, { ...basic, make: editors[key] }]);
 }
 
 /** Change settings, with a question if that is risky and a toast for any warnings. Returns all values. */
 export async function saveSettings(path, body) {
   const values = await unlessUnsafe("Save", (overwrite) => request("PATCH", path, overwrite ? { ...body, overwrite } : body));
-  if (values.warnings?.length) toast("machines" in body ? "Check where its data is" : "Check who has access now", "bad", values.warnings.join(" "));
+  if (values.warnings?.length) toast("machines" in body ? "Check where its data is" : "Check who has access now", "warn", values.warnings.join(" "));
   return values;
 }
 
@@ -115,7 +116,7 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
     update();
   }
   // The app's page reports a deleted app.
-  const refresh = () => inTurn(async () => apply(await read())).catch((problem) => problem.status !== 404 && showError(problem));
+  const refresh = () => inTurn(async () => apply(await read())).catch((problem) => problem.status !== 404 && showLoadError(problem));
 
   /** Send the changes, on condition that what they replace is still stored. Returns false if the user has to decide. */
   async function send() {
@@ -139,13 +140,14 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
     toast(values.changed ? done(edited.map(({ item }) => ({ key: item.name, ...declared[item.name] }))) : "Nothing has changed");
     const back = found.filter(({ key, value }) => value === null && key.includes(".")).map(({ key }) => key.split(/\.(.*)/s))
       .filter(([key, name]) => Object.hasOwn(values[key], name)).map(([, name]) => name);
-    if (back.length) toast(`Still set: ${back.join(", ")}`, "bad", "The app's release has a value for it; remove it there.");
+    if (back.length) toast(`Still set: ${back.join(", ")}`, "warn", "The app's release has a value for it; remove it there.");
     return true;
   }
   async function submit(event) {
     event.preventDefault();
     if (saving) return;
-    clearErrors();
+    clearWarnings();
+    const { failed } = beginAction("Saving", { app });
     const first = document.activeElement === save && entries.find((item) => item.edited);
     save.disabled = saving = true;
     let problem = null;
@@ -157,10 +159,10 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
       onlySet.checked = false;
     }
     update();
-    if (!isSaved) explain(problem);
+    if (!isSaved) explain(problem, failed);
     else if (first) moveFocus(first.node);
   }
-  function explain(problem) {
+  function explain(problem, failed) {
     const clash = entries.find((item) => item.clashes);
     if (problem?.faults?.length) {
       const rest = showFaults(entries.filter((item) => !item.clashes), problem.faults);
@@ -170,7 +172,7 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
       moveFocus(clash.node);
       clash.node.scrollIntoView({ block: "nearest" });
     } else if (problem.code === "changed") text(summary, `Not saved: ${problem.message}. Check it, and save again.`);
-    else showError(problem);
+    else failed(problem);
   }
 
   const unsubscribe = reloadOn("configured", app, refresh);
@@ -227,13 +229,11 @@ export async function settingsTab(root, name) {
 
 export async function serviceSettings(root) {
   const reload = button("Reload config.json", async () => {
-    try {
+    await tryAction("Reloading config.json", async () => {
       const { changed, atNextStart } = await request("POST", "/settings/reload");
       toast(changed ? "Changes in config.json applied" : "config.json has no changes", "ok",
         atNextStart.length ? `These take effect when ood restarts: ${atNextStart.join(", ")}` : "");
-    } catch (problem) {
-      showError(problem);
-    }
+    });
   }, { title: "Apply changes that were made to the file by hand" });
   root.append(heading("Settings", reload, h("a.btn", { href: "#/notifications" }, "Notifications"), h("a.btn", { href: "#/users" }, "Users")));
   return { title: "Settings", ...await form(root, { done: serviceSaved }) };

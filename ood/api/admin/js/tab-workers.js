@@ -2,10 +2,11 @@
 
 import { scale, work } from "./actions.js";
 import { appPath, request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
 import { bytes, duration, ms, number, percent } from "./format.js";
 import { cluster, hasWorkers } from "./live.js";
-import { ariaDisable, button, dialog, empty, field, grid, iconButton, stateCell, toast } from "./ui.js";
+import { ariaDisable, button, empty, field, grid, iconButton, stateCell, toast } from "./ui.js";
 
 const WAYS = { guard: "directly", cluster: "through the Node.js cluster module", port: "on its port" };
 const STATE = ["State", "", stateCell((row) => row.state, (row) => row.reason)];

@@ -2,9 +2,10 @@
 
 import { request, rights } from "./api.js";
 import { h, show, text } from "./dom.js";
+import { tryAction } from "./failures.js";
 import { count } from "./format.js";
 import { apps } from "./live.js";
-import { button, showError, toast } from "./ui.js";
+import { button, toast } from "./ui.js";
 
 const LETS_ENCRYPT = /^https:\/\/[\w-]+\.api\.letsencrypt\.org\//;
 
@@ -20,12 +21,10 @@ export function termsNotice() {
   const link = h("a", { target: "_blank", rel: "noopener noreferrer", hidden: true }, "Read the terms");
   const accept = button("Accept the terms", async () => {
     accept.disabled = true;
-    try {
+    await tryAction("Accepting the terms", async () => {
       await request("PATCH", "/settings", { acmeAgreeTos: true });
       toast("Accepted: certificates are being obtained");
-    } catch (problem) {
-      showError(problem);
-    }
+    });
     accept.disabled = false;
   }, { class: "btn primary changes" });
   const node = h("section.card.notice.terms", { "aria-label": "Terms", hidden: true }, label, h("div.actions", link, accept));

@@ -1,11 +1,12 @@
 // Named API tokens: list, add and revoke.
 
 import { request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h, show } from "./dom.js";
 import { count, day } from "./format.js";
 import { accessText, roleField } from "./roles.js";
 import { copyDialog } from "./secrets.js";
-import { button, customCell, dialog, empty, field, grid, textInput, toast } from "./ui.js";
+import { button, customCell, empty, field, grid, textInput, toast } from "./ui.js";
 
 const LIFETIMES_DAYS = [7, 30, 90, 365];
 const DEFAULT_DAYS = 90;

@@ -1,7 +1,6 @@
-// Shared components: badges, buttons, tables, toasts, form fields and dialogs.
+// Shared components: badges, buttons, tables, toasts and form fields.
 
 import { List, attribute, h, icon, show, text } from "./dom.js";
-import { adviceView, errorView } from "./remedies.js";
 import { forRole } from "./role-text.js";
 
 const STATES = {
@@ -86,11 +85,6 @@ export function empty(...message) {
 /** An error as plain text, for places without room for buttons. */
 export const errorText = ({ message, hint }) => forRole([message, hint].filter(Boolean).join("\n"));
 
-/** The placeholder for content that failed to load, with a retry button. */
-export function loadError(problem, retry) {
-  return h("div.empty", errorView(problem), button("Try again", retry));
-}
-
 /** A cell with more than text: `make(item)` returns `[nodes, update]`. */
 export const customCell = (make) => ({ make });
 
@@ -169,26 +163,21 @@ export function searchInput(label) {
 }
 
 const TOAST_MS = 6000;
+const TOAST_ICONS = { ok: "online", warn: "warning", bad: "errored" };
 
-/** Show a toast, which screen readers announce too. Errors stay until they are dismissed. */
+/** Announce a result, also to screen readers. Only a warning stays; an error's details belong beside its action. */
 export function toast(message, tone = "ok", hint = "") {
-  const container = document.getElementById(tone === "bad" ? "failed" : "said");
-  const node = h("div", { class: `toast ${tone}` }, icon(tone === "bad" ? "errored" : "online"),
-    h("div", forRole(message), hint && h("small.lines", typeof hint === "string" ? forRole(hint) : hint)),
-    h("button", { type: "button", class: "btn quiet icon", "aria-label": "Dismiss", onclick: () => node.remove() }, icon("errored")));
+  const container = document.getElementById(tone === "ok" ? "said" : "failed");
+  const node = h("div", { class: `toast ${tone}` }, icon(TOAST_ICONS[tone]),
+    h("div", forRole(message), hint && h("small.lines", forRole(hint))),
+    iconButton("errored", "Dismiss", () => node.remove(), { class: "btn quiet icon" }));
+  [...container.children].find((other) => other.textContent === node.textContent)?.remove();
   while (container.childElementCount > 3) container.firstElementChild.remove();
   container.append(node);
-  if (tone !== "bad") setTimeout(() => node.remove(), TOAST_MS);
+  if (tone !== "warn") setTimeout(() => node.remove(), TOAST_MS);
 }
 
-/** Remove the error toasts, as when a form is submitted again. */
-export const clearErrors = () => document.getElementById("failed").replaceChildren();
-
-export function showError(problem) {
-  if (problem.name === "AbortError" || problem.status === 401) return;
-  const faults = (problem.faults ?? []).map((fault) => `${fault.key}: ${fault.problem}`).join("; ");
-  toast(faults || problem.message, "bad", faults ? "" : adviceView(problem));
-}
+export const clearWarnings = () => document.getElementById("failed").replaceChildren();
 
 let ids = 0;
 export function newId(prefix) {
@@ -239,49 +228,4 @@ export function showFaults(fields, faults) {
   first?.control.closest("details")?.setAttribute("open", "");
   first?.control.focus();
   return unmatched;
-}
-
-/**
- * Open a modal dialog. If `submit()` fails, it stays open and shows the error. Without `submit`, it only informs. Fields
- * follow the body, unless it contains them.
- * @param {{ title: string, body?: any, fields?: any[], ok?: string, tone?: string, submit?: () => unknown,
- *   allowed?: () => unknown, cancel?: string }} options
- */
-export function dialog({ title, body, fields = [], ok = "OK", tone = "primary", submit, allowed, cancel = submit ? "Cancel" : "Close" }) {
-  const id = newId("dialog");
-  const error = h("div.error", { role: "alert", hidden: true });
-  const okButton = h("button", { class: `btn ${tone}` }, ok);
-  const node = h("dialog", { "aria-labelledby": id },
-    h("form", { method: "dialog", novalidate: true, onsubmit: (event) => {
-      event.preventDefault();
-      run();
-    } },
-    h("h2", { id }, title), body, fields.map((item) => item.node).filter((item) => !body?.contains?.(item)), error,
-    h("div.actions.end", button(cancel, () => node.close()), submit && okButton)));
-  const updateButton = () => {
-    okButton.disabled = allowed ? !allowed() : false;
-  };
-  async function run() {
-    if (okButton.disabled) return;
-    okButton.disabled = true;
-    node.setAttribute("aria-busy", "true");
-    error.hidden = true;
-    try {
-      await submit();
-      node.close();
-    } catch (problem) {
-      const unmatched = showFaults(fields, problem.faults ?? []);
-      const message = problem.faults?.length ? unmatched.join("; ") : errorView(problem);
-      error.replaceChildren(message);
-      error.hidden = !message || problem.name === "AbortError";
-    }
-    node.removeAttribute("aria-busy");
-    updateButton();
-  }
-  node.addEventListener("input", updateButton);
-  node.addEventListener("close", () => node.remove());
-  document.body.append(node);
-  updateButton();
-  node.showModal();
-  return node;
 }

@@ -2,11 +2,13 @@
 
 import { PASSWORD_HINT, changePassword, passwordField, secondFactorText } from "./account.js";
 import { request } from "./api.js";
+import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
+import { showLoadError } from "./failures.js";
 import { accessText, roleField } from "./roles.js";
 import { copyDialog } from "./secrets.js";
 import { tokenList } from "./tokens.js";
-import { button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
+import { button, customCell, empty, field, grid, heading, textInput, toast } from "./ui.js";
 
 const path = (name) => `/users/${encodeURIComponent(name)}`;
 const password = () => passwordField("password", "Password", PASSWORD_HINT);
@@ -103,7 +105,7 @@ const rowActions = (view) => customCell(({ name }) => {
 
 export async function usersView(root) {
   const me = await request("GET", "/account");
-  const view = { me, load: () => load().catch(showError) };
+  const view = { me, load: () => load().catch(showLoadError) };
   const table = grid("Users", "", [
     ["Name", "name", ({ name }) => (name === me.name ? `${name} (you)` : name)],
     ["Role", "source", accessText],

@@ -1,8 +1,7 @@
 // A release's commit and the result of watching it, for the list of deployments and the report.
 
-import { escapeControls } from './diagnoses.js';
 import { h } from './dom.js';
-import { commitId } from './format.js';
+import { commitId, escapeControls } from './format.js';
 import { badge } from './ui.js';
 
 const VERDICT_BADGES = {
