@@ -152,9 +152,13 @@ class ProblemLedger:
         )
 
     def ended(self) -> list[Problem]:
-        entries = (*self.record.past, *self.record.entries.values())
-        ended = [entry.problem for entry in entries if entry.problem.ended and entry.told]
+        recent = (each for each in self.record.entries.values() if each.problem.ended and each.told)
+        ended = [entry.problem for entry in self.record.past]
+        ended += (self._as_ended(entry.problem) for entry in recent)
         return sorted(ended, key=lambda problem: problem.ended or "", reverse=True)[:ENDED_KEPT]
+
+    def _as_ended(self, problem: Problem) -> Problem:
+        return replace(problem, expired=True) if self._is_closed(problem) else problem
 
     def silence(self, id_: str, until: datetime | None) -> Problem | None:
         """Set or remove a silence; return the problem, or None if there is none."""
@@ -193,7 +197,7 @@ class ProblemLedger:
         for id_, entry in list(self.record.entries.items()):
             if id_ not in present and reports.get(entry.source, ()) is not None:
                 key = entry.problem.kind, entry.problem.subject, entry.topic
-                self._leave(entry, now, expired=key in expired or self._is_closed(entry.problem))
+                self._leave(entry, now, expired=key in expired)
         early = ((self._id(trouble), trouble) for _, trouble in troubles if trouble.is_listed_early)
         self._early = {
             id_: self._listed(id_, trouble)
@@ -339,7 +343,7 @@ class ProblemLedger:
                 entry.told_as_warning = entry.relation is TroubleRelation.NONE
             else:
                 entry.problem = replace(
-                    entry.problem, cause=entry.told_cause or entry.problem.cause
+                    self._as_ended(entry.problem), cause=entry.told_cause or entry.problem.cause
                 )
                 self._remove(id_)
                 self.record.past = [*self.record.past, entry][-ENDED_KEPT:]

@@ -52,6 +52,7 @@ class ListCase(SynchronousTestCase):
         self.path.parent.mkdir()
         self.events: list[Event] = []
         self.troubles: list[Trouble] | None = []
+        self.closed = ""
         self.resting: set[str] = set()
         self.start()
 
@@ -59,7 +60,12 @@ class ListCase(SynchronousTestCase):
         bus = EventBus()
         bus.subscribe(self.events.append)
         self.problems = ProblemService(
-            self.path, self.clock, bus, self.resting.__contains__, self.now
+            self.path,
+            self.clock,
+            bus,
+            self.resting.__contains__,
+            self.now,
+            closed=lambda _: self.closed,
         )
         self.problems.add("the test", lambda: self.troubles)
         self.problems.startService()
@@ -102,6 +108,16 @@ class SeverityTests(ListCase):
         self.have(MINUTE)
         self.assertEqual(self.events[-1].text.partition(":")[0], "Expired")
         self.assertTrue(self.problems.refresh().ended[0].expired)
+
+    def test_stopping_closes_a_problem_unless_the_app_is_soon_back(self) -> None:
+        for later, label in (("is stopped", "Closed"), ("", "Resolved")):
+            self.have(MINUTE, FORECAST)
+            self.closed = "is stopped"
+            self.have(LOOK_SECONDS)
+            self.closed = later
+            self.have(HOUR)
+            self.assertRegex(self.events[-1].text, f"^{label}")
+            self.assertEqual(self.problems.refresh().ended[0].expired, bool(later))
 
     def test_evidence_is_listed_but_not_published(self) -> None:
         self.have(MINUTE, replace(FORECAST, evidence=("Ann's card",)))

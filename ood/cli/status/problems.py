@@ -44,6 +44,8 @@ class Findings:
 
     def mentions(self, text: str) -> bool:
         """Whether a finding has the cause that ``text`` begins with."""
+        if text.startswith(tuple(note["cause"] for note in self.advice)):
+            return True
         return is_reported(text.partition("; ")[0], (*self.problems, *self.advice))
 
     def unlisted(self, app: responses.AppStatus) -> list[str]:

@@ -124,6 +124,7 @@ SUMS = ("cpu", "memory", "requests/s")
 """Columns with sums over all machines."""
 MACHINES_WIDTH_DIVISOR = 2
 """The machines' columns take at most half of a terminal; otherwise one column has their sum."""
+NO_QUORUM = "The cluster has no quorum"
 GAP = 3
 """Characters between two columns."""
 
@@ -133,7 +134,7 @@ def show_cluster_table(
 ) -> None:
     """Print a cluster's status table of apps by machine, with any warnings."""
     for text in machine_problems(answer):
-        if not is_reported(text, problems):
+        if not is_reported(NO_QUORUM if text.startswith(NO_QUORUM) else text, problems):
             output.sentence(text)
     width = get_terminal_size().columns if output.terminal else None
     headers, rows, right_aligned = cluster_table(answer["apps"], answer["machines"], width)
@@ -151,7 +152,7 @@ def machine_problems(cluster: ClusterState) -> Iterable[str]:
         for text in one.get("troubles", ()):
             yield f"{one['name']}: {text}"
     if not cluster.get("majority", True):
-        yield "The cluster has no quorum: jobs wait, and changes are refused."
+        yield f"{NO_QUORUM}: jobs wait, and changes are refused."
 
 
 def unreachable_hosts(app: responses.AppStatus) -> list[str]:
