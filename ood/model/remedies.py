@@ -1,4 +1,4 @@
-"""Builds remedies whose last step repeats the command that has failed."""
+"""Builds the remedies that several subsystems offer."""
 
 from __future__ import annotations
 
@@ -38,6 +38,14 @@ def with_retry(
         return replace(remedy, command=head + separator + command) if last in steps else remedy
 
     return tuple(map(change, remedies))
+
+
+def upstream_remedies(app: str, address: str) -> tuple[Remedy, ...]:
+    text = "if that address is wrong, list all upstreams anew"
+    return (
+        Remedy(f"start or repair the server at {address}; ood then uses it again"),
+        setting_remedy(text, app, "upstreams", "URL", then=""),
+    )
 
 
 def advice_text(remedies: Iterable[Remedy]) -> str:

@@ -28,6 +28,7 @@ from ood.model.monitoring.problems import (
     faults_by_topic,
     with_full_stop,
 )
+from ood.model.remedies import upstream_remedies
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
 from ood.problems.advice import LOOP_MILLISECONDS, advice_about
@@ -238,13 +239,7 @@ def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Tr
         subject=address,
         apps=(name,),
         cause=cause,
-        remedies=(
-            Remedy(f"start or repair the server at {address}; ood then uses it again"),
-            Remedy(
-                "if that address is wrong, list all upstreams anew",
-                f"ood config -a {quote(name)} -s upstreams URL",
-            ),
-        ),
+        remedies=upstream_remedies(name, address),
         relation=TroubleRelation.CAUSE if NO_UPSTREAM_LEFT in codes else TroubleRelation.NONE,
         codes=tuple(codes),
     )

@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.common.waiting import UnavailableReason
-from ood.errors import OodError, WorkerError
+from ood.errors import OodError, Remedy, WorkerError
 from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
@@ -295,7 +295,7 @@ class NodeApp(BaseApp):
         self, candidate: App | None = None, verification: Verification = Verification.SKIP
     ) -> Deferred[None]:
         if not self.settings.running:
-            hint = f"start it: ood start {quote(self.name)}"
+            hint = Remedy("start it", f"ood start {quote(self.name)}")
             return fail(WorkerError(f"{self.name} is stopped", hint))
         if not self.asleep:
             return self.rolling_restart(candidate, verification=verification)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import socket
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from shlex import quote
 
@@ -15,8 +16,10 @@ from ood.common.clock import Condition, wall_time
 from ood.common.waiting import UnavailableReason, Waiters
 from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
+from ood.model.apps.types import CRON
 from ood.model.death import DeathReport, SandboxDenial
 from ood.model.document import App, Document
+from ood.model.remedies import with_retry
 from ood.model.settings.key import fields_where
 from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
@@ -254,7 +257,12 @@ class BaseApp(ABC):
     def _explain(self, death: WorkerDeath) -> CrashCause:
         failed = death.evidence.settings
         way_back = None if failed is None else self.last_good.way_back(failed)
-        return explain_death(self.name, death, self.settings.release or "", way_back)
+        cause = explain_death(self.name, death, self.settings.release or "", way_back)
+        kind, _, job = self.task.partition(".")
+        if kind != CRON:
+            return cause
+        retry = f"ood restart {quote(self.name)} && ood cron run {quote(self.name)} {quote(job)}"
+        return replace(cause, hint=with_retry(cause.remedies, self.name, retry, ("restart",)))
 
     def _trace_requests(self) -> None:
         """Record each request before the app sees it, so that the next sudden death is explained.

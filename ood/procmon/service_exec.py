@@ -18,7 +18,7 @@ import msgspec
 from twisted.logger import Logger
 
 from ood.common.descriptors import create_memfd
-from ood.errors import UnavailableError
+from ood.errors import Remedy, UnavailableError
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.upgrade import UpgradeState
 from ood.system.stalls import StallTimer
@@ -128,5 +128,5 @@ def _wait_for(trial: subprocess.Popen[str]) -> str:
     trial.kill()
     raise NewVersionError(
         "the new version of ood hangs while loading, so the old one keeps running",
-        "check the server's memory and disks with ood doctor, then try again",
+        Remedy("check the server's memory and disks", "ood doctor"),
     )

@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred, fail, succeed
+from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from ood.common import userfiles
@@ -22,6 +23,7 @@ from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, app_urls
 from ood.model.monitoring.findings import Finding, app_fault
+from ood.model.remedies import upstream_remedies
 from ood.model.status import AppStatus, UpstreamStatus
 from ood.traffic.traffic import Traffic
 
@@ -87,7 +89,12 @@ class UpstreamApp(_AppWithoutProgram):
 
     def settled(self) -> Deferred[None]:
         """Fire when a server answers, or the app is stopped; fail when none answers."""
-        return self._settled(self._name)
+        return self._settled(self._name).addErrback(self._with_remedies)
+
+    def _with_remedies(self, failure: Failure) -> Failure:
+        if isinstance(failure.value, WorkerError) and (servers := self.status().upstreams):
+            failure.value.set_remedies(*upstream_remedies(self._name, servers[0].address))
+        return failure
 
     def restart(
         self, candidate: App | None = None, _: Verification = Verification.SKIP

@@ -66,7 +66,7 @@ def _is_due_to_change(cause: CrashCause, death: WorkerDeath, way_back: Remedy) -
 
 def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
     if death.ending is Ending.NOT_SPAWNED:
-        return CrashCause("start", hint=death.spawn_remedies)
+        return CrashCause("start", hint=[_applied(remedy, app) for remedy in death.spawn_remedies])
     if death.out_of_memory is not None:
         return CrashCause(OOM_KILL, death.out_of_memory.text, death.out_of_memory.remedy)
     if death.ending is Ending.KILL_TIMEOUT:
@@ -92,6 +92,13 @@ def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
     if refusal is None or not (DENIAL_MARKERS.search(cause.error) or death.code == NOT_STARTED):
         return cause
     return CrashCause("confined", refusal.explanation, refusal.remedies, cause.error)
+
+
+def _applied(remedy: Remedy, app: str) -> Remedy:
+    """Add the restart that a change of settings needs."""
+    if not remedy.command.startswith("ood config") or "&&" in remedy.command:
+        return remedy
+    return replace(remedy, command=f"{remedy.command} && ood restart {quote(app)}")
 
 
 def early_death_error(app: str, worker: str, death: DeathReport) -> WorkerError:

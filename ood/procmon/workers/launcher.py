@@ -177,13 +177,15 @@ class Launcher:
         :raises OodError: it can't be started; no process is left.
         """
         if held and (awaited := self.app.awaited):  # slots and jobs wait by themselves
-            raise WorkerError(f"it is waiting for {awaited}", "see: ood cluster")
+            raise WorkerError(f"it is waiting for {awaited}", Remedy("see", "ood cluster"))
         self.serial += 1
         record = self._record(instance, settings, held=held)
         try:
             worker = self._spawn(record, owner)
         except OSError as error:
-            raise WorkerError(f"can't create a process: {error}", "see: ulimit -a") from None
+            raise WorkerError(
+                f"can't create a process: {error}", Remedy("see", "ulimit -a")
+            ) from None
         except OodError as error:
             error.name_app(self.app.name)
             raise

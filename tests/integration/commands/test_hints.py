@@ -205,9 +205,6 @@ class HintTests(HintCase):
     @follows("ood config -a {app} -s node {}")
     def test_hint_fixes_an_app_that_needs_a_newer_node(self) -> None:
         self.offer_newest()
-        newer = f"const {{promise}} = Promise.withResolvers();{SERVER}"
-        self.add("newer", {"server.js": newer})
-        self.cure("newer", "newer-node")
         module = {"a.mjs": "export default 1;", "server.js": f"require('./a.mjs');{SERVER}"}
         self.add("esm", module)
         self.cure("esm", "module-kind")

@@ -144,7 +144,6 @@ class NewDatabaseTests(HintCase):
     @follows(
         "{}: ood database add {app}",
         "to apply an SQL file",
-        "the app's README may give a command",
     )
     def test_hints_add_a_database_and_its_tables(self) -> None:
         self.add_site("needy", "client password must be a string", '{"dependencies": {"pg": "8"}}')

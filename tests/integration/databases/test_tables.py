@@ -444,7 +444,7 @@ class TablesTests(SiteCase):
         output = " ".join(self.ood("why", HOST, "-n", "1").split())
         self.assertIn("it needs PostgreSQL, but has no database", output)
         self.assertNotIn("VALUE", output)
-        self.follow(output.partition(f"restart {HOST}")[0] + f"restart {HOST}", "To create one")
+        self.follow(output.partition(f"restart {HOST}")[0] + f"restart {HOST}", "to create one")
         self.assertEqual(self.users("ada"), ["ada"])
 
 

@@ -18,7 +18,7 @@ from tests.support.apps import nodes
 from tests.support.hints import follows
 from tests.support.http import get
 from tests.support.mailserver import MailServer
-from tests.support.ood import COMMAND_SECONDS, wait_until
+from tests.support.ood import COMMAND_SECONDS, RunningOod, wait_until
 from tests.support.sharedservice import shared_service
 from tests.support.sources import write_sources
 
@@ -30,6 +30,7 @@ require('http').createServer((request, response) => {
   response.end(request.url === '/orders' ? fs.readFileSync(file) : 'repaired');
 }).listen(process.env.PORT);
 """
+FAST = {SPEED: "20"}
 Result = subprocess.CompletedProcess[str]
 _NUMBERS = count(os.getpid() * 100)
 """Test workers share the system's users, which are named after apps."""
@@ -75,8 +76,11 @@ class FaultCase(SynchronousTestCase):
             test.__name__ = f"test_first_remedy_repairs_{name}"
             setattr(cls, test.__name__, test)
 
+    def make_service(self) -> RunningOod:
+        return shared_service(self, FAST)
+
     def setUp(self) -> None:
-        self.service = shared_service(self, {SPEED: "20"})
+        self.service = self.make_service()
         self.app = f"shop{next(_NUMBERS)}"
         self.source = self.service.directory / self.app
         self.followed: list[str] = []
@@ -161,7 +165,7 @@ class FaultCase(SynchronousTestCase):
 
     def _follow(self, printed: str, fill: Mapping[str, str]) -> None:
         self.followed.append(printed)
-        command = printed.rpartition(": ")[2]
+        command = printed.rpartition(": ")[2] if ": " in printed else ""
         for capitals, value in fill.items():
             self.assertIn(capitals, command)
             command = re.sub(rf"\b{capitals}\b", value, command)

@@ -5,14 +5,19 @@ from __future__ import annotations
 import contextlib
 import os
 import shutil
+import subprocess
 from collections.abc import Callable, Mapping
 from http.client import HTTPException
 from pathlib import Path
 from typing import Any
 
 from ood.common import landlock
-from tests.integration.remedies.loop import SERVER, Fault, FaultCase, Result
+from ood.databases.postgres.server import program_path
+from tests.integration.remedies.loop import FAST, SERVER, Fault, FaultCase, Result
+from tests.support.apps import nodes
 from tests.support.databases import NO_POSTGRES
+from tests.support.nodewheel import only_wheels, real_wheel
+from tests.support.ood import RunningOod
 from tests.support.ports import free_port
 from tests.support.registry import Registry
 
@@ -29,6 +34,7 @@ if (unset.length) {
   for (const name of unset) console.error(`    ${name}: undefined`);
   process.exit(1);
 }"""
+LOADS_DATA = "global.a = Array.from({length: 50}, () => Array(1e5).fill(1));"
 USAGE = "if (process.argv[2] !== 'run') { console.log('Usage: tool %s'); process.exit(1) }"
 BUILD = {"package.json": {"scripts": {"build": "node build.js", "start": "node server.js"}}}
 NO_SANDBOX = (
@@ -133,7 +139,7 @@ class StartTests(FaultCase):
         ),
         "small_heap": Fault(
             start(
-                site("global.a = Array.from({length: 50}, () => Array(1e5).fill(1));"),
+                site(LOADS_DATA),
                 "-s",
                 "nodeArgs",
                 "--max-old-space-size=32",
@@ -249,15 +255,23 @@ def cron_job_without_variable(case: FaultCase) -> None:
     case.service.run("cron", "run", case.app, "bill")
 
 
+def renamed_script(case: FaultCase) -> Result:
+    case.write(site())
+    case.service.ood("init", case.app, "--cwd", str(case.source))
+    (case.source / "server.js").rename(case.source / "main.js")
+    return case.attempt("start")
+
+
 class SettingTests(FaultCase):
     faults = {
+        "renamed_script": Fault(renamed_script, "server.js", "crash", {"PATH": "main.js"}),
         "removed_variable": Fault(restart(THROWS, "--unset", "env.PAYMENT_KEY"), NO_KEY, fill=KEY),
         "malformed_variable": Fault(
             restart("new URL(process.env.CDN || 'http://a');", "-s", "env.CDN", "cdn"),
             "Invalid URL",
         ),
-        "low_memory_limit": Fault(
-            restart("global.a = Buffer.alloc(2e8, 1);", "-s", "memoryLimit", "64M"), "memoryLimit"
+        "lowered_heap_limit": Fault(
+            restart(LOADS_DATA, "-s", "env.NODE_OPTIONS", "--max-old-space-size=32"), "heap ran out"
         ),
         "second_worker_on_locked_files": Fault(
             second_worker, "has locked", "crash", follows=("only one worker",)
@@ -293,7 +307,9 @@ class SandboxTests(FaultCase):
 
 
 def unless(variable: str, error: str) -> str:
-    return f"if (!process.env.{variable}?.startsWith('postgres')) throw new Error({error!r});"
+    """Return code that needs a variable which the source analysis can't see, as in a package."""
+    value = f"process.env[{variable.lower()!r}.toUpperCase()]"
+    return f"if (!{value}?.startsWith('postgres')) throw new Error({error!r});"
 
 
 def with_postgres(files: Mapping[str, Any]) -> Cause:
@@ -307,11 +323,27 @@ def with_postgres(files: Mapping[str, Any]) -> Cause:
     return cause
 
 
+def missing_table(case: FaultCase) -> Result:
+    def query(sql: str) -> str:
+        arguments = f"{program_path('psql')!r}, [process.env.DATABASE_URL, '-Xc', {sql}]"
+        return f"require('child_process').execFileSync({arguments});"
+
+    files = {**site(query("'SELECT * FROM notes'")), "sql.js": query("process.argv[2]")}
+    return with_postgres(files)(case)
+
+
 class DatabaseTests(FaultCase):
     if NO_POSTGRES:
         skip = NO_POSTGRES
 
     faults = {
+        "missing_table": Fault(
+            missing_table,
+            "lacks a table: notes",
+            "crash",
+            {"COMMAND": "node sql.js 'CREATE TABLE notes ()'"},
+            follows=("the app's README may give a command",),
+        ),
         "missing_database": Fault(
             start(site(unless("DATABASE_URL", "connect ECONNREFUSED 127.0.0.1:5432"))),
             "refuses connections",
@@ -323,5 +355,56 @@ class DatabaseTests(FaultCase):
             ),
             "refuses connections",
             "crash",
+            {"NAME": "PARSE_DATABASE_URI"},
         ),
     }
+
+
+def deleted_static_release(case: FaultCase) -> None:
+    case.init({"index.html": "repaired"})
+    shutil.rmtree(case.service.json("start", case.app)["cwd"])
+
+
+def stopped_upstream(case: FaultCase) -> Result:
+    port = free_port()
+    case.write({"port": str(port)})
+    case.service.ood("init", case.app, "--upstream", f"http://127.0.0.1:{port}")
+    return case.attempt("start")
+
+
+def start_upstream(case: FaultCase) -> None:
+    env = {"PORT": (case.source / "port").read_text()}
+    server = subprocess.Popen([next(iter(nodes().values())), "-e", SERVER], env=env)
+    case.addCleanup(server.wait)
+    case.addCleanup(server.kill)
+
+
+class OtherTypeTests(FaultCase):
+    faults = {
+        "deleted_static_release": Fault(deleted_static_release, "not a readable directory", "app"),
+        "stopped_upstream": Fault(
+            stopped_upstream, "gets no requests", "upstream", by_hand=start_upstream
+        ),
+    }
+
+
+def old_node(case: FaultCase) -> Result:
+    case.write(site("Promise.withResolvers();"))
+    case.service.ood("init", case.app, "--cwd", str(case.source))
+    return case.attempt("start")
+
+
+class NodeVersionTests(FaultCase):
+    faults = {"old_node": Fault(old_node, "requires a newer Node.js", "crash")}
+
+    def make_service(self) -> RunningOod:
+        """Run on the oldest Node, and offer the newest for download."""
+        available = [*nodes().values()]
+        service = RunningOod(available[0], FAST)
+        self.addCleanup(service.close)
+        (index := service.directory / "index").mkdir()
+        version = subprocess.check_output([available[-1], "-p", "process.versions.node"], text=True)
+        real_wheel(index, version.strip(), Path(available[-1]))
+        service.environment.update(only_wheels(index))
+        service.start()
+        return service

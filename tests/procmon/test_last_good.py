@@ -1,0 +1,45 @@
+"""The way back from a change after which an app fails."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.model.document import App
+from ood.procmon.baseapp import needs_new_workers
+from ood.procmon.crashes.last_good import SUSPECT_SECONDS, LastGoodSettings
+
+GOOD = App(script="a.js", release="1", env={"TOKEN": "secret"})
+
+
+class WayBackTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.clock = Clock()
+        self.history = LastGoodSettings("shop", self.clock, needs_new_workers)
+        self.history.went_online(GOOD)
+
+    def command(self, failed: App) -> str:
+        remedy = self.history.way_back(failed)
+        return remedy.command if remedy else ""
+
+    def test_settings_are_undone_without_showing_a_secret(self) -> None:
+        self.assertEqual(
+            self.command(replace(GOOD, script="b.js", env={"NEW": "1"})),
+            "ood config -a shop --unset env.NEW -s env.TOKEN VALUE -s script a.js"
+            " && ood restart shop",
+        )
+
+    def test_only_a_recent_release_is_blamed(self) -> None:
+        self.history.went_online(new := replace(GOOD, release="2"))
+        self.assertEqual(self.command(new), "ood rollback shop 1")
+        self.clock.advance(SUSPECT_SECONDS)
+        self.assertEqual(self.command(new), "")
+
+    def test_release_that_has_crashed_is_skipped(self) -> None:
+        for release in "23":
+            self.history.went_online(new := replace(GOOD, release=release))
+            self.history.died(new)
+        self.assertEqual(self.command(new), "ood rollback shop 1")
+        self.history.went_online(GOOD)
+        self.assertEqual(self.command(GOOD), "")
