@@ -63,7 +63,7 @@ class PortTests(MonitorTestCase):
         with self.assertRaisesRegex(WorkerError, f"on PORT within 2 s, only on {self.a}") as raised:
             await self.node_app.restart(replace(self.app, listen_timeout=2000))
         self.assertEqual((self.pids(), self.saved), (pids, []))
-        self.assertIn(f"-s env.PORT {self.a}", raised.exception.remedies[1].command)
+        self.assertIn(f"-s env.PORT {self.a}", raised.exception.remedies[0].command)
 
     @run
     async def test_server_on_all_addresses_goes_before_one_on_loopback(self):

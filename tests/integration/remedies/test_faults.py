@@ -326,7 +326,8 @@ def with_postgres(files: Mapping[str, Any]) -> Cause:
 def missing_table(case: FaultCase) -> Result:
     def query(sql: str) -> str:
         arguments = f"{program_path('psql')!r}, [process.env.DATABASE_URL, '-Xc', {sql}]"
-        return f"require('child_process').execFileSync({arguments});"
+        run = f"const done = require('child_process').spawnSync({arguments});"
+        return f"{run} if (done.status) throw new Error(done.stderr);"
 
     files = {**site(query("'SELECT * FROM notes'")), "sql.js": query("process.argv[2]")}
     return with_postgres(files)(case)
@@ -341,7 +342,7 @@ class DatabaseTests(FaultCase):
             missing_table,
             "lacks a table: notes",
             "crash",
-            {"COMMAND": "node sql.js 'CREATE TABLE notes ()'"},
+            {"COMMAND": "node sql.js 'CREATE TABLE notes (id int)'"},
             follows=("the app's README may give a command",),
         ),
         "missing_database": Fault(
