@@ -56,13 +56,13 @@ def worker_status(
         reason = "has no file descriptors left, and gets no connections"
     elif worker.state == "online" and worker.mode != "none" and not worker.endpoints.listening:
         reason = "no longer listens"
+    elif worker.state == "launching" and before:
+        reason = f"the previous worker {before}"
     elif (
         worker.state == "launching" and worker.endpoints.ports() and not worker.endpoints.listening
     ):
         ports = ", ".join(map(str, sorted(worker.endpoints.ports())))
         reason = f"listens on {ports}, but may still open another port for visitors"
-    elif worker.state == "launching" and before:
-        reason = f"the previous worker {before}"
     elif worker.state != "launching" and stale:
         code, reason = OLDER_SETTINGS, "runs with older settings: a restart is pending"
     recent = _recent_counts(worker, joined)
