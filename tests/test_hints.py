@@ -30,11 +30,18 @@ CONFIGURATION = {SOURCES / "cli/systemd.py", SOURCES / "cluster/address/configur
 """Modules that write other programs' config files, which have their own quoting rules."""
 
 
+SUGGESTION = re.compile(
+    rf"(?<![\w/.-])(?:ood (?:{NAMES})(?![\w-])"
+    r"|sudo \w|apt install|systemctl |journalctl |ch(?:own|mod) )"
+)
 STEP = re.compile(r"(?:^|&& |\| |; )(?:sudo )?ood ((?:'[^']*'|.)+?)(?= [&|<>]|; |$)")
 """An ``ood`` command in a line for the shell."""
 ENDING = re.compile(rf": ((?:sudo )?ood (?:{NAMES}) (?:(?![.,:;] )[^()\n])*)$")
 """The command that ends a note."""
 TAKES_COMMAND = re.compile(r"(?:Remedy|advise|output\.(?:sentence|remark))$")
+TAKES_SENTENCES = re.compile(
+    r"(?:(?<!Value)(?<!OS)Error|(?:set|add)_remedies|error_remedy|__init__|app_fault|app_advice)$"
+)
 
 
 @cache
@@ -71,6 +78,18 @@ def step_fault(step: str) -> str:
     if unknown:
         return command_fault(known.split(" ")[:-1])
     return command_fault(shlex.split(known), is_whole=True)
+
+
+def sentences(call: ast.Call) -> Iterator[ast.expr]:
+    """Yield the arguments that are an error's message or hint, a remedy's text or a cause."""
+    name = ast.unparse(call.func)
+    if name.endswith("Remedy"):
+        yield from call.args[:1]
+    elif name == "CheckResult":
+        yield from call.args[3:4]
+    elif TAKES_SENTENCES.search(name):
+        yield from call.args
+    yield from (keyword.value for keyword in call.keywords if keyword.arg in {"hint", "cause"})
 
 
 def unquoted(text: ast.JoinedStr) -> Iterator[ast.expr]:
@@ -125,6 +144,17 @@ class HintTests(SynchronousTestCase):
             "init APP SOURCE --set httpPort 80",
         ):
             self.assertTrue(step_fault(step), step)
+
+    def test_no_sentence_contains_a_command(self) -> None:
+        """A command belongs in ``Remedy.command``, where views and tests can find it."""
+        found = [
+            f"{where}: {text}"
+            for where, scope, call in source_nodes(ast.Call)
+            for sentence in sentences(call)
+            for text in scope.texts(sentence)
+            if SUGGESTION.search(text)
+        ]
+        self.assertEqual(found, [])
 
     def test_web_interface_knows_every_command(self) -> None:
         script = (SOURCES / "api/admin/js/role-text.js").read_text()

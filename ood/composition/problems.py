@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ood.composition.assembly import Subsystems
 from ood.control.apps.statuses import UNSAVED
+from ood.errors import Remedy
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.monitoring.problems import ProblemSource
 from ood.problems import state_sources
@@ -31,7 +32,7 @@ def _add_known(subsystems: Subsystems) -> None:
     )
 
     def common() -> list[Finding]:
-        faults = [app_fault(machines.fault)] if machines.fault else []
+        faults = [app_fault(machines.fault, Remedy("see", "ood cluster"))] if machines.fault else []
         return [*faults, *dict.fromkeys(subsystems.network.proxies.trouble(COMMON))]
 
     def is_mine(name: str) -> bool:

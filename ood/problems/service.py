@@ -136,7 +136,7 @@ class ProblemService(MultiService):
         until = self._now() + timedelta(seconds=seconds) if seconds else None
         silenced = self._ledger.silence(problem, until)
         if silenced is None:
-            raise NotFoundError(f"there is no problem {problem}", "see: ood problems")
+            raise NotFoundError(f"there is no problem {problem}", Remedy("see", "ood problems"))
         self._index()
         self._save()
         return silenced

@@ -19,7 +19,7 @@ from twisted.internet.task import deferLater
 
 from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.clock import Condition, PeriodicCall
-from ood.errors import ConflictError, OodError, StartupError
+from ood.errors import ConflictError, OodError, Remedy, StartupError
 from ood.interfaces import IProxy, ReservedRequests
 from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.document import App, Document
@@ -202,7 +202,7 @@ class ProcessMonitor(Service):
         """
         app = self.apps.get(name)
         task = app.tasks.by_label.get(f"{CRON}.{job}") if isinstance(app, NodeApp) else None
-        hint = f"see: ood status {quote(name)}"
+        hint = Remedy("see", f"ood status {quote(name)}")
         if not isinstance(task, JobApp) or not task.settings.running:
             raise ConflictError(f"{name} has not started on this server yet", hint)
         if task.status().state == "online":

@@ -82,7 +82,7 @@ class BackupTests(RestoredCase):
 
         wait_until(lambda: self.answer("notes.example") == "first note\n", "notes answers")
         status = machine.run("status", "shop.example").stdout
-        command = re.search(r"user ann .*: ood (config [^)]*)\)", status)
+        command = re.search(r"user ann\.\n  - .*: ood (config .*)", status)
         assert command is not None, status
         machine.ood(*command[1].split())
         self.assertIn("<html", self.answer("api.example"))  # served by shop

@@ -15,7 +15,6 @@ from ood.model.security.vulnerabilities import (
     PackageFix,
     Vulnerability,
     fixed_version,
-    malware_advice,
 )
 from ood.model.values import semver
 
@@ -196,7 +195,7 @@ def package_finding(
     quoted, cause = quote(report.app), f"has {number} {vulnerability.effect}. {remedy}"
     if vulnerability.malware:
         remedy = f"Replace it with {version}" if version else "Have a developer replace it"
-        cause = f"is malware. {remedy}, then {malware_advice(report.app)}"
+        cause = f"is malware. {remedy}, then rotate the secrets that it could read"
     return SecurityFinding(
         kind=VULNERABILITY,
         subject=vulnerability.package,

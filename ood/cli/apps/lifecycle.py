@@ -23,7 +23,7 @@ from ood.cli.status.describe import (
     one_line_status,
 )
 from ood.cli.status.problems import ask_findings, remedies_in
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.model.apps.types import HTTP_TYPES
 from ood.model.remarks import (
     EXPOSED,
@@ -234,7 +234,7 @@ def delete_command(
     must_confirm = alias in CONFIRMED_ALIASES and not is_interactive(invocation.output)
     if must_confirm and not yes:
         raise UnconfirmedError(
-            f"{app} was not deleted", f"confirm it with: ood {alias} {quote(app)} --yes"
+            f"{app} was not deleted", Remedy("confirm it with", f"ood {alias} {quote(app)} --yes")
         )
 
     async def act(session: CommandContext) -> None:

@@ -139,7 +139,7 @@ def _show(output: Output, report: AuditReport) -> None:
         names = ", ".join(dict.fromkeys(fix.package for fix in report.fixes))
         output.sentence(f"To update {names}", f"ood update {quote(app)} --security")
     if any(vulnerability.malware for vulnerability in found):
-        output.sentence(f"Once the malware is gone, {malware_advice(app)}.")
+        output.sentence(f"Once the malware is gone, {malware_advice(app)}")
 
 
 def _row(vulnerability: Vulnerability) -> list[str]:

@@ -45,7 +45,7 @@ def show_diagnoses(
             show_diagnosis(output, diagnosis, prefix, shown)
             shown.update(_remedies(diagnosis))
         if diagnostics["diagnoses"]:
-            output.advise(f"For the developer: ood report {quote(app)}")
+            output.advise("For the developer", f"ood report {quote(app)}")
             output.say()
 
 
@@ -112,7 +112,7 @@ def show_errors(
         output.say(f"  {_located(error.get('logged') or error['message'], error['location'])}")
         output.say_coloured(f"    {_occurrences(error)}", "dim")
     if len(errors) > ERRORS_SHOWN:
-        output.advise(f"  and {len(errors) - ERRORS_SHOWN} more: ood report {quote(app)}")
+        output.advise(f"  and {len(errors) - ERRORS_SHOWN} more", f"ood report {quote(app)}")
     output.say()
 
 

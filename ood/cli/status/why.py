@@ -105,7 +105,7 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     show_errors(output, app, own, deaths)
     _show_deaths(output, app, deaths, found)
     if not own["enabled"]:
-        output.advise(f"To turn diagnostics on: ood config -a {quote(app)} -s diagnostics true")
+        output.advise("To turn diagnostics on", f"ood config -a {quote(app)} -s diagnostics true")
     _show_variables(output, app, variables)
 
 
@@ -133,8 +133,8 @@ def _show_variables(output: Output, app: str, names: Sequence[str]) -> None:
     if names:
         quoted = quote(app)
         output.sentence(f"Environment variables that ood has set: {', '.join(names)}")
-        output.sentence(f"  For the reasons: ood plan {quoted} --current")
-        output.sentence(f"  To remove one: ood env {quoted} --unset NAME && ood restart {quoted}")
+        output.sentence("  For the reasons", f"ood plan {quoted} --current")
+        output.sentence("  To remove one", f"ood env {quoted} --unset NAME && ood restart {quoted}")
 
 
 def _show_deaths(
@@ -151,7 +151,7 @@ def _show_deaths(
     others = len(found["deaths"]) - len(deaths)
     if others:
         command = f"ood why {quote(app)} -n {len(found['deaths'])}"
-        output.advise(f"{pluralize(others, 'earlier crash', 'earlier crashes')}: {command}")
+        output.advise(pluralize(others, "earlier crash", "earlier crashes"), command)
 
 
 def _show_findings(

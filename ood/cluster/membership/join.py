@@ -247,5 +247,5 @@ def _check_clock(greeting: JoinGreeting, now: datetime) -> None:
         apart = timedelta(seconds=round(abs(ahead)))
         raise ConflictError(
             f"the clock of this server is {apart} {which} that of {greeting.name}",
-            "synchronize both with NTP: timedatectl set-ntp true",
+            Remedy("synchronize both with NTP", "timedatectl set-ntp true"),
         )

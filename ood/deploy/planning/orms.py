@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from shlex import join, quote
 
 from ood.deploy.planning.situation import Situation
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, Remedy
 from ood.model.plan import Suggestion
 
 _FAILED_MIGRATION = re.compile(r"The `([^`\n]+)` migration started at|Migration name: (\S+)")
@@ -39,18 +39,19 @@ def explain_failed_migration(situation: Situation) -> Iterator[None]:
             command = f"{orm.resolve} --rolled-back {quote(name)}"
             raise ReleaseError(
                 f"the migration {name} has failed, and Prisma applies no others until it is "
-                "resolved. Correct it, undo any changes that it has left, and run this before you "
-                f"deploy again: {_run_in(situation, orm.directory, command)}",
-                "",
+                "resolved",
+                _resolution(situation, orm.directory, command),
                 error.log,
             ) from None
         raise
 
 
-def _run_in(situation: Situation, directory: str, command: str) -> str:
+def _resolution(situation: Situation, directory: str, command: str) -> Remedy:
+    text = "correct it, undo any changes that it has left, and run this before you deploy again"
     if situation.is_first:  # there is no release to run it in
-        return f"{command} (in your own checkout, and only if you have supplied the database)"
+        where = "in your own checkout, and only if you have supplied the database"
+        return Remedy(f"{text} ({where})", command)
     path = posixpath.relpath(f"/{directory}", f"/{situation.facts.build.directory}")
     if path != ".":
         command = join(("sh", "-c", f"cd {quote(path)} && {command}"))
-    return f"ood run {quote(situation.name)} -- {command}"
+    return Remedy(text, f"ood run {quote(situation.name)} -- {command}")

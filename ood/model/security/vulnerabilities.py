@@ -8,6 +8,7 @@ from shlex import quote
 
 import msgspec
 
+from ood.errors import Remedy
 from ood.model.values import kinds, semver
 
 CRITICAL = "critical"
@@ -119,9 +120,10 @@ def fixed_version(fixes: Iterable[PackageFix], package: str, version: str) -> st
     return next((fix.version for fix in own if fix.first == version), version)
 
 
-def malware_advice(app: str) -> str:
+def malware_advice(app: str) -> Remedy:
     """Return what to do once malware is removed."""
-    return (
-        f"rotate the secrets that it could read: the app's own (ood rotate-secrets {quote(app)}) "
-        "and, by hand, external ones such as registry tokens and deploy keys"
+    return Remedy(
+        "rotate the secrets that it could read: by hand, external ones such as registry tokens "
+        "and deploy keys, and the app's own with",
+        f"ood rotate-secrets {quote(app)}",
     )

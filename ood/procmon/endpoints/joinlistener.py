@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 from ood.common.atomic import write_error_remedy
 from ood.common.clock import Throttle
 from ood.common.lines import LineSplitter, TooLongError
-from ood.errors import WorkerError
+from ood.errors import LossyRemedy, WorkerError
 from ood.net.accept import Acceptor
 from ood.net.closing import as_untrusted, close_in_background
 from ood.net.fdchannel import FdChannel
@@ -90,7 +90,7 @@ def _clear(path: Path) -> None:
     except IsADirectoryError:
         raise WorkerError(
             f"{path} is a directory, but must be the app's socket",
-            f"remove it: rm -r {quote(str(path))}",
+            LossyRemedy("remove it with its contents", f"rm -r {quote(str(path))}"),
         ) from None
 
 

@@ -13,7 +13,7 @@ from shlex import quote
 
 from twisted.logger import Logger
 
-from ood.errors import WorkerError
+from ood.errors import LossyRemedy, WorkerError
 from ood.model.conflicts import local_upstream_ports
 from ood.model.document import BY_HAND, INSPECT, App, Document
 from ood.model.logins import Login
@@ -144,7 +144,7 @@ class AppFirewall:
                 self.remove(key)
                 command = f"ood config -a {quote(subject.app)} --unset allowOutgoing"
                 reason = f"allowOutgoing can't be enforced: {fault}"
-                raise WorkerError(reason, f"to let it connect anywhere: {command}")
+                raise WorkerError(reason, LossyRemedy("to let it connect anywhere", command))
 
     def remove(self, key: object) -> None:
         subject = self._subjects.pop(key, None)

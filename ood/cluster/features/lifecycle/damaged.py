@@ -105,7 +105,7 @@ class DamagedCluster:
 
     def connect(self, deps: FeatureDependencies) -> None:
         """Add the problem to every app's status."""
-        deps.controller.machines.fault = f"{self._error.message}; see: ood cluster"
+        deps.controller.machines.fault = self._error.message
 
     async def close(self) -> None:
         """Stop an etcd that was left running."""
