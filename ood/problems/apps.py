@@ -132,7 +132,7 @@ class AppStatusSource:
             deaths = partial(self._deaths, name, f"{task.kind}.{task.name}")
             crashes += task_troubles(status, task, deaths) if task.running else ()
         masked = partial(self._mask_secrets, name)
-        pointer = Remedy("for the details", f"ood why {quote(name)}")
+        pointer = Remedy("see the details", f"ood why {quote(name)}")
         for crash in crashes:
             remedies = (
                 dataclasses.replace(remedy, text=masked(remedy.text)) for remedy in crash.remedies

@@ -69,7 +69,6 @@ LABELS = {
     "machine": "server",
     "newer_version": "update",
     "no_password": "security",
-    "pending_restart": "app",
     "several_ports": "ports",
     "unchecked": "security",
     "processor": "cpu",

@@ -27,6 +27,8 @@ START = (
     Remedy("", f"systemctl start {UNIT_NAME}"),
     Remedy("why it stopped", f"journalctl -u {UNIT_NAME} -n 50"),
 )
+APP_KINDS = ("exposed", "pending_restart")
+"""Kinds of advice whose check has the released name ``app``."""
 WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "processor"})
 """Kinds of problems that don't stop apps from working."""
 
@@ -47,7 +49,8 @@ def check_problems(facts: MachineFacts) -> Iterator[CheckResult]:
             level, text = WARN, f"{text} (silenced)"
         yield CheckResult(level, problem["kind"], text, remedies_in(problem), problem["command"])
     for text, note in facts.findings.notes():
-        yield CheckResult(WARN, note["kind"], text, remedies_in(note), note["command"])
+        check = "app" if note["kind"] in APP_KINDS else note["kind"]
+        yield CheckResult(WARN, check, text, remedies_in(note), note["command"])
 
 
 def check_service(facts: MachineFacts) -> Iterator[CheckResult]:

@@ -348,7 +348,7 @@ process.exit(3);
         (self.service.home / "api-token").chmod(0o644)
         self.mend("rights", "api-token")
         self.service.ood("config", "-a", "mended", "-s", "env.COLOR", "red")
-        self.mend("pending_restart", "a restart is pending")
+        self.mend("app", "a restart is pending")
         if os.geteuid() == 0:
             self.mend("user", "mended runs as root")
             self.service.ood("delete", "mended", "--purge")
