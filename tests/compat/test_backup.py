@@ -84,7 +84,8 @@ class BackupTests(RestoredCase):
         status = machine.run("status", "shop.example").stdout
         command = re.search(r"user ann\.\n  - .*: ood (config .*)", status)
         assert command is not None, status
-        machine.ood(*command[1].split())
+        for step in command[1].split(" && ood "):
+            machine.ood(*step.split())
         self.assertIn("<html", self.answer("api.example"))  # served by shop
 
         def states():
@@ -122,7 +123,7 @@ class MemberTests(RestoredCase):
         for host, text in (("web.cl", '"r":"k3"'), ("git.cl", "g2")):
             wait_until(lambda host=host, text=text: text in self.answer(host), f"{host} answers")
         wait_until(lambda: "etcd --config-file" in machine.shell("ps", "ax"), "etcd runs")
-        self.assertIn("no quorum (a majority of the 4 servers)", machine.run("cluster").stdout)
+        self.assertIn("has no quorum", machine.run("cluster").stdout)
         self.check_metrics("metrics-member.txt")
 
         machine.ood("cluster", "leave", "--force")

@@ -24,7 +24,7 @@ class OpenToolsTests(SynchronousTestCase):
         ):
             tool = replace(app, **changes)
             (advice,) = unprotected_tool_advice("flows", tool)
-            self.assertIn("ood password flows", advice.text)
+            self.assertIn("ood password flows", str(advice))
             for safe in ({"basic_auth": {"ann": "x"}}, {"allow": ("10.0.0.0/8",)}):
                 self.assertEqual(unprotected_tool_advice("flows", replace(tool, **safe)), ())
             self.assertEqual(unprotected_tool_advice("flows", replace(tool, running=False)), ())

@@ -15,10 +15,11 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
 from ood.common.speed import scaled_wait_seconds
-from ood.errors import OodError, WorkerError
+from ood.errors import LossyRemedy, OodError, WorkerError
 from ood.model.deployment.release import VERIFYING
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
+from ood.model.remedies import setting_remedy
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.crashes.history import early_death_error, see_why
@@ -303,6 +304,9 @@ class RollingRestart:
             "the running version can't start now either, so its worker was kept",
             "something that it needs may be down or missing",
         )
+        text = "if it can't run twice, stop the old worker first; otherwise this takes it down"
+        command = setting_remedy("", app.name, "overlap", "false").command
+        error.add_remedies(LossyRemedy(text, command))
         return False
 
     async def _start_first(

@@ -76,7 +76,7 @@ class ProblemTests(SynchronousTestCase):
         wait_until(
             lambda: get(service.http_port, "api.localhost").status and self.problems(), "it is seen"
         )
-        self.mail.wait_for(address, "the app is down", "ood status api")
+        self.mail.wait_for(address, "the app is down", "-s upstreams")
         # The next health check rewords the cause, which must not change during a command.
         wait_until(lambda: "refused" in self.problems()[0]["cause"], "a health check has failed")
         [problem] = self.problems()

@@ -255,8 +255,8 @@ class OverlapTests(RepositoryCase):
         self.init()
         self.service.ood("start", NAME)
         said = self.service.run("restart", NAME).stderr
-        self.service.ood(*said.rpartition("try again: ood ")[2].splitlines()[0].split())
-        self.service.ood("restart", NAME)
+        for step in said.rpartition("takes it down: ")[2].splitlines()[0].split(" && "):
+            self.service.ood(*step.split()[1:])
         self.assertEqual(self.page(), "first")
 
     def test_each_kind_of_lock_is_recognized(self) -> None:
