@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from shlex import join
+from shlex import join, quote
 
 from ood.errors import Remedy
 
@@ -38,6 +38,11 @@ def with_retry(
         return replace(remedy, command=head + separator + command) if last in steps else remedy
 
     return tuple(map(change, remedies))
+
+
+def enter_command(real_path: str) -> str:
+    """Return a command that enters a directory, and fails if its path has gained a symlink."""
+    return f'cd -P {quote(real_path)} && test "$PWD" = {quote(real_path)}'
 
 
 def upstream_remedies(app: str, address: str) -> tuple[Remedy, ...]:

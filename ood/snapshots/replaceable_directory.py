@@ -18,6 +18,7 @@ from ood.common import userfiles
 from ood.common.progress import ProgressMeter
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.data.persistent_files import STAGING
+from ood.model.remedies import enter_command
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.copying.tree_copier import Owner
 from ood.snapshots.restore_journal import PreservedPath
@@ -78,8 +79,7 @@ def _foreign(path: str) -> ConflictError:
 
 def chown_command(user: str, real_path: str) -> str:
     """Return a command that gives a directory to a user, unless its path has gained a symlink."""
-    quoted = quote(os.path.normpath(real_path))
-    return f'cd -P {quoted} && test "$PWD" = {quoted} && chown -R {quote(user)} .'
+    return f"{enter_command(os.path.normpath(real_path))} && chown -R {quote(user)} ."
 
 
 class ReplaceableDirectory:

@@ -10,6 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.facts import Facts
 from ood.model.death import DeathReport, RequestInFlight
 from ood.model.document import App
 from ood.procmon.core.advice import AppFacts
@@ -126,6 +127,14 @@ class CauseTests(SynchronousTestCase):
                 advice,
                 cause(code=1, err=err, app_facts=collect_app_facts(app, err, facts_of(app))).advice,
             )
+
+    def test_root_is_not_to_give_an_app_a_directory_of_the_system(self) -> None:
+        app = App(cwd=str(Path(self.mktemp()).absolute()), script="a.js", user="nobody")
+        write_sources(Path(app.cwd), {"a.js": ""})
+        for path in ("/etc/shop.d", "/srv/../etc/shop.d"):
+            err = (f"Error: EACCES: permission denied, mkdir '{path}'",)
+            found = cause(code=1, err=err, app_facts=collect_app_facts(app, err, Facts()))
+            self.assertNotIn("sudo", found.advice)
 
     def test_marked_as_error(self) -> None:
         """A line logged at error level is taken as the reason for the exit, in any log format."""

@@ -16,6 +16,7 @@ from ood.model.apps.program import PACKAGE_NAME
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY, Requirement
 from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.data.engines import TITLES
+from ood.model.remedies import enter_command
 
 
 @dataclass(frozen=True)
@@ -37,6 +38,7 @@ class AppFacts:
     :ivar serves: whether it depends on a framework for servers.
     :ivar handed: whether ood listens for it and hands over connections.
     :ivar unset: environment variables that its code reads, but that aren't set.
+    :ivar mkdir_command: creates ``missing_directory``; empty if that would be unsafe.
     :ivar variables: the names of those that are set.
     :ivar missing_database: the engine of a database that it needs and has no address for.
     :ivar database_variables: the variables that would lead to that database.
@@ -70,6 +72,7 @@ class AppFacts:
     denied_path: str = ""
     persistent: tuple[str, ...] = ()
     missing_directory: str = ""
+    mkdir_command: str = ""
     silent: bool = False
     handed: bool = True
     unset: tuple[str, ...] = ()
@@ -339,8 +342,12 @@ def advise_on_permissions(facts: AppFacts, subject: str) -> Hint:
             "check which user the app runs as, and that user's permissions",
             "ood config -a {app} -g user",
         )
-    quoted = shlex.join((facts.user, facts.denied_path))
-    return Remedy("give the files to the app's user", f"sudo chown -R {quoted}{RESTART}")
+    path = PurePath(facts.denied_path)
+    quoted = shlex.join((facts.user, f"./{path.name}"))
+    return Remedy(
+        "give the files to the app's user",
+        f"{enter_command(str(path.parent))} && sudo chown -R {quoted}{RESTART}",
+    )
 
 
 def advise_on_missing_file(facts: AppFacts, _: str) -> Hint:
@@ -356,10 +363,11 @@ def advise_on_missing_file(facts: AppFacts, _: str) -> Hint:
             "the file's directory doesn't exist either. To create it as a persistent directory",
             command,
         )
-    quoted = shlex.join((facts.user, facts.missing_directory))
+    if not facts.mkdir_command:
+        return "the file's directory doesn't exist; have the app use its data directory instead"
     return Remedy(
         "the file's directory doesn't exist. If the app keeps data there, create it",
-        f"{'' if path.is_absolute() else 'cd {cwd} && '}sudo install -d -o {quoted}{RESTART}",
+        f"{facts.mkdir_command} && ood restart {{app}}",
     )
 
 

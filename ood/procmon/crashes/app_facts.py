@@ -19,6 +19,7 @@ from ood.errors import OodError
 from ood.model.data.engines import TITLES
 from ood.model.data.persistent_files import CODE
 from ood.model.document import App
+from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.values.node_versions import Version, supported_lts
 from ood.model.values.placeholders import DATABASE, database_port, find_placeholders
 from ood.procmon.core.advice import AppFacts
@@ -26,6 +27,7 @@ from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
 from ood.system.accounts import find_account, name_of
 from ood.system.command import OWN_PROGRAMS, read_manifest
 from ood.system.machine import total_bytes
+from ood.system.sandbox.refusals import existing_parent, is_for_data
 
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
 SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})
@@ -88,6 +90,7 @@ def collect_app_facts(
     engine, variables = _missing_database(app, facts, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     ports = _database_ports(app, logins or {})
+    missing = _missing_directory("\n".join(output), app, facts)
     return AppFacts(
         handed=app.handoff != "never",
         user=name_of(app.user, app.group),
@@ -101,7 +104,8 @@ def collect_app_facts(
         windows_file=next(_windows_files(app, scripts), ""),
         denied_path=_denied_path("\n".join(output), app),
         persistent=app.shared,
-        missing_directory=_missing_directory("\n".join(output), app, facts),
+        missing_directory=missing,
+        mkdir_command=missing and _mkdir_command(app, missing),
         silent=running and bool(facts.runtime.worker),
         serves=running and facts.runtime.is_server,
         unset=() if running else unset,
@@ -261,6 +265,21 @@ def _missing_directory(output: str, app: App, facts: Facts) -> str:
     release = cwd.parents[len(Path(app.directory).parts) - 1] if app.directory else cwd
     inside = Path(directory).is_relative_to(release)
     return os.path.relpath(directory, cwd) if inside else directory
+
+
+def _mkdir_command(app: App, directory: str) -> str:
+    """Return the command that creates a directory which the app has named, if that is safe."""
+    with suppress(OodError, OSError, ValueError), _as_app_user(app):
+        path = os.path.realpath(Path(app.cwd, directory))
+        parent = existing_parent(path)
+        if os.access(parent, os.W_OK, effective_ids=True):
+            return f"ood run {{app}} -- mkdir -p {shlex.quote(path)}"
+        trees = (os.path.realpath(app.cwd), *SHARED_TEMPORARY)
+        uid = find_account(app.user, app.group).identity.uid
+        is_movable = any(os.stat(above).st_uid == uid for above in (parent, *parent.parents))
+        if not is_movable and (is_for_data(parent) or any(map(parent.is_relative_to, trees))):
+            return shlex.join(("sudo", "install", "-d", "-o", name_of(app.user, app.group), path))
+    return ""
 
 
 def _windows_files(app: App, scripts: dict[str, object]) -> Iterator[str]:

@@ -121,7 +121,7 @@ class RefusalExaminer:
         self, path: str, status: os.stat_result | None, *, is_directory: bool
     ) -> SandboxDenial:
         """Suggest the directory of ``path`` if the app's user can write there, or else less."""
-        parent = _existing_parent(path)
+        parent = existing_parent(path)
         place = str(PurePath(*PurePath(path).parts[: len(parent.parts) + 1]))
         command = ""
         if os.access(parent, os.W_OK, effective_ids=True) and parent.name:
@@ -129,10 +129,11 @@ class RefusalExaminer:
         elif not os.path.lexists(place) and _may_create_in(parent):
             if is_within(str(parent.parent), _DATA_TREES) and _is_empty(parent):  # made for the app
                 place = str(parent)
-            kind = (
-                ("-d", "-m", "750") if is_directory or place != path else ("-m", "640", "/dev/null")
-            )
-            command = join(("sudo", "install", "-o", str(self.account.uid), *kind, place))
+            uid = str(self.account.uid)
+            steps: list[tuple[str, ...]] = [("install", "-o", uid, "-d", "-m", "750")]
+            if place == path and not is_directory:  # a second install would empty the file
+                steps = [("touch",), ("chmod", "640"), ("chown", uid)]
+            command = " && ".join(join(("sudo", *step, place)) for step in steps)
         denial = self._with_setting(messages.WRITE, path, "allowWrite", self.app.allow_write, place)
         [allow] = denial.remedies
         if not command:
@@ -146,7 +147,7 @@ class RefusalExaminer:
 
     def _of_code(self, path: str, status: os.stat_result | None) -> SandboxDenial | None:
         """Explain a failed write to a read-only release."""
-        owned = status or _status(str(_existing_parent(path)))
+        owned = status or _status(str(existing_parent(path)))
         if self.app.release is None or not is_within(path, (self.code,)) or not owned:
             return None
         if owned.st_uid != 0 or not is_within(path, (self.app.cwd,)):
@@ -188,9 +189,14 @@ def _refusal(action: str, target: str, *remedies: Remedy) -> SandboxDenial:
     )
 
 
+def is_for_data(directory: PurePath) -> bool:
+    """Whether a new entry in a directory can't be a program or a setting of the system."""
+    return str(directory) in _DATA_PARENTS or is_within(str(directory), _DATA_TREES)
+
+
 def _may_create_in(directory: PurePath) -> bool:
     """Whether a directory is meant for data, and only root could put a link there or above."""
-    if str(directory) not in _DATA_PARENTS and not is_within(str(directory), _DATA_TREES):
+    if not is_for_data(directory):
         return False
     statuses = (_status(str(each)) for each in (directory, *directory.parents))
     return all(status and status.st_uid == 0 and not status.st_mode & 0o022 for status in statuses)
@@ -208,5 +214,5 @@ def _status(path: str) -> os.stat_result | None:
     return None
 
 
-def _existing_parent(path: str) -> PurePath:
+def existing_parent(path: str) -> PurePath:
     return next(filter(os.path.isdir, PurePath(path).parents), PurePath("/"))
