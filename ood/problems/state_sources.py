@@ -147,7 +147,8 @@ def backup_troubles(
 
 def _backup_remedies(own: Sequence[Remedy], *, is_test: bool) -> tuple[Remedy, ...]:
     """Complete an error's remedies with a new backup, because only that ends the problem."""
-    again = "sudo ood backup && sudo ood backup check" if is_test else "sudo ood backup"
+    # A backup with gaps exits with 3, but still needs its test.
+    again = "sudo ood backup; sudo ood backup check" if is_test else "sudo ood backup"
     completed = (
         replace(remedy, command=f"{remedy.command} && {again}")
         if remedy.command.startswith("sudo ")  # it changes the system, not ood

@@ -405,7 +405,7 @@ def _database_gaps(
         for reference in reversed(unknown.values())
     ]
     named = filter(None, (diagnose_mongodb_name(facts, login) for login in logins))
-    gaps += [DataGap(app=name, text=one.cause, hint=str(one.remedies[0])) for one in named]
+    gaps += [DataGap(app=name, text=one.cause, remedies=one.remedies) for one in named]
     engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         gaps += [

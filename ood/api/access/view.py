@@ -92,9 +92,16 @@ class RestrictedView:
         if isinstance(value, list | tuple):
             kept = (item for item in value if key != "apps" or not self._is_other(item))
             return [self._masked(item, key) for item in kept]
+        if key == "command" and isinstance(value, str):  # a shared problem has steps for each app
+            own = (step for step in value.split(" && ") if not self._is_for_other(step))
+            value = " && ".join(own)
         if isinstance(value, str) and " " in value:
             return _WORD.sub(lambda word: OTHER_APP if self._is_other(word[0]) else word[0], value)
         return "" if key not in FIXED_WORDS and self._is_other(value) else value
+
+    def _is_for_other(self, command: str) -> bool:
+        words = command.split()
+        return self.apps.isdisjoint(words) and any(map(self._is_other, words[2:]))
 
     def _is_other(self, name: object) -> bool:
         return isinstance(name, str) and name in self.store.document.apps and name not in self.apps

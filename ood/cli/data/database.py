@@ -30,7 +30,7 @@ from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.config import degrade_if_unready
-from ood.cli.status.problems import ask_findings
+from ood.cli.status.problems import ask_findings, remedies_in
 from ood.common.atomic import unreserved_bytes
 from ood.detect.analyzer.blocking import analyse_blocking
 from ood.detect.databases.advice import (
@@ -42,7 +42,14 @@ from ood.detect.databases.advice import (
     unmet_suggestion,
 )
 from ood.detect.request import RUNNING, AnalysisRequest, StartScript
-from ood.errors import ConflictError, NotFoundError, OodError, Remedy, SourcesChangedError
+from ood.errors import (
+    ConflictError,
+    NotFoundError,
+    OodError,
+    Remedy,
+    SourcesChangedError,
+    with_remedies,
+)
 from ood.model.data.engines import TITLES
 from ood.model.logins import NONE
 from ood.net.listen import port_is_free
@@ -89,7 +96,7 @@ async def list_databases(session: CommandContext) -> None:
         session.output.table(("app", "engine", "database", "server", "note"), rows)
         for problem in (await ask_findings(session)).problems:
             if problem["kind"] == "database":
-                session.output.remark(f"{problem['cause']} Run", problem["command"])
+                session.output.remark(with_remedies(problem["cause"], remedies_in(problem)))
     else:
         session.output.advise("No app has a database. To add one", "ood database add APP postgres")
 

@@ -148,6 +148,6 @@ def _show_problem(output: Output, problem: responses.Problem) -> None:
         output.say(f"    {line}")
     for remedy in remedies_in(problem):
         if remedy.text:
-            output.sentence(f"  - {remedy}")
+            output.sentence(f"  - {remedy.text}", remedy.command)
         else:
             output.advise(f"  {remedy}")

@@ -19,7 +19,7 @@ from twisted.application.service import Service
 
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.deploy.releases.deploykeys import RepositoryAccessError
-from ood.errors import InvalidError, OodError, QuestionError, Remedy, WorkerError
+from ood.errors import InvalidError, OodError, QuestionError, ReleaseError, Remedy, WorkerError
 from ood.interfaces import IStore
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.release import DeployOrder, PushOrder, SecurityFixOrder
@@ -31,7 +31,7 @@ from ood.model.monitoring.problems import Trouble, with_full_stop
 TRIES_MAX = 3
 """Failures in a row after which one that may pass by itself is a problem."""
 EVIDENCE_LINES = 8
-"""Last lines of a failed command to keep: an error and its place."""
+"""Last lines of a failed worker to keep: an error and its place."""
 
 
 @dataclass(frozen=True)
@@ -165,6 +165,8 @@ class FailureRecords(Service):
             self._masked(name, error.message.removeprefix(f"{name}: ")),
         )
         log = error.log[-EVIDENCE_LINES:] if isinstance(error, WorkerError) else ()
+        if isinstance(error, ReleaseError):  # viewers see evidence, but no output of builds
+            log = ()
         tries = before.tries_left if before and before.is_automatic else TRIES_MAX
         failure = Failure(
             cause=cause,

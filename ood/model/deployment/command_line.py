@@ -12,7 +12,7 @@ from ood.model.document import App
 
 def deployment_command(name: str, app: App, order: DeployOrder) -> str:
     """Return the command that repeats a deployment; ``SOURCE`` is an upload or a secret URL."""
-    if order.security or order.fresh:
+    if order.security or (order.fresh and not (order.source or order.ref)):
         return join(("ood", "update", name, "--security" if order.security else "--fresh"))
     words = []
     if (source := order.source) and (source != app.source or (app.ref and not order.ref)):

@@ -217,7 +217,9 @@ def chat_text(batch: Notification, host: str) -> str:
     """Format a notification for a chat, without logs."""
     run = [f"Run: {batch.command}"] if batch.command else []
     room = CHAT_CHARACTERS_MAX // 2
-    tail = "".join(f"\n{line}" for line in (*batch.advice, *run))[:room]
+    tail = "".join(f"\n{line}" for line in (*batch.advice, *run))
+    if len(tail) > room:  # half a command could do harm
+        tail = "\nRun: ood problems"
     for line in batch.alternatives:
         tail += f"\n{line}" if len(tail) + len(line) < room else ""
     return _shortened(f"[{host}] {_summary(batch)}", CHAT_CHARACTERS_MAX - len(tail)) + tail

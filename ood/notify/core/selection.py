@@ -35,7 +35,7 @@ ABOUT_REQUESTS = frozenset({"errors", "route", "regression", "flood", HOME_PAGE_
 """Kinds of problems during which an app's log is likely to quote its visitors."""
 QUOTING = frozenset(
     {"app", "automation", "crash", "death", "deploy", "deployment", "errors", "job", "task"}
-    | {"unready", "update"}
+    | {"errored", "restart", "rollback", "unready", "update", HOME_PAGE_FAILS}
 )
 """Kinds of problems and events whose own text may quote an app."""
 EVENT_TOPICS = {"death": "errored", "recovered": "errored"}
