@@ -103,9 +103,7 @@ async def install_package(output: Output, package: DebianPackage, missing: OodEr
     try:
         await deferToThread(_install, package, _run, "sudo")
     except CancelledError:  # the reactor waits for its threads
-        output.remark(
-            f"Waiting until {package.name} is installed", "apt must not be interrupted ..."
-        )
+        output.remark(f"Waiting until {package.name} is installed: apt must not be interrupted ...")
         raise
 
 

@@ -11,14 +11,7 @@ from twisted.internet.defer import Deferred
 
 from ood.common.background import deferred
 from ood.control.dependencies import Dependencies
-from ood.errors import (
-    Fault,
-    InvalidError,
-    MissingPackagesError,
-    NotFoundError,
-    OodError,
-    Remedy,
-)
+from ood.errors import Fault, InvalidError, MissingPackagesError, NotFoundError, OodError, Remedy
 from ood.interfaces import NotificationResult
 from ood.model.document import Document
 from ood.model.monitoring.mail import SMTP

@@ -40,6 +40,10 @@ def with_retry(
     return tuple(map(change, remedies))
 
 
+def see_why(app: str) -> Remedy:
+    return Remedy("see", f"ood why {quote(app)}")
+
+
 def enter_command(real_path: str) -> str:
     """Return a command that enters a directory, and fails if its path has gained a symlink."""
     return f'cd -P {quote(real_path)} && test "$PWD" = {quote(real_path)}'

@@ -19,7 +19,7 @@ from ood.interfaces import Backend
 from ood.model.apps.types import CRON
 from ood.model.death import DeathReport, SandboxDenial
 from ood.model.document import App, Document
-from ood.model.remedies import with_retry
+from ood.model.remedies import see_why, with_retry
 from ood.model.settings.key import fields_where
 from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
@@ -27,7 +27,7 @@ from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
 from ood.procmon.core.causes import NO_PORT, CrashCause
 from ood.procmon.core.ending import Ending
-from ood.procmon.crashes.history import CrashHistory, explain_death, see_why
+from ood.procmon.crashes.history import CrashHistory, explain_death
 from ood.procmon.crashes.last_good import LastGoodSettings
 from ood.procmon.crashes.record import CrashFacts, WorkerDeath, describe_seconds, signal_name
 from ood.procmon.crashes.refusals import SandboxRefusals

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from shlex import join, quote
 
 import msgspec
 
@@ -12,6 +11,7 @@ from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.apps.types import NODE
 from ood.model.monitoring.findings import Finding, app_advice
 from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS, SEVERAL_PORTS
+from ood.model.remedies import setting_remedy
 from ood.model.status import AppStatus, WorkerStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import HandoffEndpoint
@@ -187,16 +187,14 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     )
 
 
-def _setting(app: BaseApp, key: str, value: str) -> str:
-    return join(("ood", "config", "-a", app.name, "-s", key, value))
-
-
 def _store_advice(app: BaseApp) -> Iterator[Finding]:
     """Yield a warning if an app with a store is set to run several workers."""
     least, most = app.settings.worker_range()
     if most > 1 and (evidence := app.store_evidence()):
         effect = "its workers may lose each other's changes" if least > 1 else "it isn't scaled up"
-        remedy = Remedy("to run one worker", _setting(app, "instances", "1" if least else "0-1"))
+        remedy = setting_remedy(
+            "to run one worker", app.name, "instances", "1" if least else "0-1", then=""
+        )
         yield app_advice(f"{evidence}, so {effect}", remedy)
 
 
@@ -219,11 +217,8 @@ def _site_advice(app: BaseApp, slots: Sequence[Slot]) -> Iterator[Finding]:
                 f"visitors get the app's port {endpoints.site.port}, but it also listens on "
                 f"{', '.join(map(str, rivals))}"
             )
-            choose = _setting(app, CHOOSING_KEY, str(rivals[0]))
-            remedy = Remedy(
-                "to choose, set PORT to one of them and restart it",
-                f"{choose} && ood restart {quote(app.name)}",
-            )
+            purpose = "to choose, set PORT to one of them and restart it"
+            remedy = setting_remedy(purpose, app.name, CHOOSING_KEY, str(rivals[0]))
             yield app_advice(text, remedy, kind=SEVERAL_PORTS)
 
 
@@ -235,7 +230,7 @@ def _port_advice(app: BaseApp) -> Iterator[Finding]:
         ports = ", ".join(map(str, sorted(hidden)))
         text = f"the app's port {ports} accepts only local connections"
         value = ",".join(map(str, sorted({*hidden, *app.settings.open_ports})))
-        remedy = Remedy("to open it to the network", _setting(app, OPEN_PORTS, value))
+        remedy = setting_remedy("to open it to the network", app.name, OPEN_PORTS, value, then="")
         yield app_advice(text, remedy, kind=OPEN_PORTS)
 
 
@@ -245,7 +240,9 @@ def _sleep_advice(app: BaseApp, work: Sequence[str]) -> Iterator[Finding]:
         most = app.settings.worker_count()
         awake = f"1-{most}" if most > 1 else "1"
         text = f"the app can't scale to zero because it has {', '.join(work)}"
-        yield app_advice(text, Remedy("to keep it running", _setting(app, "instances", awake)))
+        yield app_advice(
+            text, setting_remedy("to keep it running", app.name, "instances", awake, then="")
+        )
 
 
 def _memory_advice(app: BaseApp) -> Iterator[Finding]:
@@ -259,8 +256,8 @@ def _memory_advice(app: BaseApp) -> Iterator[Finding]:
     free = app.context.machine().free_bytes
     if free < SHORT_BYTES:
         text = f"only {free >> 20} MB of memory is free"
-        command = _setting(app, "instances", f"0-{most}")
-        yield app_advice(text, Remedy("to scale the app to zero when it is idle", command))
+        purpose = "to scale the app to zero when it is idle"
+        yield app_advice(text, setting_remedy(purpose, app.name, "instances", f"0-{most}", then=""))
 
 
 def _session_advice(app: BaseApp) -> Iterator[Finding]:
@@ -271,4 +268,4 @@ def _session_advice(app: BaseApp) -> Iterator[Finding]:
     own, foreign = (sum(counts) for counts in zip((0, 0), *replaced, strict=True))
     if foreign >= LOST_SESSIONS_MIN and foreign >= own * LOST_SESSIONS_SHARE:
         text = "visitors lose their sessions, because each worker only knows its own"
-        yield app_advice(text, Remedy("", _setting(app, "sticky", "cookie")))
+        yield app_advice(text, setting_remedy("", app.name, "sticky", "cookie", then=""))

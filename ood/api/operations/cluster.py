@@ -10,14 +10,7 @@ from twisted.internet.defer import Deferred
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, operation
 from ood.api.requests import FLAG, QueryParameter, json_body, parse_struct, read_query
 from ood.api.responses import WebRequest
-from ood.errors import (
-    ConflictError,
-    Fault,
-    InvalidError,
-    NotFoundError,
-    Remedy,
-    UnavailableError,
-)
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin, IClusterFounder, IFloatingAddresses
 from ood.model.cluster.members import (
     ClusterBackup,

@@ -17,6 +17,7 @@ from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy
 from ood.model.apps.program import SCHEDULE
 from ood.model.apps.tasks import derive_task_name
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
+from ood.model.remedies import see_why
 
 SETTINGS = {CRON: "cronJobs", WORKER: "backgroundWorkers"}
 ALIASES = {"create": "add", "delete": "remove", "rm": "remove", "ls": "list"}
@@ -195,7 +196,7 @@ async def _watch_start(session: CommandContext, app: str, name: str) -> response
             return status
         if task and any(process["restarts"] for process in task["workers"]):
             reason = f"the background worker {name} of {app} was added, but exits when it starts"
-            raise WorkerError(reason, Remedy("see", f"ood why {quote(app)}"))
+            raise WorkerError(reason, see_why(app))
         await deferLater(clock, POLL_SECONDS)
 
 

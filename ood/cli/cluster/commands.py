@@ -16,6 +16,7 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_file, read_line, read_text
+from ood.cli.console.output import Output
 from ood.cli.console.text import pluralize
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError, Invocation
@@ -83,10 +84,10 @@ async def status(session: CommandContext) -> None:
         if costs:
             output.table(risks.COLUMNS, [risks.risk_row(risk, wall_time()) for risk in costs])
             output.say()
-        is_cut_off = not (status["majority"] or status["removed"])
-        lines = await _explain_outage(session) if is_cut_off else _explain_status(status, costs)
-        for line in lines:
-            output.sentence(line.text, line.command)
+        if status["majority"] or status["removed"]:
+            _explain_status(output, status, costs)
+        else:
+            await _explain_outage(session)
     if status["removed"] or not (status["majority"] and all(one["answering"] for one in machines)):
         raise DegradedError
 
@@ -101,8 +102,8 @@ def _row(one: responses.MachineStatus, status: responses.ClusterStatus) -> list[
     return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
 
 
-async def _explain_outage(session: CommandContext) -> Iterable[Remedy]:
-    """Return the problem of the missing quorum, or general words until it is listed."""
+async def _explain_outage(session: CommandContext) -> None:
+    """Print the problem of the missing quorum, or general words until it is listed."""
     from ood.model.cluster.recovery import QUORUM_REMEDIES
 
     cause = (
@@ -114,17 +115,19 @@ async def _explain_outage(session: CommandContext) -> Iterable[Remedy]:
         for problem in (await session.client.ask(routes.list_problems()))["problems"]:
             if problem["subject"] == "the cluster" and (listed := problem.get("remedies")):
                 cause, remedies = problem["cause"], [Remedy(**remedy) for remedy in listed]
-    return [Remedy(cause), *(Remedy(f"  - {remedy.text}", remedy.command) for remedy in remedies)]
+    session.output.sentence(cause)
+    for remedy in remedies:
+        session.output.sentence(f"  - {remedy.text}", remedy.command)
 
 
 def _explain_status(
-    status: responses.ClusterStatus, risks: Sequence[responses.LossRisk]
-) -> Iterable[Remedy]:
-    """Yield sentences about the machines' state, with their commands."""
+    output: Output, status: responses.ClusterStatus, risks: Sequence[responses.LossRisk]
+) -> None:
+    """Print sentences about the machines' state, with their commands."""
     from ood.model.cluster.recovery import LEAVE
 
     if status["removed"]:
-        yield Remedy(
+        output.sentence(
             "This server was removed from the cluster and runs no apps. To run it standalone "
             "with its previous apps and data",
             LEAVE,
@@ -134,23 +137,28 @@ def _explain_status(
     unreachable = [one["name"] for one in machines if not one["answering"]]
     spare = len(machines) - len(unreachable) - (len(machines) // 2 + 1)
     for machine in machines:
-        yield from (Remedy(f"{machine['name']}: {text}") for text in machine.get("troubles", ()))
+        for text in machine.get("troubles", ()):
+            output.sentence(f"{machine['name']}: {text}")
     if unreachable:
-        yield Remedy(
+        output.sentence(
             f"Unreachable: {', '.join(unreachable)}. To remove a server that is gone for good",
             f"ood cluster remove {quote(unreachable[0])}",
         )
     if spare > 0:
-        yield Remedy(f"{pluralize(spare, 'server')} can fail without a loss of quorum.")
+        output.sentence(f"{pluralize(spare, 'server')} can fail without a loss of quorum.")
     elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
-        yield Remedy(f"To keep a quorum when a server fails, add {missing}", "ood cluster invite")
+        output.sentence(
+            f"To keep a quorum when a server fails, add {missing}", "ood cluster invite"
+        )
     else:
         apps = ", ".join(risk["app"] for risk in risks if risk["standby"])
         outage = f", and {apps} will be down" if apps else ""
-        yield Remedy(f"If another server fails, changes will be refused{outage}.")
+        output.sentence(f"If another server fails, changes will be refused{outage}.")
     if len({one["version"] for one in machines if one["version"]}) > 1:
-        yield Remedy("The servers run different versions of ood; upgrade them to the same version.")
+        output.sentence(
+            "The servers run different versions of ood; upgrade them to the same version."
+        )
 
 
 @subcommand("create", "sudo ood cluster create", "sudo ood cluster create --address 10.0.0.1")

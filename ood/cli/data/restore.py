@@ -19,7 +19,8 @@ from ood.cli.packages import install_first_available
 from ood.cli.session import CommandContext
 from ood.cli.status.problems import ask_findings
 from ood.common.clock import wall_time
-from ood.errors import DataLossRiskError, OodError, Remedy
+from ood.errors import DataLossRiskError, OodError
+from ood.model.remedies import see_why
 
 
 class RestoreRunner:
@@ -194,7 +195,7 @@ def _raise_problems(result: responses.Restored) -> None:
     if problems:
         partly = result["failed"] and (result["sites"] or result["done"])
         hint = "if you repeat the command, it skips the apps that were restored" if partly else ""
-        see = (Remedy("see", f"ood why {shlex.quote(name)}") for name in result["down"])
+        see = (see_why(name) for name in result["down"])
         raise OodError("; ".join(problems), (hint, *see))
 
 

@@ -13,6 +13,7 @@ from ood.cli.status.problems import Findings
 from ood.common.clock import wall_time
 from ood.errors import Hint, remedies_of
 from ood.model.document import App, Document
+from ood.model.remedies import advice_text
 from ood.model.security.sandbox import SandboxStatus
 
 OK, WARN, FAIL = "ok", "warn", "fail"
@@ -38,7 +39,7 @@ class CheckResult:
     @property
     def fix(self) -> str:
         """What to do, in one line."""
-        return self.command or "; ".join(map(str, remedies_of(self.hint)))
+        return self.command or advice_text(remedies_of(self.hint))
 
     def json_fields(self) -> dict[str, object]:
         fields = {name: getattr(self, name) for name in ("level", "check", "text", "fix")}

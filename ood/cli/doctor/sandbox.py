@@ -10,6 +10,7 @@ from ood.cli.systemd import UNIT_NAME
 from ood.common.landlock import REFER_SINCE, TRUNCATE_SINCE
 from ood.errors import Remedy
 from ood.model.document import App
+from ood.model.remedies import setting_remedy
 from ood.model.security.sandbox import (
     NO_MOUNTS,
     NO_OVERLAYS,
@@ -145,16 +146,14 @@ def _app(app: AppSandboxStatus, facts: MachineFacts, *, is_whole: bool) -> Check
             return CheckResult(
                 OK, CHECK, f"{text}: that requires a deployed release and a dedicated user"
             )
-        fix = Remedy(
-            "", f"ood config -a {quote(name)} -s confine true && ood restart {quote(name)}"
-        )
+        fix = setting_remedy("", name, "confine", "true")
         return CheckResult(WARN, CHECK, f"{text}: an intruder could install programs", fix)
     if app.state == PENDING:
         fix = Remedy("", f"ood restart {quote(name)}")
         return CheckResult(WARN, CHECK, f"{name} still has workers that are not sandboxed", fix)
     if not app.own_user:
         text = f"{name} is only partly sandboxed: it shares its user, and can reach other apps"
-        fix = Remedy("", f"ood config -a {quote(name)} -s user new && ood restart {quote(name)}")
+        fix = setting_remedy("", name, "user", "new")
         return CheckResult(WARN, CHECK, text, fix)
     if others := _apps_with_same_user(name, facts.configured):
         text = f"{name} is only partly sandboxed: it shares its user with {', '.join(others)}"

@@ -100,7 +100,7 @@ def check_unit(facts: MachineFacts) -> Iterator[CheckResult]:
         return
     if not unit.installed:
         text = "ood is not installed as a service: it won't start at boot"
-        yield CheckResult(WARN, "systemd", text, Remedy("", "sudo ood install"))
+        yield CheckResult(WARN, "systemd", text, INSTALL)
     elif unit.enabled not in {"enabled", "enabled-runtime"}:
         text = f"{UNIT_NAME} is {unit.enabled or 'not enabled'}: it won't start at boot"
         yield CheckResult(

@@ -23,11 +23,7 @@ from ood.cli.status.describe import (
     worker_lines,
 )
 from ood.cli.status.local_backups import restore_advice
-from ood.cli.status.problems import (
-    Findings,
-    any_unsilenced,
-    ask_findings,
-)
+from ood.cli.status.problems import Findings, any_unsilenced, ask_findings
 from ood.cli.status.server_loss import loss_lines
 from ood.cli.status.storage import ask_storage, storage_details
 from ood.cli.status.tables import (

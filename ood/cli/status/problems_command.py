@@ -12,11 +12,7 @@ from ood.cli.console.input import duration_callback
 from ood.cli.console.text import format_time
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError
-from ood.cli.status.problems import (
-    Findings,
-    any_unsilenced,
-    cause_of,
-)
+from ood.cli.status.problems import Findings, any_unsilenced, cause_of
 from ood.errors import NotFoundError, Remedy
 from ood.model.monitoring.problems import SILENCE_SECONDS_MAX
 

@@ -9,12 +9,7 @@ from typing import TypedDict
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import binary_size, format_duration, format_milliseconds
-from ood.cli.status.describe import (
-    DURATIONS,
-    UNKNOWN,
-    machine_summary,
-    state_lines,
-)
+from ood.cli.status.describe import DURATIONS, UNKNOWN, machine_summary, state_lines
 from ood.cli.status.problems import is_reported
 
 COLUMNS = (

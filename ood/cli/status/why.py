@@ -22,11 +22,7 @@ from ood.cli.status.diagnoses import (
     show_errors,
     without_diagnosis,
 )
-from ood.cli.status.problems import (
-    Findings,
-    ask_findings,
-    remedies_in,
-)
+from ood.cli.status.problems import Findings, ask_findings, remedies_in
 from ood.cli.status.tables import unreachable_servers, warn_of_unreachable
 from ood.model.remarks import not_ready_text
 from ood.model.security.findings import INTRUSION

@@ -222,8 +222,7 @@ class EtcdMirror(BackgroundService):
             self.log.info("the cluster has quorum")
         else:
             self.log.warn(
-                "the cluster has no quorum: changes are refused ({reason})",
-                reason=reason,
+                "the cluster has no quorum: changes are refused ({reason})", reason=reason
             )
         for callback in [*self._subscribers]:
             callback()

@@ -45,14 +45,7 @@ from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import ClusterLock
 from ood.control.cluster import RemoteRequest
-from ood.errors import (
-    ConflictError,
-    InvalidError,
-    OodError,
-    ReleaseError,
-    Remedy,
-    UnavailableError,
-)
+from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, Remedy, UnavailableError
 from ood.model.cluster.members import runs_on
 from ood.model.cluster.recovery import QUORUM_REMEDIES
 from ood.model.deployment.verification import Verification

@@ -21,10 +21,7 @@ from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
-from ood.model.remarks import (
-    NO_PASSWORD,
-    NOT_READY,
-)
+from ood.model.remarks import NO_PASSWORD, NOT_READY
 from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt

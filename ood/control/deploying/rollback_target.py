@@ -5,16 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from shlex import quote
 
-from ood.errors import (
-    ConflictError,
-    NoReleaseError,
-    NotFoundError,
-    Remedy,
-)
-from ood.model.deployment.release import (
-    OWN_DIRECTORY,
-    Release,
-)
+from ood.errors import ConflictError, NoReleaseError, NotFoundError, Remedy
+from ood.model.deployment.release import OWN_DIRECTORY, Release
 from ood.model.document import App
 
 

@@ -30,10 +30,7 @@ from ood.model.document import App
 from ood.model.settings.snapshots import NEVER
 from ood.snapshots.core.losses import A_TENTH, HALF
 from ood.snapshots.loss_detection.detector import LossWatch
-from ood.snapshots.loss_detection.startup import (
-    may_erase_at_start,
-    recovery_remedies,
-)
+from ood.snapshots.loss_detection.startup import may_erase_at_start, recovery_remedies
 
 
 class StartupSnapshotPolicy:

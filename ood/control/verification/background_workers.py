@@ -12,6 +12,7 @@ from ood.errors import Remedy
 from ood.interfaces import IApp
 from ood.model.apps.types import WORKER
 from ood.model.monitoring.findings import Finding, app_fault
+from ood.model.remedies import see_why
 from ood.model.status import TaskStatus
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS
 
@@ -50,5 +51,5 @@ def _describe(name: str, app: IApp, task: TaskStatus) -> Finding:
     if death is None or not any(worker.restarts for worker in task.workers):
         remedy = Remedy("to check", f"ood worker {quote(name)}")
         return app_fault(f"{subject} hasn't started yet", remedy)
-    pointer = Remedy("see", f"ood why {quote(name)}")
+    pointer = see_why(name)
     return app_fault(f"warning: {subject} can't start: {death.summary}", *death.remedies, pointer)

@@ -23,16 +23,13 @@ from ood.interfaces import IApp, ILogs
 from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
-from ood.model.remarks import (
-    DOUBT,
-    HOME_PAGE_FAILS,
-    HOME_PAGE_LOOPS,
-)
+from ood.model.remarks import DOUBT, HOME_PAGE_FAILS, HOME_PAGE_LOOPS
+from ood.model.remedies import see_why
 from ood.procmon.core.advice import AppFacts
 from ood.procmon.core.causes import CrashCause, explain_error_page, explain_failed_check
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.app_facts import collect_app_facts
-from ood.procmon.crashes.history import early_death_error, see_why
+from ood.procmon.crashes.history import early_death_error
 from ood.procmon.verification.home_page import (
     PAGE_SECONDS,
     check_home_page,

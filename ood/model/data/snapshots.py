@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 from ood.errors import Remedy, remedies_of
+from ood.model.remedies import advice_text
 
 
 class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -27,7 +28,7 @@ class DataGap(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     def __post_init__(self) -> None:
         force_setattr(self, "remedies", remedies_of(self.remedies or self.hint))
-        force_setattr(self, "hint", self.hint or "; ".join(map(str, self.remedies)))
+        force_setattr(self, "hint", self.hint or advice_text(self.remedies))
 
 
 class ReplacementResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -8,14 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ood.model.monitoring.findings import ADVICE, Finding
-from ood.model.remarks import (
-    DOUBT,
-    EXPOSED,
-    MISSED,
-    NO_PASSWORD,
-    NOT_SERVING,
-    SEVERAL_PORTS,
-)
+from ood.model.remarks import DOUBT, EXPOSED, MISSED, NO_PASSWORD, NOT_SERVING, SEVERAL_PORTS
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

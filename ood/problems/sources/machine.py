@@ -166,11 +166,7 @@ class CpuProbe(PeriodicProbe):
 def _busy(cause: str, remedy: Remedy, seconds: float) -> Trouble:
     subject = "the processors"
     return Trouble(
-        kind=PROCESSOR,
-        subject=subject,
-        cause=cause,
-        remedies=(remedy,),
-        after_seconds=seconds,
+        kind=PROCESSOR, subject=subject, cause=cause, remedies=(remedy,), after_seconds=seconds
     )
 
 

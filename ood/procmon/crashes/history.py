@@ -12,7 +12,7 @@ from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordList
 from ood.errors import Remedy, WorkerError
 from ood.model.death import KILL_TIMEOUT, OOM_KILL, DeathList, DeathReport
-from ood.model.remedies import RemedyChange, advice_text, setting_remedy, with_retry
+from ood.model.remedies import RemedyChange, advice_text, see_why, setting_remedy, with_retry
 from ood.procmon.core.causes import NO_PORT, UNEXPLAINED, CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import describe_common_request
 from ood.procmon.core.ending import Ending
@@ -106,10 +106,6 @@ def early_death_error(app: str, worker: str, death: DeathReport) -> WorkerError:
     message = f"{app}: {worker} {death.reason} soon after it started"
     message += f": {death.explanation}" if death.explanation else ""
     return WorkerError(message, (*death.remedies, see_why(app)), death.log)
-
-
-def see_why(app: str) -> Remedy:
-    return Remedy("see", f"ood why {quote(app)}")
 
 
 class CrashHistory:

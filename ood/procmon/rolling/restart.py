@@ -19,10 +19,10 @@ from ood.errors import LossyRemedy, OodError, WorkerError
 from ood.model.deployment.release import VERIFYING
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
-from ood.model.remedies import setting_remedy
+from ood.model.remedies import see_why, setting_remedy
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
-from ood.procmon.crashes.history import early_death_error, see_why
+from ood.procmon.crashes.history import early_death_error
 from ood.procmon.datafiles import FileUseReport
 from ood.procmon.rolling import overlap
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS, was_edited

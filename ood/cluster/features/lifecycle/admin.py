@@ -152,8 +152,7 @@ class ClusterAdmin:
             )
         if not self._link.values.mirror.has_quorum:
             raise UnavailableError(
-                f"{name} can't be removed while the cluster has no quorum",
-                QUORUM_REMEDIES,
+                f"{name} can't be removed while the cluster has no quorum", QUORUM_REMEDIES
             )
         await self._remove_member(self._machines[name])
         await self._replace_authority()

@@ -10,14 +10,7 @@ import msgspec
 from ood.cluster.features.lifecycle.former_cluster import NO_FORMER, FormerCluster
 from ood.control.settings.checks import single_machine_reason
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.errors import (
-    Choice,
-    ConflictError,
-    Fault,
-    InvalidError,
-    QuestionError,
-    Remedy,
-)
+from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError, Remedy
 from ood.model.apps.types import HTTP_TYPES, PROXY
 from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_change

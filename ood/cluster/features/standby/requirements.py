@@ -20,15 +20,9 @@ from ood.common.apt import PackageError
 from ood.common.system import SYSTEM_PATH
 from ood.databases.postgres.server import PROGRAMS
 from ood.databases.redis.engine import program_path
-from ood.errors import (
-    ConflictError,
-    Hint,
-    NotFoundError,
-    OodError,
-    Remedy,
-    remedies_of,
-)
+from ood.errors import ConflictError, Hint, NotFoundError, OodError, Remedy, remedies_of
 from ood.model.cluster.standbys import PORTS, VOTERS_MIN
+from ood.model.remedies import setting_remedy
 from ood.net.listen import port_is_free
 from ood.snapshots.inventory import app_trees
 from ood.snapshots.loss_detection.sqlite_files import find_databases
@@ -156,9 +150,7 @@ async def check_app(deps: FeatureDependencies, name: str, me: str) -> None:
         raise RequirementError(name, f"SQLite can't be copied while it is in use ({path})", hint)
     _check_databases(deps, name)
     if app.machines != (me,):
-        pin = Remedy(
-            "run it beside its database", f"ood config -a {quote(name)} -s machines {quote(me)}"
-        )
+        pin = setting_remedy("run it beside its database", name, "machines", me, then="")
         raise RequirementError(name, "it runs on several servers", pin)
     for path in deps.archives.mounts(name):
         raise RequirementError(name, f"{path} is a mount point, which isn't copied")
