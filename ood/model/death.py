@@ -49,6 +49,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar exit_code: its exit status, if it exited by itself.
     :ivar signal: name of the signal that killed it; empty if none did.
     :ivar uptime_ms: how long it ran, in milliseconds.
+    :ivar was_serving: whether it had begun to accept requests.
     :ivar release: the release that it ran; empty if it ran in the app's ``cwd``.
     :ivar memory_bytes: its last measured memory; 0 if unknown.
     :ivar memory_growth: growth of its memory during the last minutes, in bytes a minute; ``None``
@@ -71,6 +72,7 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     exit_code: int | None = None
     signal: str = ""
     uptime_ms: int = 0
+    was_serving: bool = False
     release: str = ""
     memory_bytes: int = 0
     memory_growth: float | None = None
@@ -86,9 +88,14 @@ class DeathReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return known or f"the process {self.reason}"
 
     @property
+    def may_quote_request(self) -> bool:
+        """Whether the worker's output may have visitors' data, even after their responses."""
+        return self.was_serving or bool(self.requests)
+
+    @property
     def alert_summary(self) -> str:
         """The summary, without the app's own text if that may quote a request."""
-        if not self.requests:
+        if not self.may_quote_request:
             return self.summary
         place = "".join(re.findall(r" at /[^():]+:\d+:\d+$", self.error))
         error = self.error and error_signature(self.error) + place

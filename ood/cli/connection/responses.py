@@ -427,6 +427,7 @@ if TYPE_CHECKING:
         exitCode: int | None
         signal: str
         uptimeMs: int
+        wasServing: NotRequired[bool]
         release: str
         memoryBytes: int
         memoryGrowth: float | None

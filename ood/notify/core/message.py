@@ -52,8 +52,8 @@ class AppDiagnostics:
     secrets: Collection[str] = ()
 
     @property
-    def has_died_in_request(self) -> bool:
-        return self.death is not None and bool(self.death.requests)
+    def has_died_serving(self) -> bool:
+        return self.death is not None and self.death.may_quote_request
 
 
 def with_diagnostics(
@@ -99,7 +99,7 @@ def with_diagnostics(
             remedies[:0] = masker.remedies(death.remedies)
             summary += "".join(f": {masker.line(part)}" for part in _causes(death) if part)
     if (problem or event).kind in {"crash", "death", "errored"}:
-        logs = {app: logs[app] for app in logs if not found[app].has_died_in_request}
+        logs = {app: logs[app] for app in logs if not found[app].has_died_serving}
     explained = replace(
         batch,
         event=msgspec.structs.replace(event, text=text, data=data),
@@ -136,7 +136,7 @@ class _Masker:
 
 
 def _causes(death: DeathReport) -> tuple[str, ...]:
-    if death.requests and (death.explanation or death.error):
+    if death.may_quote_request and (death.explanation or death.error):
         return (death.alert_summary,)
     return death.explanation, "" if death.error in death.explanation else death.error
 

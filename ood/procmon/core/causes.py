@@ -93,6 +93,7 @@ class ExitFacts:
     :ivar thrown: the exception, if the preload module has seen it.
     :ivar oom_killed: whether the kernel killed a process for lack of memory at that time.
     :ivar hung: whether its event loop was blocked.
+    :ivar had_started: whether it had got through its startup.
     :ivar app_facts: the app that it ran.
     """
 
@@ -107,6 +108,7 @@ class ExitFacts:
     thrown: UncaughtException | None = None
     oom_killed: bool = False
     hung: bool = False
+    had_started: bool = False
     app_facts: AppFacts = NO_APP_FACTS
 
 
@@ -156,7 +158,8 @@ def explain_exit(facts: ExitFacts) -> CrashCause:
     cause = (
         _by_ood(facts) or _heap(facts) or _line_ends(facts) or _by_signal(facts) or _by_exit(facts)
     )
-    cause = _for_lack_of_database(facts.app_facts, cause) or cause
+    if not facts.had_started or cause.kind in ("variable", "database-login"):
+        cause = _for_lack_of_database(facts.app_facts, cause) or cause
     return _filled(_by_fixed_login(facts.app_facts, cause), facts.app, facts.cwd)
 
 

@@ -20,6 +20,8 @@ from ood.procmon.crashes.record import WorkerDeath, signal_name
 from ood.system.process import NOT_STARTED
 from ood.system.sandbox.messages import DENIAL_MARKERS
 
+STARTUP_SECONDS = 5.0
+"""A worker may listen first, and then connect to its database within this time."""
 DEATHS_KEPT = 20
 """Deaths to keep for ``ood why``."""
 _OF_SETTINGS = UNEXPLAINED | {NO_PORT, OOM_KILL, "bad-option", "heap", "usage", "json", "start"}
@@ -86,6 +88,7 @@ def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
         thrown=evidence.thrown,
         oom_killed=evidence.oom_killed,
         hung=evidence.hung,
+        had_started=death.was_serving and death.uptime_seconds > STARTUP_SECONDS,
         app_facts=evidence.app_facts,
     )
     cause, refusal = explain_exit(facts), death.refusal
@@ -134,6 +137,7 @@ class CrashHistory:
             exit_code=death.code,
             signal="" if death.signal is None else signal_name(death.signal),
             uptime_ms=round(death.uptime_seconds * 1000),
+            was_serving=death.was_serving,
             release=evidence.release,
             memory_bytes=evidence.memory_bytes,
             memory_growth=evidence.memory_growth,

@@ -59,6 +59,7 @@ class WorkerDeath:
     :ivar ending: the machine-readable kind of failure.
     :ivar other_ports: the ports on which it listened instead of its own.
     :ivar uptime_seconds: how long it ran.
+    :ivar was_serving: whether it had begun to accept requests.
     :ivar code: its exit status, if it exited by itself.
     :ivar signal: the signal that killed it, if one did.
     :ivar refusal: its sandbox's last denial, if its last lines show one.
@@ -79,6 +80,7 @@ class WorkerDeath:
     spawn_remedies: tuple[Remedy, ...] = ()
     ending: Ending = Ending.EXITED
     other_ports: tuple[int, ...] = ()
+    was_serving: bool = False
 
 
 def signal_name(number: int) -> str:

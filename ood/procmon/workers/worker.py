@@ -510,6 +510,7 @@ class Worker:
             ending=failure.ending,
             other_ports=failure.other_ports,
             uptime_seconds=self.app.context.clock.seconds() - self.started,
+            was_serving=self.was_online and self.settings.serves_http,
             code=root.code,
             signal=root.signal,
             evidence=evidence,

@@ -44,7 +44,7 @@ class MigrationTests(GuardCase):
         self.assertIn("users.name is gone", output)
         self.assertRegex(output, "failed: .*contains null values")
         status = self.ood("status", HOST, status=3)
-        self.assertRegex(status, r"removed users.name .*ood rollback")
+        self.assertRegex(status, r"(?s)removed users.name .*ood rollback")
         self.follow(output.replace(" --snapshot", " --yes --snapshot"), "the previous data")
         self.assertEqual(self.users(), ["ada"])
         self.assertNotIn("users.name", self.ood("status", HOST))

@@ -93,6 +93,12 @@ class RemedyTests(WatchedTests):
         wait_until(is_explained, "the problem names the pool")
         self.assertEqual(self.problems()[0]["command"], "ood restart shop")
 
+    def test_alert_about_a_crash_after_a_response_omits_the_message(self) -> None:
+        self.service.add_script("shop", SHOP % f"setTimeout(() => {{ {THROW} }}, 1200);")
+        mail = self.told("shop", "RangeError", meanwhile=self.browse)
+        self.assertNotIn("Ann", mail.text)
+        self.assertIn(DECLINED, self.service.run("why", "shop").stdout)
+
     def test_descriptor_leak_is_announced_before_requests_fail(self) -> None:
         leak = "setInterval(() => fs.openSync(__filename), 20);"
         self.service.add_script("shop", SHOP % leak)

@@ -17,6 +17,8 @@ LINES_MAX = 3
 """Functions, peers or queries to name for one route."""
 CLOCK_SLACK_MS = 3.0
 """Allowed difference between a worker's clock and its database's, on the same machine."""
+STUCK_SECONDS = 5.0
+"""A statement that takes this long holds its connection while other requests pile up."""
 MANY_ROUND_TRIPS = 10
 """From this many in a request, their number matters more than the time of each."""
 
@@ -109,6 +111,12 @@ def _queries_on_connections(queries: Sequence[ObservedQuery], waits: Waits) -> l
 def queries_lasting(queries: Iterable[ObservedQuery], seconds: float) -> list[ObservedQuery]:
     """Return the statements that take about ``seconds``, within a factor of two."""
     return [query for query in queries if seconds / 2 <= query.median_seconds <= seconds * 2]
+
+
+def stuck_queries(queries: Iterable[ObservedQuery]) -> list[DiagnosisEvidence]:
+    """Describe the statement that may fill a pool, although its requests began before the trace."""
+    stuck = (query for query in queries if query.median_seconds >= STUCK_SECONDS)
+    return [*map(concurrent_query, stuck)][:1]
 
 
 def concurrent_query(query: ObservedQuery) -> DiagnosisEvidence:

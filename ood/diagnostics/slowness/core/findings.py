@@ -181,6 +181,8 @@ def _route(seen: Observation, stats: RouteStats, slow: Sequence[_Request]) -> Fi
     ms = median(request.trace.ms for request in slow)
     summary = _takes(stats, ms) + (", and delays all other requests." if blocks else ".")
     pooled = sum(share for (kind, _), share in shares.items() if kind == "pool")
+    if pooled > MAJORITY and not any(line.kind in ("query", "lock") for line in lines):
+        lines += evidence.stuck_queries(seen.queries)
     return Finding(
         stats.route,
         summary,
