@@ -57,6 +57,11 @@ def upstream_remedies(app: str, address: str) -> tuple[Remedy, ...]:
     )
 
 
+def need_new_code(remedies: Iterable[Remedy]) -> bool:
+    """Whether no remedy has a command, other than the one that deploys corrected code."""
+    return all(remedy.command.split()[:2] in ([], ["ood", "update"]) for remedy in remedies)
+
+
 def advice_text(remedies: Iterable[Remedy]) -> str:
     """Return remedies in one line, for the fields that older clients show."""
     return "; ".join(map(str, remedies))

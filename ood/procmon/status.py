@@ -180,6 +180,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     ).with_findings(
         *_store_advice(app),
         *_exposure_advice(launcher),
+        *([app_advice(launcher.limits_fault)] if launcher.limits_fault else ()),
         *([*_site_advice(app, slots)] or _port_advice(app)),
         *_session_advice(app),
         *_sleep_advice(app, work),

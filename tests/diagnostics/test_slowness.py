@@ -72,6 +72,11 @@ class FindingTests(SynchronousTestCase):
         text = shown(requests(3, wait), queries=[query("other", 40), query("own", 41)])
         self.assertEqual(text.splitlines()[2:], ["own"])
 
+    def test_full_pool_is_explained_only_by_a_stuck_query(self) -> None:
+        recording = requests(9, Wait("pool", "pg-pool", 3000))
+        self.assertIn("a locked row", shown(recording, queries=[query("A locked row", 1, 60)]))
+        self.assertNotIn("query", shown(recording, queries=[query("A query", 1, 0.1)]))
+
     def test_queries_in_a_loop_are_counted(self) -> None:
         recording = requests(2, Wait("socket", "db", 250, 5432, count=400))
         text = shown(recording, databases={5432: "PostgreSQL"})

@@ -54,6 +54,15 @@ def cause(**facts: object) -> CrashCause:
 class CauseTests(SynchronousTestCase):
     """Causes derived from the exit status, the signal and the last output."""
 
+    def test_only_a_crash_at_startup_is_put_down_to_a_missing_database(self) -> None:
+        facts = {
+            "code": 1,
+            "err": UNCAUGHT.splitlines(),
+            "app_facts": AppFacts(missing_database="postgres"),
+        }
+        self.assertEqual(cause(**facts).kind, "no-database")
+        self.assertEqual(cause(**facts, had_started=True).kind, "exception")
+
     def test_native_crash_advises_a_rebuild_with_another_node(self) -> None:
         """After a native crash the advice is to rebuild, with another Node if possible."""
         site = AppFacts(unavailable_node="engines.node: ^22.23.1 is not available", other_node="22")

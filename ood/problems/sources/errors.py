@@ -15,6 +15,7 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
+from ood.model.monitoring.diagnostics import RouteStats
 from ood.model.monitoring.problems import HOME_PAGE_DOWN, Trouble, TroubleRelation, expiry
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import PeriodicProbe
@@ -103,6 +104,9 @@ class _Suspect:
     hanging: str = ""
     route: str = ""
     route_works: bool | None = None
+
+    def failures_in(self, stats: RouteStats) -> int:
+        return stats.errors + (stats.abandoned if self.hanging else 0)
 
 
 class HttpErrorProbe(PeriodicProbe):
@@ -224,7 +228,7 @@ class HttpErrorProbe(PeriodicProbe):
         """Find the route that fails most, or else look for a success on it."""
         if new.has_error_share(SHARE_MIN):
             failures = {
-                stats.route: stats.errors + (stats.abandoned if suspect.hanging else 0)
+                stats.route: suspect.failures_in(stats)
                 for stats in self._routes.recent(name, WINDOW_SECONDS)
                 if stats.route != OTHER
             }
@@ -232,10 +236,17 @@ class HttpErrorProbe(PeriodicProbe):
                 filter(failures.get, failures), key=failures.__getitem__, default=""
             )
             suspect.route_works = None
-        elif suspect.route and not suspect.route_works:
+        elif suspect.route:
             route = self._routes.route_of(name, *suspect.route.split(" ", 1))
-            latest = self._routes.recent(name, 3 * LOOK_SECONDS)  # a look may be late
-            suspect.route_works = any(stats.route == route and stats.served for stats in latest)
+            last, lately = (
+                [stats for stats in self._routes.recent(name, seconds) if stats.route == route]
+                for seconds in (LOOK_SECONDS, 3 * LOOK_SECONDS)  # a look may be late
+            )
+            if any(suspect.failures_in(stats) and not stats.served for stats in last):
+                suspect.route_works = False
+                suspect.failures.prolong(self._now())
+            elif not suspect.route_works:
+                suspect.route_works = any(stats.served for stats in lately)
 
     def _follow_pages(self, now: float, traffic: AppRequestStats) -> tuple[RepeatedFailures, int]:
         """Judge the paths since the last look; also return how many failures are doubtful.

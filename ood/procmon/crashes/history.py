@@ -12,7 +12,14 @@ from ood.common.clock import to_rfc3339
 from ood.common.recordfile import RecordList
 from ood.errors import Remedy, WorkerError
 from ood.model.death import KILL_TIMEOUT, OOM_KILL, DeathList, DeathReport
-from ood.model.remedies import RemedyChange, advice_text, see_why, setting_remedy, with_retry
+from ood.model.remedies import (
+    RemedyChange,
+    advice_text,
+    need_new_code,
+    see_why,
+    setting_remedy,
+    with_retry,
+)
 from ood.procmon.core.causes import NO_PORT, UNEXPLAINED, CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import describe_common_request
 from ood.procmon.core.ending import Ending
@@ -55,13 +62,13 @@ def explain_death(
 
 
 def _is_due_to_change(cause: CrashCause, death: WorkerDeath, way_back: Remedy) -> bool:
-    """Whether nothing better is known, or the error names a part of a changed variable."""
+    """Whether only new code would help otherwise, or the error quotes a changed variable."""
     words, settings = way_back.command.split(), death.evidence.settings
     env = settings.env if settings else {}
     named = cause.subject.rpartition(":")[2]
     return (
         cause.kind in (_OF_CODE if words[1] == "rollback" else _OF_SETTINGS)
-        or not any(remedy.command for remedy in cause.remedies)
+        or need_new_code(cause.remedies)
         or any(named and named in value and f"env.{name}" in words for name, value in env.items())
     )
 

@@ -157,6 +157,7 @@ class Launcher:
     def __init__(self, app: BaseApp, parent: Launcher | None = None) -> None:
         self.app = app
         self._parent = parent
+        self.limits_fault = ""
         self.workers: list[Worker] = []
         self.serial = 0
         self._join_listeners: dict[int, JoinListener] = {}
@@ -340,6 +341,7 @@ class Launcher:
     def _make_group(self, record: SavedWorker) -> WorkerCgroup | None:
         """Return a worker's control group, with its limits, if ood can use control groups."""
         settings, group = record.app, worker_cgroup(record.name, record.token)
+        self.limits_fault = ""
         try:
             if group is not None:
                 group.make(settings.memory_limit, settings.cpu_limit)
@@ -350,7 +352,8 @@ class Launcher:
         except OSError as error:
             why = str(error)
         if settings.memory_limit is not None or settings.cpu_limit is not None:
-            self.log(f"memoryLimit and cpuLimit have no effect: {why}")
+            self.limits_fault = f"memoryLimit and cpuLimit have no effect: {why}"
+            self.log(self.limits_fault)
         return group
 
     def _environment(

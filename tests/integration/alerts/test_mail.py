@@ -121,7 +121,11 @@ class DeliveryTests(MailCase):
         self.service.start()
         self.server.subscribe(self.service)
         self.service.ood("notify", "add", chat.url)
-        self.service.add_script("shop", CRASHING, "--env", "STRIPE=sk_live_51Habc")
+        (directory := self.service.directory / "shop").mkdir()
+        (directory / "server.js").write_text(CRASHING)
+        options = "--worker", "--env", "STRIPE=sk_live_51Habc"  # it gets no requests
+        self.service.ood("init", "shop", "--cwd", str(directory), *options)
+        self.service.ood("start", "shop")
         os.kill(self.service.json("status", "shop")["workers"][0]["pid"], signal.SIGHUP)
         mail = self.server.wait_for("Zürich refused ***", "ood why shop", "connecting with ***")
         self.assertRegex(mail.subject, r"^\[.+\] .*shop")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import resource
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 from pathlib import Path
@@ -150,3 +151,21 @@ class RemedyTests(WatchedTests):
         self.told("GET /pay fails", meanwhile=self.browse)
         end = self.told("The alert was", meanwhile=lambda: self.visit("shop"))
         self.assertIn("Expired: ", end.subject)
+
+    def test_one_late_response_does_not_resolve_a_route_that_keeps_hanging(self) -> None:
+        wait = (
+            "await new Promise((done) => fs.unlink('once', (no) => no || setTimeout(done, 2200)));"
+        )
+        self.service.add_script("shop", SHOP % wait)
+        with ThreadPoolExecutor(40) as visitors:
+
+            def browse() -> None:
+                visitors.submit(self.give_up, "shop", "/pay")
+                self.visit("shop")
+                time.sleep(0.1)  # paces the visitors
+
+            self.told("give up waiting", meanwhile=browse)
+            (self.service.directory / "shop/once").touch()
+            for _ in range(120):
+                browse()
+            self.assertEqual(self.mail.matching("The alert was"), [])

@@ -167,6 +167,10 @@ class FailureDetector:
             if now - max(self._home_works_since, self._failed_at) >= needed:
                 self.forget()
 
+    def prolong(self, now: float) -> None:
+        """Note that what has failed still does, although it wouldn't begin a problem now."""
+        self._failed_at = now
+
     def confirm(self) -> None:
         """Mark the app as failing now, unless visitors have been served since the errors."""
         if not self.failing and self._periods and self._served_since < SERVED_MIN:
