@@ -121,7 +121,7 @@ class ControlSubsystem:
                     partial(interrupted_rotation_findings, network.secrets),
                 ),
                 secrets=state.masker.secrets,
-                problems=records.problems.of_app,
+                problems=records.problems.listed_for,
                 building=state.intrusions.during_build,
                 watch_tables=LossDetector(
                     base.home.apps, runtime.databases, base.clock, deferToThread

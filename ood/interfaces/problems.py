@@ -16,6 +16,9 @@ class IProblems(Interface):
     def unresolved() -> tuple[Problem, ...]:
         """Return the problems that lasted at the last look, a few seconds ago at most."""
 
+    def listed() -> tuple[Problem, ...]:
+        """Return the same for views, which show some problems before anything acts on them."""
+
     def advice() -> tuple[Problem, ...]:
         """Return the advice at the last look."""
 

@@ -131,13 +131,15 @@ class ProblemLedger:
 
     def unresolved(self) -> list[Problem]:
         problems = [entry.problem for entry in self.record.entries.values()]
-        problems += self._early.values()
         lasting = [self._shown(problem) for problem in problems if problem.ended is None]
         return sorted(lasting, key=lambda problem: problem.since)
 
     def announced(self) -> list[Problem]:
-        entered = (problem for problem in self.unresolved() if problem.id not in self._early)
-        return [problem for problem in entered if self.record.entries[problem.id].told]
+        return [problem for problem in self.unresolved() if self.record.entries[problem.id].told]
+
+    def early(self) -> list[Problem]:
+        """Return the problems that views show already, but that may be over in a moment."""
+        return [*map(self._shown, self._early.values())]
 
     def explains(self, app: str, *, besides: str = "") -> bool:
         """Return whether a problem, or one that has only just ended, says why an app fails.

@@ -112,10 +112,17 @@ class ProblemService(MultiService):
         if self.running:
             self._compare()
         ended = tuple(self._ledger.ended())
-        return ProblemList(problems=self._lasting, ended=ended, advice=self.advice())
+        return ProblemList(problems=self.listed(), ended=ended, advice=self.advice())
 
     def advice(self) -> tuple[Problem, ...]:
         return self._advice
+
+    def listed(self) -> tuple[Problem, ...]:
+        return (*self._lasting, *self._ledger.early())
+
+    def listed_for(self, name: str) -> tuple[Problem, ...]:
+        """Return an app's problems as views show them, with those that are listed early."""
+        return (*self.of_app(name), *(each for each in self._ledger.early() if name in each.apps))
 
     def unresolved(self) -> tuple[Problem, ...]:
         return self._lasting
@@ -211,7 +218,9 @@ class ProblemService(MultiService):
         self._advice = tuple(
             note
             for note in self._ledger.advice
-            if not any(note.cause in each.cause for each in (*general, *self.of_app(note.subject)))
+            if not any(
+                note.cause in each.cause for each in (*general, *self.listed_for(note.subject))
+            )
         )
 
     def _save(self) -> None:

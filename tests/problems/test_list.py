@@ -130,7 +130,7 @@ class SeverityTests(ListCase):
         self.assertEqual((self.listed(), self.told()), (["crash"], []))
         self.have(5 * MINUTE)
         self.have(0, symptom("crash", after_seconds=20, is_listed_early=True))
-        self.assertEqual((self.listed(), self.problems.announced()), (["crash"], []))
+        self.assertEqual((self.listed(), self.problems.unresolved()), (["crash"], ()))
 
 
 class TopicTests(ListCase):

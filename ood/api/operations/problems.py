@@ -45,7 +45,7 @@ class ProblemHandlers(OperationGroup):
         if self._problems is None:
             return {}
         return {
-            "problems": msgspec.to_builtins(self._problems.unresolved()),
+            "problems": msgspec.to_builtins(self._problems.listed()),
             "advice": msgspec.to_builtins(self._problems.advice()),
         }
 

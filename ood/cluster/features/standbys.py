@@ -15,7 +15,7 @@ from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.packages import PackageFollower, WantedPackages
-from ood.cluster.features.standby.copy_files import current_at
+from ood.cluster.features.standby_files import current_at
 from ood.cluster.features.view.quorum import quorum_trouble
 from ood.cluster.store.standbys import STANDBYS, StandbyRecords
 from ood.cluster.versions import choose_coordinator

@@ -46,6 +46,8 @@ CHECK_SECONDS = 5.0
 class KnownProblems(Protocol):
     def unresolved(self) -> Sequence[Problem]: ...
 
+    def listed(self) -> Sequence[Problem]: ...
+
     def explains(self, name: str, *, besides: str = "") -> bool: ...
 
 
@@ -302,7 +304,7 @@ class ErrorMonitor(BackgroundService):
         capture = state.captures.routes.get(route)
         if capture and any(group.first_release == previous.name for group in capture.groups):
             return None
-        known = (problem for problem in self._problems.unresolved() if name in problem.apps)
+        known = (problem for problem in self._problems.listed() if name in problem.apps)
         if any(one.kind == "database" or MIGRATED in (one.codes or ()) for one in known):
             return None
         before = (one for one in self._routes.of_release(name, previous.name) if one.route == route)

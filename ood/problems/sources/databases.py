@@ -170,7 +170,7 @@ class DatabaseProbe(PeriodicProbe):
         troubles = [_trouble(server, document) for server in servers if self._is_own_fault(server)]
         troubles += (_refusal(server, document) for server in servers if server.refusal)
         return [  # it explains what is already listed about its apps
-            replace(trouble, is_listed_early=any(map(self._problems.of_app, trouble.apps)))
+            replace(trouble, is_listed_early=any(map(self._problems.listed_for, trouble.apps)))
             for trouble in troubles
         ]
 

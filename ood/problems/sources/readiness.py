@@ -126,12 +126,12 @@ class ReadinessProbe(PeriodicProbe):
         )
 
     def _crashes(self, name: str) -> bool:
-        return any(problem.kind == "crash" for problem in self._problems.of_app(name))
+        return any(problem.kind == "crash" for problem in self._problems.listed_for(name))
 
     def _is_server_down(self, name: str) -> bool:
         return any(
             problem.kind == UNUSABLE_DATABASE and problem.subject not in problem.apps
-            for problem in self._problems.of_app(name)
+            for problem in self._problems.listed_for(name)
         )
 
     async def _survey(self) -> list[Trouble]:

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.dependencies import ClusterContext
 from ood.cluster.features.split_uploads import digest_uploads
-from ood.cluster.features.standby.copy_files import mark_current
+from ood.cluster.features.standby_files import mark_current
 from ood.cluster.features.standbys import Standbys
 from ood.cluster.features.view.quorum import quorum_trouble
 from ood.cluster.membership.probe import ProbeVerdict

@@ -162,7 +162,7 @@ class RemedyTests(WatchedTests):
             def browse() -> None:
                 visitors.submit(self.give_up, "shop", "/pay")
                 self.visit("shop")
-                time.sleep(0.1)  # paces the visitors
+                time.sleep(0.1)  # noqa: TID251 - paces the visitors
 
             self.told("give up waiting", meanwhile=browse)
             (self.service.directory / "shop/once").touch()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from ood.cluster.features.lifecycle.former_cluster import FormerCluster, read_former_cluster
-from ood.cluster.features.standby.copy_files import current_at, read_records
+from ood.cluster.features.standby_files import current_at, read_records
 from ood.common.clock import wall_time
 from ood.common.home import StateDirectory
 from ood.errors import ConflictError, LossyRemedy

@@ -15,7 +15,6 @@ from twisted.logger import Logger
 
 from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.features.standby.copy_files import RECORD_FILE, CopyRecord, mark_current
 from ood.cluster.features.standby.decisions import Removal, publish_removal
 from ood.cluster.features.standby.gateway import EtcdGateway
 from ood.cluster.features.standby.patroni import Patroni
@@ -24,6 +23,7 @@ from ood.cluster.features.standby.replicas import make_replicas
 from ood.cluster.features.standby.requests import Delete
 from ood.cluster.features.standby.requirements import RequirementError, find_gap
 from ood.cluster.features.standby.watchdog import kill_app
+from ood.cluster.features.standby_files import RECORD_FILE, CopyRecord, mark_current
 from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import Background, with_timeout

@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextvars import Context
 
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.features.standby.copy_files import CopyRecord, read_records
 from ood.cluster.features.standby.data_copy import DataCopy
+from ood.cluster.features.standby_files import CopyRecord, read_records
 from ood.cluster.store.standbys import StandbyRecords
 
 

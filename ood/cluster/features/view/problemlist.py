@@ -115,7 +115,7 @@ class ClusterProblems:
         """Return the problems for the event stream, as of the last :meth:`refresh`."""
         if not self._others.all_names():
             return {}
-        here = {"problems": self._here.unresolved(), "advice": self._here.advice()}
+        here = {"problems": self._here.listed(), "advice": self._here.advice()}
         return {key: self._merged(msgspec.to_builtins(here), key, "since") for key in here}
 
     def _merged(self, here: Plain, key: str, order: str) -> list[Plain]:
