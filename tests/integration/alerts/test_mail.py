@@ -118,6 +118,7 @@ class DeliveryTests(MailCase):
         if not nodes():
             self.skipTest("there is no node")
         chat = self.chat()
+        self.service.environment["OOD_WATCH_SPEED"] = "5"  # or its successor's start is an outage
         self.service.start()
         self.server.subscribe(self.service)
         self.service.ood("notify", "add", chat.url)
