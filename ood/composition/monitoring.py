@@ -89,7 +89,7 @@ class MonitoringSubsystem:
                 home_pages=subsystems.records.home_pages,
                 routes=subsystems.records.routes,
                 failing_routes=diagnostics.errors.summary,
-                slow_routes=diagnostics.slowness.summary,
+                explain_hang=diagnostics.slowness.explain_hang,
                 explain=diagnostics.service.explain,
             ),
             "the sites' tables": ReadinessProbe(

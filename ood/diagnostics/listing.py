@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from shlex import quote
 
 from msgspec.structs import replace
 
-from ood.errors import Remedy, remedies_of
+from ood.errors import LossyRemedy, Remedy, remedies_of
 from ood.model.monitoring.diagnostics import DIAGNOSED_BY, Diagnosis
 from ood.model.monitoring.findings import ADVICE
 from ood.model.monitoring.problems import Problem, Trouble, without_numbers
 
 
+def _explains(diagnosis: Diagnosis, problem: Trouble | Problem) -> bool:
+    """Whether a diagnosis is part of a problem. A slow route explains only its own errors."""
+    if (problem.kind, diagnosis.kind) == ("errors", "slow") and diagnosis.route:
+        return re.search(rf"{re.escape(diagnosis.route)}[,.]?( |$)", problem.cause) is not None
+    return diagnosis.kind in DIAGNOSED_BY.get(problem.kind, ())
+
+
 def with_diagnoses(trouble: Trouble, diagnoses: Iterable[Diagnosis]) -> Trouble:
     """Add the evidence and remedies of those of its app's diagnoses that explain a trouble."""
-    own = [one for one in diagnoses if one.kind in DIAGNOSED_BY[trouble.kind]]
+    own = [one for one in diagnoses if _explains(one, trouble)]
     lines = []
     for diagnosis in own:
         is_implied = diagnosis.kind == trouble.kind or diagnosis.summary in trouble.cause
@@ -23,9 +31,9 @@ def with_diagnoses(trouble: Trouble, diagnoses: Iterable[Diagnosis]) -> Trouble:
             lines.append(diagnosis.summary)
         lines += (str(line) for line in diagnosis.evidence if str(line) not in trouble.cause)
     remedies = [remedy for diagnosis in own for remedy in diagnosis.remedies]
-    return replace(
-        trouble, evidence=tuple(lines), remedies=remedies_of((*remedies, *trouble.remedies))
-    )
+    is_lossy = any(isinstance(one, LossyRemedy) for one in remedies)  # a pointer would precede it
+    remedies += (one for one in trouble.remedies if not (is_lossy and "ood why" in one.command))
+    return replace(trouble, evidence=tuple(lines), remedies=remedies_of(remedies))
 
 
 def as_advice(
@@ -33,10 +41,9 @@ def as_advice(
 ) -> Iterator[Trouble]:
     """Yield the diagnoses that none of the app's problems has."""
     # The errors of a component also count for its parent, whose diagnoses they don't have.
-    own = (one for one in problems if one.subject == app or one.kind == "regression")
-    listed = {kind for problem in own for kind in DIAGNOSED_BY.get(problem.kind, ())}
+    own = [one for one in problems if one.subject == app or one.kind == "regression"]
     for diagnosis in diagnoses:
-        if diagnosis.kind in listed:
+        if any(_explains(diagnosis, problem) for problem in own):
             continue
         clause = diagnosis.summary.removesuffix(".")
         advice = Trouble(

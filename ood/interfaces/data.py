@@ -261,6 +261,9 @@ class ISessionSamplingEngine(Interface):
     def sample_sessions(login: Login, count: int, pause: float) -> Awaitable[list[SessionSample]]:
         """Take ``count`` samples, ``pause`` seconds apart, through one connection."""
 
+    def sql_to_end(session: int, seen: int) -> str:
+        """Return SQL that ends the app's session that had this ID at the Unix time ``seen``."""
+
 
 class IPasswordRotationEngine(Interface):
     """A database engine that can change the passwords of the databases that it has created."""

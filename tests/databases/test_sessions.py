@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Coroutine
 from typing import Any
 
@@ -11,6 +12,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from ood.common.clock import wall_time
 from ood.databases.core.sessions import MARIADB_TOKENS, POSTGRES_TOKENS, without_values
 from ood.databases.mariadb.engine import MariadbEngine
 from ood.databases.postgres.engine import PostgresEngine
@@ -71,6 +73,16 @@ async def observed(
     raise AssertionError(f"no {words} in {samples}")
 
 
+async def assert_holder_ends(
+    case: PostgresCase | MariadbTestCase, query: ObservedQuery, ids: str
+) -> None:
+    (session,) = re.findall(r"by session (\d+)", query.evidence.text)
+    await case.sql(case.engine.sql_to_end(int(session), 1))  # an earlier one with this ID
+    case.assertIn(session, await case.sql(ids))
+    await case.sql(case.engine.sql_to_end(int(session), int(wall_time().timestamp()) + 2))
+    case.assertIn(False, [session in await case.sql(ids) for _ in range(3)])
+
+
 class PostgresServerTests(PostgresCase):
     async def test_only_own_slow_query_is_seen_also_by_url(self) -> None:
         blog = await self.site("blog")
@@ -91,6 +103,7 @@ class PostgresServerTests(PostgresCase):
             in_background(self, self.sql(f"BEGIN; {UPDATE[:-1]} \\watch 60"))
         query = await observed(self.engine, self.shop, "idle in an open transaction")
         self.assertIn(f"for a lock: {MASKED}; it is blocked by session", query.evidence.text)
+        await assert_holder_ends(self, query, "SELECT pid FROM pg_stat_activity;")
 
 
 class MariadbServerTests(MariadbTestCase):
@@ -114,3 +127,4 @@ class MariadbServerTests(MariadbTestCase):
         self.assertEqual(query.evidence.kind, "lock")
         in_background(self, self.sql("ALTER TABLE stock ADD price int;"))
         await observed(self.engine, self.site, "ADD price int; meanwhile, session")
+        await assert_holder_ends(self, query, "SELECT id FROM information_schema.processlist;")

@@ -69,12 +69,13 @@ def _remedies(diagnosis: responses.Diagnosis) -> list[Remedy]:
     return [Remedy(**remedy) for remedy in diagnosis.get("remedies", ())] or older
 
 
-def without_diagnosis(problem: responses.Problem) -> responses.Problem:
-    """Reduce a diagnosed problem to what its diagnoses don't say."""
-    extent = problem["cause"].partition(". ")[0].removesuffix(".")
-    cause = f"See the diagnosis of {problem['subject']} above."
-    cause = f"{extent}. {cause}" if problem["kind"] == "errors" else cause
-    return {**problem, "cause": cause, "evidence": [], "remedies": [], "command": ""}
+def without_diagnosis(
+    problem: responses.Problem, found: responses.AppDiagnostics
+) -> responses.Problem:
+    """Reduce a diagnosed problem to its cause, and the remedies that no diagnosis has."""
+    shown = {remedy for diagnosis in found["diagnoses"] for remedy in _remedies(diagnosis)}
+    others = [remedy for remedy in problem.get("remedies", ()) if Remedy(**remedy) not in shown]
+    return {**problem, "evidence": [], "remedies": others}
 
 
 def is_diagnosed(problem: responses.Problem, found: Mapping[str, responses.AppDiagnostics]) -> bool:

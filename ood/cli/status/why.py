@@ -156,7 +156,10 @@ def _show_findings(
     """Show the list, without what this command shows in more detail."""
     problems = [_without_pointer(each) for each in findings.problems if each["kind"] != INTRUSION]
     problems = [
-        without_diagnosis(one) if is_diagnosed(one, diagnostics) else one for one in problems
+        without_diagnosis(one, diagnostics[one["subject"]])
+        if is_diagnosed(one, diagnostics)
+        else one
+        for one in problems
     ]
     advice = [
         _without_pointer(note)

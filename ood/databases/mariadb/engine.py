@@ -38,7 +38,7 @@ from ood.databases.logins import PASSWORD_BYTES, new_login, unused_database_name
 from ood.databases.mariadb import dumps
 from ood.databases.mariadb.core import catalog as objects
 from ood.databases.mariadb.core import sql
-from ood.databases.mariadb.core.sessions import sample_sessions
+from ood.databases.mariadb.core.sessions import end_session, sample_sessions
 from ood.databases.mariadb.core.translation import EventPolicy
 from ood.databases.mariadb.dumps import DumpMetadata, MariadbSession, client_command
 from ood.databases.mariadb.server import (
@@ -258,6 +258,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         run = MariadbSession(self._clients, login).query if login.external else self._admin.run
         lines = await run(sample_sessions(login, count, pause))
         return await deferToThread(parse_sessions, lines, MARIADB_TOKENS)
+
+    def sql_to_end(self, session: int, seen: int) -> str:
+        return end_session(session, seen)
 
     async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
         session = await self._inspector(login)

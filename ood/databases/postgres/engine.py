@@ -35,7 +35,7 @@ from ood.databases.postgres.background_dump import BackgroundDump
 from ood.databases.postgres.core import sql
 from ood.databases.postgres.core.digest import differing_objects
 from ood.databases.postgres.core.properties import ADDITIONS, SCHEMAS, AdminObjects, DumpMetadata
-from ood.databases.postgres.core.sessions import sample_sessions
+from ood.databases.postgres.core.sessions import end_session, sample_sessions
 from ood.databases.postgres.dumps import DUMP, PostgresDump, write_metadata
 from ood.databases.postgres.extensions import create_as_superuser, install_extensions
 from ood.databases.postgres.server import (
@@ -377,6 +377,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def sample_sessions(self, login: Login, count: int, pause: float) -> list[SessionSample]:
         lines = await self._query(self._for_ood(login), sample_sessions(count, pause))
         return await deferToThread(parse_sessions, lines, POSTGRES_TOKENS)
+
+    def sql_to_end(self, session: int, seen: int) -> str:
+        return end_session(session, seen)
 
     async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
         lines = await self._query(self._for_ood(login), sql.COLUMN_TYPES)

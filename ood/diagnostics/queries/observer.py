@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
+from shlex import quote
+
 from msgspec.structs import replace
 from twisted.internet import defer
 from twisted.internet.interfaces import IReactorTime
@@ -10,7 +13,7 @@ from twisted.logger import Logger
 from ood.common.background import with_timeout
 from ood.databases.service import Databases
 from ood.diagnostics.queries.core.summary import ObservedQuery, summarize
-from ood.errors import OodError
+from ood.errors import LossyRemedy, OodError
 from ood.interfaces.data import ISessionSamplingEngine
 from ood.model.logins import Login
 
@@ -46,7 +49,9 @@ class QueryObserver:
             for remote in databases.remote(app)
         )
         logins = (*databases.of(app), *forwarded)
-        each = [defer.Deferred.fromCoroutine(self._observe(login, seconds)) for login in logins]
+        each = [
+            defer.Deferred.fromCoroutine(self._observe(app, login, seconds)) for login in logins
+        ]
         try:
             results = await defer.gatherResults(each, consumeErrors=True)
         except defer.FirstError as error:
@@ -54,19 +59,29 @@ class QueryObserver:
         found = (query for queries in results for query in queries)
         return sorted(found, key=lambda query: -query.seconds)[:QUERIES_MAX]
 
-    async def _observe(self, login: Login, seconds: float) -> list[ObservedQuery]:
+    async def _observe(self, app: str, login: Login, seconds: float) -> list[ObservedQuery]:
         try:
-            work = self._sample(login, seconds)
+            work = self._sample(app, login, seconds)
             return await with_timeout(work, seconds + GRACE_SECONDS, self._clock)
         except (OodError, defer.TimeoutError) as error:
             self.log.info("can't sample the queries of {login}: {why}", login=login, why=str(error))
             return []
 
-    async def _sample(self, login: Login, seconds: float) -> list[ObservedQuery]:
+    async def _sample(self, app: str, login: Login, seconds: float) -> list[ObservedQuery]:
         engine = self._databases.engine_of(login)
         if not ISessionSamplingEngine.providedBy(engine):
             return []
         pause = max(seconds / SAMPLES_MAX, PAUSE_SECONDS_MIN)
         count = max(round(seconds / pause), 1)
         samples = await ISessionSamplingEngine(engine).sample_sessions(login, count, pause)
-        return summarize(samples, engine.title, login.port)
+        queries = summarize(samples, engine.title, login.port)
+        shell = f"ood database shell {quote(app)} {quote(login.engine)}"
+        return [_with_remedy(query, ISessionSamplingEngine(engine), shell) for query in queries]
+
+
+def _with_remedy(query: ObservedQuery, engine: ISessionSamplingEngine, shell: str) -> ObservedQuery:
+    if query.holder is None:
+        return query
+    sql = engine.sql_to_end(query.holder.session, int(query.holder.time))
+    text = f"To end session {query.holder.session}, which rolls back its uncommitted changes"
+    return dataclasses.replace(query, remedy=LossyRemedy(text, f"echo {quote(sql)} | {shell}"))

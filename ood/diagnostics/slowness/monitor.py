@@ -19,7 +19,11 @@ from ood.diagnostics.slowness.core.findings import Finding, explain
 from ood.diagnostics.slowness.core.freezes import FREEZE_MS, Freeze, FreezeHistory, with_freezes
 from ood.diagnostics.slowness.core.ledger import FindingLedger
 from ood.diagnostics.slowness.core.schedule import EVENT_LOOP, TraceSchedule
-from ood.diagnostics.slowness.core.unanswered import HISTORY_SECONDS, unanswered_routes
+from ood.diagnostics.slowness.core.unanswered import (
+    HISTORY_SECONDS,
+    given_up_route,
+    unanswered_routes,
+)
 from ood.diagnostics.slowness.tracing import AppTracer, warm_strain
 from ood.diagnostics.workers import node_processes, serving_workers
 from ood.errors import Remedy
@@ -47,6 +51,7 @@ class _AppState:
     ledger: FindingLedger = field(default_factory=FindingLedger)
     tracing: Background = field(default_factory=Background)
     freezes: FreezeHistory = field(default_factory=FreezeHistory)
+    given_up: set[str] = field(default_factory=set)
 
 
 class SlownessMonitor(BackgroundService):
@@ -90,11 +95,27 @@ class SlownessMonitor(BackgroundService):
         if freezes := self._freezes(app, state):
             found = with_freezes(found, freezes)
         found += (finding for finding in self.unanswered(app) if finding.route not in times)
+        if unexplained := state.given_up - {finding.route for finding in found}:
+            found += (
+                given_up_route(one) for one in self._abandoned(app) if one.route in unexplained
+            )
         return [self._diagnosis(app, one, times.get(one.subject) or _stamp()) for one in found]
 
-    def summary(self, app: str) -> str:
-        """Describe an app's slowest route for an alert; empty if there is none."""
-        for diagnosis in self.diagnoses(app):
+    def explain_hang(self, app: str, path: str) -> str:
+        """Give the route of a hanging path a diagnosis, and describe that for an alert.
+
+        The caller has ruled out a long poll. Without a path, this describes the slowest route.
+        """
+        routes = {
+            stats.route
+            for stats in self._abandoned(app)
+            if path and stats.route == self._routes.route_of(app, stats.route.split()[0], path)
+        }
+        if routes:
+            self._apps[app].given_up |= routes
+        for diagnosis in sorted(self.diagnoses(app), key=lambda one: one.route not in routes):
+            if path and diagnosis.route not in ("", *routes):
+                continue
             own = [line for line in diagnosis.evidence if line.kind not in ("query", "lock")]
             return f"{diagnosis.summary} {own[0]}." if own else diagnosis.summary
         return ""
@@ -116,8 +137,15 @@ class SlownessMonitor(BackgroundService):
         history = self._routes.recent(app, HISTORY_SECONDS, self._apps[app].release)
         return list(unanswered_routes(waiting, history))
 
+    def _abandoned(self, app: str) -> list[RouteStats]:
+        state = self._apps.get(app)
+        history = self._routes.recent(app, HISTORY_SECONDS, state.release) if state else ()
+        return [stats for stats in history if stats.abandoned]
+
     def _diagnosis(self, app: str, finding: Finding, time: str) -> Diagnosis:
         remedies = [restart_to_free(app, POOL)] if finding.has_lost_pool else []
+        if finding.remedy:
+            remedies.append(finding.remedy)
         if finding.needs_profile:
             remedies.append(Remedy("To find the function", f"ood profile {quote(app)}"))
         return Diagnosis(
@@ -170,6 +198,9 @@ class SlownessMonitor(BackgroundService):
         else:
             over = state.ledger.review(names, [*recovered, EVENT_LOOP], now, _stamp())
         state.schedule.reset(over)
+        if state.given_up:
+            recent = self._routes.recent(app, schedule.WINDOW_SECONDS, state.release)
+            state.given_up -= {one.route for one in recent if one.served and not one.abandoned}
         if schedule.expects_stall(stalls, self._real_clock.seconds()):
             names.append(EVENT_LOOP)
         if not state.tracing and state.schedule.is_due(names, now) and self._may_trace(app):

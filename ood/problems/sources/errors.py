@@ -28,7 +28,7 @@ from ood.problems.sources.core.failures import (
     FailureDetector,
     ResponseCounts,
 )
-from ood.problems.sources.core.pages import FailingPages, RepeatedFailures
+from ood.problems.sources.core.pages import FailingPages, RepeatedFailures, page_of
 from ood.problems.sources.core.words import join_names
 from ood.problems.sources.fatal_requests import FatalRequestCounter, FatalRequests
 from ood.problems.sources.requester import AppRequester, effective_status
@@ -90,7 +90,7 @@ class _Suspect:
     :ivar is_listed: whether the errors are a problem of their own, even if a later crash hides it.
     :ivar deaths: the number of requests that have ended their worker.
     :ivar death: a sentence about the latest of them; empty if there is none.
-    :ivar hanging: the latest page for which visitors gave up waiting; empty if there is none.
+    :ivar hanging: the latest path for which visitors gave up waiting; empty if there is none.
     :ivar route: the route that has failed most, which is among the problem's codes; may be empty.
     :ivar route_works: whether that has succeeded since; None without one.
     """
@@ -113,7 +113,7 @@ class HttpErrorProbe(PeriodicProbe):
     """Reports apps whose visitors keep getting server errors or no response.
 
     :param failing_routes: returns sentences about an app's failing routes; empty if there are none.
-    :param slow_routes: the same for slow ones.
+    :param explain_hang: the same for the route of a path that hangs, or else for the slowest.
     :param explain: adds the evidence and remedies of diagnoses.
     """
 
@@ -129,7 +129,7 @@ class HttpErrorProbe(PeriodicProbe):
         home_pages: HomePageHistory,
         routes: RouteStatistics,
         failing_routes: Callable[[str], str],
-        slow_routes: Callable[[str], str],
+        explain_hang: Callable[[str, str], str],
         explain: Callable[[Trouble], Trouble],
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
@@ -141,7 +141,7 @@ class HttpErrorProbe(PeriodicProbe):
         )
         self._fatal_requests, self._home_pages = fatal_requests, home_pages
         self._routes, self._explain = routes, explain
-        self._failing_routes, self._slow_routes = failing_routes, slow_routes
+        self._failing_routes, self._explain_hang = failing_routes, explain_hang
         self._now = problems.clock.seconds
         self._checks: ConcurrentChecks[str, bool | None] = ConcurrentChecks(clock, self._background)
         self._counted: dict[str, ResponseCounts] = {}
@@ -213,7 +213,7 @@ class HttpErrorProbe(PeriodicProbe):
             suspect.failures.add(now, new, route_works=suspect.route_works)
             suspect.deaths += deaths
             suspect.death = death or suspect.death
-            suspect.hanging = mask_path(found.page) if hung else suspect.hanging
+            suspect.hanging = found.page if hung else suspect.hanging
             self._relate(name, app, suspect)
             if not suspect.failures.is_over:
                 self._suspects[name] = suspect
@@ -268,7 +268,8 @@ class HttpErrorProbe(PeriodicProbe):
             return RepeatedFailures(), scanned
         pages = self._pages.setdefault(traffic.app, FailingPages())
         found = pages.add(now, errors=errors, given_up=given_up, slow=slow)
-        return found, scanned + sum(count for _, count in given_up)
+        path = next((path for path, _ in given_up if page_of(path) == found.page), "")
+        return found._replace(page=path), scanned + sum(count for _, count in given_up)
 
     def _relate(self, name: str, app: App, suspect: _Suspect) -> None:
         """Follow the other problems. Errors that are listed beside them have another cause."""
@@ -338,13 +339,14 @@ class HttpErrorProbe(PeriodicProbe):
             if suspect.death:
                 cause = f"{name} fails on {which}. {suspect.death}"
             elif failed and suspect.hanging:
-                cause = f"{name} fails on {which}. Visitors give up waiting for {suspect.hanging}."
+                page = mask_path(page_of(suspect.hanging))
+                cause = f"{name} fails on {which}. Visitors give up waiting for {page}."
             elif failed and not served and suspect.failures.home_works and not routes:
                 cause += MAYBE_A_BOT
             cause += HOME_FAILS if home_fails else ""
             cause += f" Also check the log of {join_names(behind)}." if behind else ""
-            if not routes and (suspect.hanging or not failed):
-                routes = self._slow_routes(name)
+            if suspect.hanging or not (failed or routes):
+                routes = f"{self._explain_hang(name, suspect.hanging)} {routes}".strip()
             cause += f" {routes}" if routes else ""
             trouble = Trouble(
                 kind=KIND,

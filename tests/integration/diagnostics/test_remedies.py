@@ -94,6 +94,20 @@ class RemedyTests(WatchedTests):
         wait_until(is_explained, "the problem names the pool")
         self.assertEqual(self.problems()[0]["command"], "ood restart shop")
 
+    def test_hanging_route_is_not_explained_by_another(self) -> None:
+        script = SHOP.replace("try {", "try { if (request.url === '/hang') return;")
+        self.service.add_script("shop", script % THROW)
+
+        def is_explained() -> bool:
+            self.browse()
+            with ThreadPoolExecutor() as visitors:
+                list(visitors.map(self.give_up, ["shop"] * 3, ["/hang"] * 3))
+            return "waiting for /hang. GET /hang hangs" in str(self.problems())
+
+        wait_until(is_explained, "the problem explains /hang")
+        why = self.service.run("why", "shop").stdout
+        self.assertRegex(why, r"(?ms)^GET /hang hangs.*give up waiting for /hang")
+
     def test_alert_about_a_crash_after_a_response_omits_the_message(self) -> None:
         self.service.add_script("shop", SHOP % f"setTimeout(() => {{ {THROW} }}, 1200);")
         mail = self.told("shop", "RangeError", meanwhile=self.browse)

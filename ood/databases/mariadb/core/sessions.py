@@ -45,3 +45,11 @@ WHERE {own} AND id != CONNECTION_ID() AND (info IS NOT NULL OR thread IS NOT NUL
 ORDER BY began IS NULL, began, time DESC LIMIT {SESSIONS_MAX};
 """
     return f"DO SLEEP({pause:f});\n".join([sample] * count)
+
+
+def end_session(session: int, seen: int) -> str:
+    """Return SQL that ends a session, unless a restart since ``seen`` has freed its ID."""
+    return (
+        f"select if(unix_timestamp() - variable_value < {seen}, 'kill {session}', 'do 0') into @s "
+        "from information_schema.global_status where variable_name = 'uptime'; execute immediate @s"
+    )

@@ -33,3 +33,11 @@ SET LOCAL search_path = pg_catalog; SET LOCAL statement_timeout = 0;
 SET LOCAL client_encoding = UTF8;
 {wait.join([sample] * count)}COMMIT;
 """
+
+
+def end_session(session: int, seen: int) -> str:
+    """Return SQL that ends a session, unless it has begun another transaction since ``seen``."""
+    return (
+        f"select pg_terminate_backend(pid) from pg_stat_activity where pid = {session} "
+        f"and coalesce(xact_start, state_change) < to_timestamp({seen})"
+    )

@@ -8,12 +8,15 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from statistics import median
 
+from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import DiagnosisEvidence
 from ood.model.monitoring.sessions import SessionSample
 from ood.text.durations import brief_duration
 
 SHOWN_LENGTH_MAX = 200
 """Characters of a statement in a message: about two lines."""
+STUCK_SECONDS = 5.0
+"""A statement that takes this long holds its connection while other requests pile up."""
 _COLUMNS = re.compile(r"(?i)^(select [^,]+,).*?(?= from |$)")
 _BUSY = ("running", "locked")
 
@@ -39,11 +42,14 @@ class ObservedQuery:
 
     :ivar server_port: the port to which the app connects.
     :ivar evidence: of kind ``lock`` if it spent most of its time waiting for one, else ``query``.
+    :ivar holder: the app's session that keeps blocking it, which ``remedy`` ends.
     """
 
     server_port: int
     executions: tuple[Execution, ...]
     evidence: DiagnosisEvidence
+    holder: SessionSample | None = None
+    remedy: Remedy | None = None
 
     @property
     def seconds(self) -> float:
@@ -69,7 +75,7 @@ def summarize(samples: Sequence[SessionSample], title: str, port: int) -> list[O
     found = []
     for own in statements.values():
         executions = _executions(own)
-        found.append(ObservedQuery(port, executions, _evidence(title, own, executions, moments)))
+        found.append(ObservedQuery(port, executions, *_evidence(title, own, executions, moments)))
     return found
 
 
@@ -91,34 +97,37 @@ def _evidence(
     samples: Sequence[SessionSample],
     executions: Sequence[Execution],
     moments: Mapping[float, Mapping[int, SessionSample]],
-) -> DiagnosisEvidence:
+) -> tuple[DiagnosisEvidence, SessionSample | None]:
     statement = _shortened(samples[0].statement)
     exact = [execution for execution in executions if execution.finished]
     time = brief_duration(median(execution.seconds for execution in exact or executions))
     time = time if exact else f"at least {time}"
     locked = [sample for sample in samples if sample.state == "locked"]
     if len(locked) <= sum(sample.state == "running" for sample in samples):
-        return DiagnosisEvidence(kind="query", text=f"A {title} query takes {time}: {statement}")
+        text = f"A {title} query takes {time}: {statement}"
+        return DiagnosisEvidence(kind="query", text=text), None
     longest = max(locked, key=lambda sample: (bool(sample.blocker), sample.age))
-    holder = _holder(longest, moments[longest.time])
-    return DiagnosisEvidence(
-        kind="lock", text=f"A {title} query waits {time} for a lock: {statement}{holder}"
-    )
+    clause, holder = _holder(longest, moments[longest.time])
+    text = f"A {title} query waits {time} for a lock: {statement}{clause}"
+    is_stuck = holder and max(longest.age, holder.age) >= STUCK_SECONDS
+    return DiagnosisEvidence(kind="lock", text=text), holder if is_stuck else None
 
 
-def _holder(waiter: SessionSample, sessions: Mapping[int, SessionSample]) -> str:
-    """Return a clause about the session at the head of a lock's queue."""
+def _holder(
+    waiter: SessionSample, sessions: Mapping[int, SessionSample]
+) -> tuple[str, SessionSample | None]:
+    """Return a clause about the head of a lock's queue, and that session if it is known."""
     if not waiter.blocker:
         older = (other for other in sessions.values() if other.idle_seconds > waiter.age)
         idle = next((other for other in older if other.state == "idle in transaction"), None)
-        return f"; meanwhile, session {idle.session} {_activity(idle)}" if idle else ""
+        return f"; meanwhile, session {idle.session} {_activity(idle)}" if idle else "", None
     holder, seen = waiter, set[int]()
     while holder.blocker and holder.session not in seen:  # a deadlock is a cycle
         seen.add(holder.session)
         if holder.blocker not in sessions:
-            return f"; it is blocked by session {holder.blocker}"
+            return f"; it is blocked by session {holder.blocker}", None
         holder = sessions[holder.blocker]
-    return f"; it is blocked by session {holder.session}, which {_activity(holder)}"
+    return f"; it is blocked by session {holder.session}, which {_activity(holder)}", holder
 
 
 def _activity(session: SessionSample) -> str:

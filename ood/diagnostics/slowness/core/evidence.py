@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
-from ood.diagnostics.queries.core.summary import ObservedQuery
+from ood.diagnostics.queries.core.summary import STUCK_SECONDS, ObservedQuery
 from ood.diagnostics.slowness.core.calltree import GARBAGE_COLLECTOR, Credit, hot_functions
 from ood.diagnostics.slowness.core.messages import Wait, WaitKind
 from ood.diagnostics.slowness.core.observation import Contention, Observation, ProcessTrace
+from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import DiagnosisEvidence, EvidenceKind
 
 NOTABLE_SHARE = 0.15
@@ -17,8 +18,6 @@ LINES_MAX = 3
 """Functions, peers or queries to name for one route."""
 CLOCK_SLACK_MS = 3.0
 """Allowed difference between a worker's clock and its database's, on the same machine."""
-STUCK_SECONDS = 5.0
-"""A statement that takes this long holds its connection while other requests pile up."""
 MANY_ROUND_TRIPS = 10
 """From this many in a request, their number matters more than the time of each."""
 
@@ -125,6 +124,12 @@ def concurrent_query(query: ObservedQuery) -> DiagnosisEvidence:
     return DiagnosisEvidence(
         kind=query.evidence.kind, text=f"At the same time, {text[:1].lower()}{text[1:]}"
     )
+
+
+def lock_remedy(seen: Observation, lines: Sequence[DiagnosisEvidence]) -> Remedy | None:
+    """Return the remedy for the first blocked statement that ``lines`` describe."""
+    named = (one for one in seen.queries if one.evidence in lines or concurrent_query(one) in lines)
+    return next((query.remedy for query in named if query.remedy), None)
 
 
 def describe_contention(contention: Contention) -> tuple[str, DiagnosisEvidence]:

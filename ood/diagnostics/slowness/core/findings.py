@@ -17,6 +17,7 @@ from ood.diagnostics.slowness.core.schedule import (
     STALL_MS,
     WINDOW_SECONDS,
 )
+from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import DiagnosisEvidence, RouteStats
 from ood.text.durations import brief_duration
 
@@ -51,6 +52,7 @@ class Finding:
     suspects: tuple[str, ...]
     needs_profile: bool = False
     has_lost_pool: bool = False
+    remedy: Remedy | None = None
 
     @property
     def route(self) -> str:
@@ -190,6 +192,7 @@ def _route(seen: Observation, stats: RouteStats, slow: Sequence[_Request]) -> Fi
         (stats.route,),
         needs_profile=blocks and not functions,
         has_lost_pool=pooled > MAJORITY and not any(e.kind in ("query", "lock") for e in lines),
+        remedy=evidence.lock_remedy(seen, lines),
     )
 
 
@@ -209,7 +212,8 @@ def _untraced_routes(seen: Observation, suspects: Sequence[RouteStats]) -> Itera
         ms = stats.p50_ms or 0
         if ms >= SLOW_MS and (queries := evidence.queries_lasting(seen.queries, ms / 1000)):
             lines = (evidence.concurrent_query(queries[0]),)
-            yield Finding(stats.route, f"{_takes(stats, ms)}.", lines, (stats.route,))
+            summary, remedy = f"{_takes(stats, ms)}.", evidence.lock_remedy(seen, lines)
+            yield Finding(stats.route, summary, lines, (stats.route,), remedy=remedy)
 
 
 def _starved_untraced(seen: Observation) -> list[str]:

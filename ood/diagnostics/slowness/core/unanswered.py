@@ -33,3 +33,9 @@ def unanswered_routes(
                 f"for up to {rough_duration(max(times) / 1000)}."
             )
             yield Finding(route, summary, (), (route,))
+
+
+def given_up_route(stats: RouteStats) -> Finding:
+    count = f"{stats.abandoned} of {stats.requests} requests"
+    summary = f"{stats.route} hangs until its clients give up: {count} got no response."
+    return Finding(stats.route, summary, (), (stats.route,))

@@ -72,8 +72,12 @@ class FailingPages:
         )
 
 
+def page_of(path: str) -> str:
+    return _ID.sub("/*", path)
+
+
 def _by_page(paths: Iterable[tuple[str, int]]) -> list[tuple[str, int]]:
-    return [(_ID.sub("/*", path), count) for path, count in paths]
+    return [(page_of(path), count) for path, count in paths]
 
 
 def _remember(known: dict[str, float], pages: Iterable[tuple[str, int]], until: float) -> None:
