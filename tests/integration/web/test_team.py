@@ -108,7 +108,7 @@ class AppTests(TeamCase):
         for task in ("invoices", "mailer"):
             self.button(f"Remove {task}").click()
             self.submit("Remove")
-            self.row(task).wait_for(state="detached")
+            self.row(task).first.wait_for(state="detached")
         self.assertEqual(self.status()["tasks"], [])
 
     def test_renamed_app_keeps_its_commit_and_deployments(self) -> None:
