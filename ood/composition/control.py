@@ -112,6 +112,7 @@ class ControlSubsystem:
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,
                 amend_remedies=runtime.monitor.amend_remedies,
+                with_undo=runtime.monitor.with_undo,
                 inspect_storage=runtime.monitor.inspect_storage,
                 overlap_objection=runtime.monitor.overlap_objection,
                 commands=runtime.commands,

@@ -38,6 +38,7 @@ class DiagnosticsSubsystem:
 
     def __init__(self, subsystems: Subsystems) -> None:
         self.service = DiagnosticsService(subsystems.store)
+        self.service.problems_of = subsystems.records.problems.of_app
         self.sources: dict[str, ProblemSource] = {}
         self.locations = LocationResolver(
             subsystems.runtime.context, subsystems.store, subsystems.runtime.releases.placed
@@ -55,7 +56,7 @@ class DiagnosticsSubsystem:
             subsystems.clock, subsystems.store, monitor, deferToThread, problems.unresolved()
         )
         self.sources["open files"] = self._explained(self.service.add(descriptors).troubles)
-        self.sources["the diagnoses"] = partial(self.service.advice, problems.of_app)
+        self.sources["the diagnoses"] = self.service.advice
         self.profiles = Profiles(
             subsystems.store, subsystems.runtime.monitor, self.locations, deferToThread
         )
@@ -85,7 +86,13 @@ def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> Error
     capturer = ErrorCapturer(processes, records.routes, recorder, locations)
     remedies = partial(error_remedies, runtime.monitor)
     return ErrorMonitor(
-        subsystems.clock, store, capturer, runtime.releases, records.problems, remedies=remedies
+        subsystems.clock,
+        store,
+        capturer,
+        runtime.releases,
+        records.problems,
+        remedies=remedies,
+        with_undo=runtime.monitor.with_undo,
     )
 
 

@@ -64,6 +64,7 @@ from ood.model.deployment.release import (
     PushOrder,
     Release,
 )
+from ood.model.deployment.source_errors import UnknownRefError
 from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
@@ -196,7 +197,12 @@ class Draft:
         if not isinstance(self._source, releases.NpmSource):
             return False
         runtime = await self._node.provision()
-        is_project = await unpack_project(self._source, self._steps, runtime)
+        try:
+            is_project = await unpack_project(self._source, self._steps, runtime)
+        except ReleaseError as error:
+            if self._steps.context.is_first or not any("ETARGET" in line for line in error.log):
+                raise
+            raise UnknownRefError(error.message, "latest", f"npm:{self._source.name}") from None
         try:
             self._resolved = await resolve_version(self._source, self._steps, runtime)
         except ReleaseError:

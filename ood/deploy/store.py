@@ -51,6 +51,7 @@ from ood.detect.core.plan import PackageManager
 from ood.errors import OodError, ReleaseError, Remedy
 from ood.interfaces import IReleaseDraft, IReleases
 from ood.interfaces.data import IDatabases
+from ood.model.deployment.command_line import correcting_source
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app
 from ood.model.document import App, Settings
@@ -285,7 +286,10 @@ class ReleaseStore(TaskService):
         source = resolve_source(app.source or "", app.ref, account)
         steps = await self._steps_in_cache(name, app, account)
         steps.begin("the check for a newer version")
-        with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
+        with (
+            correcting_source(name, app, DeployOrder(source=app.source, ref=app.ref)),
+            self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)),
+        ):
             if isinstance(source, releases.NpmSource):
                 return await resolve_version(source, steps, self._deps.runtime.for_app(app))
             if not isinstance(source, releases.GitSource):  # an https:// URL without .git

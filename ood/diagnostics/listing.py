@@ -9,9 +9,10 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.errors import LossyRemedy, Remedy, remedies_of
-from ood.model.monitoring.diagnostics import DIAGNOSED_BY, Diagnosis
+from ood.model.monitoring.diagnostics import DIAGNOSED_BY, FAILED_REQUESTS, Diagnosis
 from ood.model.monitoring.findings import ADVICE
 from ood.model.monitoring.problems import Problem, Trouble, without_numbers
+from ood.model.remarks import UNREADY
 
 
 def _explains(diagnosis: Diagnosis, problem: Trouble | Problem) -> bool:
@@ -21,9 +22,19 @@ def _explains(diagnosis: Diagnosis, problem: Trouble | Problem) -> bool:
     return diagnosis.kind in DIAGNOSED_BY.get(problem.kind, ())
 
 
-def with_diagnoses(trouble: Trouble, diagnoses: Iterable[Diagnosis]) -> Trouble:
+def are_due_to_unreadiness(diagnoses: Sequence[Diagnosis], problems: Iterable[Problem]) -> bool:
+    """Whether the problem that an app isn't ready has the first remedy of all these diagnoses."""
+    known = {remedy for one in problems if one.kind == UNREADY for remedy in one.remedies}
+    return bool(diagnoses) and all(known.intersection(one.remedies[:1]) for one in diagnoses)
+
+
+def with_diagnoses(
+    trouble: Trouble, diagnoses: Iterable[Diagnosis], problems: Iterable[Problem] = ()
+) -> Trouble:
     """Add the evidence and remedies of those of its app's diagnoses that explain a trouble."""
     own = [one for one in diagnoses if _explains(one, trouble)]
+    if trouble.kind in FAILED_REQUESTS and are_due_to_unreadiness(own, problems):
+        trouble = replace(trouble, is_reported_elsewhere=True)
     lines = []
     for diagnosis in own:
         is_implied = diagnosis.kind == trouble.kind or diagnosis.summary in trouble.cause

@@ -29,6 +29,7 @@ class DiagnosticsService(MultiService):
     """Starts and stops the monitors, and lists their diagnoses.
 
     :ivar error_groups: returns an app's errors, the most recent first.
+    :ivar problems_of: returns an app's listed problems.
     """
 
     def __init__(self, store: IStore) -> None:
@@ -36,6 +37,7 @@ class DiagnosticsService(MultiService):
         self._store = store
         self._sources: list[DiagnosisSource] = []
         self.error_groups: Callable[[str], Sequence[ErrorGroup]] = lambda _name: ()
+        self.problems_of: Callable[[str], Sequence[Problem]] = lambda _name: ()
 
     def add(self, source: SourceT) -> SourceT:
         """Register a monitor. If it is a service without a parent, it becomes a child."""
@@ -56,12 +58,12 @@ class DiagnosticsService(MultiService):
 
     def explain(self, trouble: Trouble) -> Trouble:
         """Give a trouble the evidence and remedies of its diagnoses."""
-        return with_diagnoses(trouble, self._of(trouble.subject))
+        return with_diagnoses(trouble, self._of(trouble.subject), self.problems_of(trouble.subject))
 
-    def advice(self, problems_of: Callable[[str], Sequence[Problem]]) -> Iterator[Trouble]:
+    def advice(self) -> Iterator[Trouble]:
         """Report the diagnoses that are not part of a problem."""
         for name in self._store.document.apps:
-            yield from as_advice(name, self._of(name), problems_of(name))
+            yield from as_advice(name, self._of(name), self.problems_of(name))
 
     def _of(self, name: str) -> tuple[Diagnosis, ...]:
         sources = self._sources if self.is_enabled(name) else ()

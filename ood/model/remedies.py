@@ -14,6 +14,8 @@ INIT = "init"
 _THEN = " && "
 
 RemedyChange = Callable[[Iterable[Remedy]], tuple[Remedy, ...]]
+WithUndo = Callable[[str, tuple[Remedy, ...], str], tuple[Remedy, ...]]
+"""Takes an app, a failure's remedies and its start in RFC 3339; may add an undo of settings."""
 
 
 def setting_remedy(text: str, app: str, key: str, value: str, then: str = "restart") -> Remedy:
@@ -58,8 +60,9 @@ def upstream_remedies(app: str, address: str) -> tuple[Remedy, ...]:
 
 
 def need_new_code(remedies: Iterable[Remedy]) -> bool:
-    """Whether no remedy has a command, other than the one that deploys corrected code."""
-    return all(remedy.command.split()[:2] in ([], ["ood", "update"]) for remedy in remedies)
+    """Whether no remedy has a command, other than to deploy corrected code or to show details."""
+    commands = (remedy.command for remedy in remedies if remedy.command)
+    return all(command.startswith(("ood update ", "ood why ", "ood log ")) for command in commands)
 
 
 def advice_text(remedies: Iterable[Remedy]) -> str:

@@ -224,6 +224,10 @@ class ProcessMonitor(Service):
         """Return why several workers of an app would lose data; empty if nothing shows that."""
         return self.apps[name].store_evidence() if name in self.apps else ""
 
+    def with_undo(self, name: str, remedies: tuple[Remedy, ...], began: str) -> tuple[Remedy, ...]:
+        app = self.apps.get(name)
+        return remedies if app is None else app.last_good.with_undo(remedies, began)
+
     def amend_remedies(self, name: str, since: str, change: RemedyChange) -> None:
         """Change the remedies for the deaths in a switch of releases that has failed."""
         if (app := self.apps.get(name)) is not None:

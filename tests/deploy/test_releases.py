@@ -188,8 +188,8 @@ class MakingTests(ReleasesCase):
         self.assertEqual(told, [("x", "1 | first"), ("x", "2")] * 2)
         shutil.rmtree(self.apps)
         error = await self.refused(ReleaseError, source=url, ref="v2")
-        self.assertIn("no such branch, tag or commit", error.message)
-        self.assertTrue(getattr(error, "log", ()))
+        self.assertIn("no such branch, tag or commit: v2", error.message)
+        self.assertIn("--ref ", error.remedies[0].command)
         error = await self.refused(ReleaseError, source=f"file://{self.directory}/none.git")
         self.assertIn("the git repository doesn't exist", error.message)
 

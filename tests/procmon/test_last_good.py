@@ -6,6 +6,7 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.errors import Remedy
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers
 from ood.procmon.crashes.last_good import SUSPECT_SECONDS, LastGoodSettings
@@ -29,6 +30,13 @@ class WayBackTests(SynchronousTestCase):
             "ood config -a shop --unset env.NEW -s env.TOKEN VALUE -s script a.js"
             " && ood restart shop",
         )
+
+    def test_undo_follows_specific_remedies_and_is_not_for_older_failures(self) -> None:
+        self.history.went_online(new := replace(GOOD, script="b.js"))
+        undo, log, fix = self.history.way_back(new), Remedy("", "ood log a"), Remedy("", "ood run")
+        self.assertEqual(self.history.with_undo((log,), "9999"), (undo, log))
+        self.assertEqual(self.history.with_undo((fix,), "9999"), (fix, undo))
+        self.assertEqual(self.history.with_undo((log,), "2000"), (log,))
 
     def test_only_a_recent_release_is_blamed(self) -> None:
         self.history.went_online(new := replace(GOOD, release="2"))

@@ -196,7 +196,13 @@ async def _watch_start(session: CommandContext, app: str, name: str) -> response
             return status
         if task and any(process["restarts"] for process in task["workers"]):
             reason = f"the background worker {name} of {app} was added, but exits when it starts"
-            raise WorkerError(reason, see_why(app))
+            deaths = (await session.client.ask(routes.list_deaths(app)))["deaths"]
+            death = next((one for one in deaths if one.get("task") == f"{WORKER}.{name}"), None)
+            if death is None:
+                raise WorkerError(reason, see_why(app))
+            reason += f": {death['explanation'] or death['reason']}"
+            remedies = (Remedy(**remedy) for remedy in death.get("remedies", ()))
+            raise WorkerError(reason, (*remedies, see_why(app)), tuple(death["log"]))
         await deferLater(clock, POLL_SECONDS)
 
 

@@ -69,6 +69,7 @@ class ReadinessChecker:
         self._deps, self._store, self._machines = deps, deps.store, machines
         self._versions: dict[str, _Version] = {}
         self._replaced: dict[str, str] = {}
+        self._failing_since: dict[str, str] = {}
         self.findings: dict[str, list[Finding]] = {}
 
     def note_version(self, parent: str) -> None:
@@ -150,7 +151,7 @@ class ReadinessChecker:
         if is_suspect and (unusable := await unusable_database_warnings(self._deps, name)):
             # Its other problems can't be checked now, so they stay.
             found = [*unusable, *(each for each in problems if each.kind != UNUSABLE_DATABASE)]
-        found = lasting = found or await self._symptoms(name)
+        found = lasting = self._with_undo(name, found or await self._symptoms(name))
         if not found and (is_start or any(finding.cause == NO_TABLES_YET for finding in known)):
             found = await empty_database_warnings(self._deps, name)
             lasting = found if found and await self._uses_tables(name) else []
@@ -159,6 +160,15 @@ class ReadinessChecker:
             self.findings[name] = lasting
         else:
             self.findings.pop(name, None)
+        return found
+
+    def _with_undo(self, name: str, found: list[Finding]) -> list[Finding]:
+        began = self._failing_since.pop(name, to_rfc3339(wall_time()))
+        for index, finding in enumerate(found):
+            if finding.severity == PROBLEM or finding.cause.startswith(LOGGED):
+                self._failing_since[name] = began
+                remedies = self._deps.with_undo(name, finding.remedies, began)
+                found[index] = replace(finding, remedies=remedies)
         return found
 
     async def _uses_tables(self, name: str) -> bool:

@@ -51,7 +51,7 @@ from ood.model.access.changes import opened_access_warnings
 from ood.model.apps.site_port import with_port_entry
 from ood.model.conflicts import former_name_fault
 from ood.model.data.snapshots import DataGap, ReplacementResult
-from ood.model.deployment.command_line import deployment_command
+from ood.model.deployment.command_line import correcting_source, deployment_command
 from ood.model.deployment.release import (
     OWN_DIRECTORY,
     DeployOrder,
@@ -349,6 +349,7 @@ class Deployments:
 
         with (
             publishing_outcome(self._deps, name, "deploy", "deployment", order=order),
+            correcting_source(name, app, order),
             retried_by(self._deps, name, retry, "restart", "deploy", "update"),
         ):
             await self._deps.snapshots.resumed(name)

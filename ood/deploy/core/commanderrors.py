@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from ood.errors import Hint, ReleaseError, Remedy, mask_credentials, remedies_of
 from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
+from ood.model.deployment.source_errors import CHECK_SOURCE
 from ood.model.remedies import INIT, REPEAT_INIT, setting_remedy, with_retry
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
@@ -126,7 +127,7 @@ _REASONS = (
     _Rule(
         r"ENOENT[^\n]* scandir '[^'\n]*migrations?'",
         "the source code lacks the migrations that create the app's tables",
-        "ask the app's developer for them",
+        Remedy("ask the app's developer for them, then", _AGAIN),
     ),
     _Rule(
         r"because ensurepip is not",
@@ -194,13 +195,13 @@ _REASONS = (
     _Rule(
         r"does not appear to be a git repository",
         "the git repository doesn't exist",
-        "check the URL",
+        CHECK_SOURCE,
         detail="a local repository must exist on every server that builds the app",
     ),
     _Rule(
         r"[Rr]epository .* not found|is this a git repository",
         "the git repository doesn't exist",
-        "check the URL",
+        CHECK_SOURCE,
     ),
     _Rule(
         r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
@@ -220,7 +221,8 @@ _REASONS = (
     _Rule(
         r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
         "an imported file is missing, or its name differs in case",
-        "add or rename that file in the source code: on Linux, Page.js and page.js are two files",
+        Remedy("add or rename that file in the source code, then", _AGAIN),
+        detail="on Linux, Page.js and page.js are two files",
     ),
     _Rule(
         r"EACCES|Permission denied",

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
 
 from ood.deploy.core.releases import may_be_short_commit, remote_url
 from ood.errors import ReleaseError
 from ood.model.deployment.pushes import BRANCH
+from ood.model.deployment.source_errors import UnknownRefError
 from ood.model.values import semver, tags
 from ood.model.values.revisions import ResolvedRef
 
@@ -16,6 +18,8 @@ _LISTED = re.compile(rf"({COMMIT.pattern})\s+(\S+)")
 _DEFAULT_BRANCH = re.compile(rf"ref: {BRANCH}(\S+)\s+HEAD")
 _PEELED = "^{}"
 """Marks the commit of an annotated tag."""
+TYPO_SIMILARITY = 0.75
+"""That of four letters with two of them swapped."""
 
 
 def listing_command(url: str, ref: str | None) -> tuple[str, ...]:
@@ -25,6 +29,21 @@ def listing_command(url: str, ref: str | None) -> tuple[str, ...]:
     is_usual = name != "HEAD" and (name.startswith((BRANCH, tags.TAGS)) or "/" not in name)
     options = ("--heads", "--tags") if is_usual else ("--symref",)
     return ("git", "ls-remote", *options, "--", remote_url(url), name, f"{tags.TAGS}*")
+
+
+def all_refs_command(url: str) -> tuple[str, ...]:
+    """Return the command whose output :func:`nearest_ref` reads."""
+    patterns = ("HEAD", f"{BRANCH}*", f"{tags.TAGS}*")
+    return ("git", "ls-remote", "--symref", "--", remote_url(url), *patterns)
+
+
+def nearest_ref(ref: str, listing: list[str]) -> str:
+    """Return the branch or tag with a similar name, or else the default branch; may be empty."""
+    listed = (found[2] for found in map(_LISTED.fullmatch, listing) if found)
+    names = [name.split("/", 2)[-1].removesuffix(_PEELED) for name in listed if name != "HEAD"]
+    default = (found[1] for found in map(_DEFAULT_BRANCH.fullmatch, listing) if found)
+    similar = get_close_matches(ref, names, 1, TYPO_SIMILARITY)
+    return next((name for name in (*similar, *default, "main", "master") if name in names), "")
 
 
 def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
@@ -60,10 +79,8 @@ def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
 
 
 def _no_match(pattern: str, nearest: str) -> ReleaseError:
-    hint = (
-        f"to follow tags like {nearest}, use --ref '{tags.pattern_for(nearest)}'" if nearest else ""
-    )
-    error = ReleaseError(f"the repository has no stable release tag that matches {pattern}", hint)
+    cause = f"the repository has no stable release tag that matches {pattern}"
+    error = UnknownRefError(cause, tags.pattern_for(nearest)) if nearest else ReleaseError(cause)
     return error.with_details("* stands for a version or date; write out words, as in 'v*-rc.*'")
 
 

@@ -22,6 +22,7 @@ from ood.deploy.releases.files import RELEASE_MODE
 from ood.deploy.releases.steps import StepRunner
 from ood.errors import Fault, InvalidError, ReleaseError, Remedy, mask_credentials
 from ood.model.deployment.release import Commit
+from ood.model.deployment.source_errors import CHECK_SOURCE, UnknownRefError
 from ood.model.values import tags
 from ood.model.values.revisions import ResolvedRef
 from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
@@ -70,7 +71,7 @@ def resolve_source(text: str, ref: str | None, account: SystemUser) -> core.Sour
             )
         if not userfiles.is_directory(source.path):
             problem = "is not a file" if userfiles.exists(source.path) else "does not exist"
-            raise InvalidError([Fault("source", f"{source.path} {problem}", allowed)])
+            raise InvalidError([Fault("source", f"{source.path} {problem}", allowed)], CHECK_SOURCE)
         _reader(account, Path(source.path))
         if _is_bare_repository(source.path):
             return core.GitSource(source.path, None)
@@ -250,8 +251,14 @@ class SourceFetcher:
             return ResolvedRef(ref=source.ref, commit=source.ref, pinned=True)
         command = refs.listing_command(source.url, source.ref)
         # In a directory of the app, git would read the settings of a repository there.
-        listing = await self._steps.ask(command, seconds, directory="/", env=env, account=reader)
-        return refs.resolve_git(source.ref, listing)
+        ask = partial(self._steps.ask, seconds=seconds, directory="/", env=env, account=reader)
+        resolved = refs.resolve_git(source.ref, await ask(command))
+        if not (resolved.commit or resolved.pinned):
+            ref = source.ref or "HEAD"
+            if nearest := refs.nearest_ref(ref, await ask(refs.all_refs_command(source.url))):
+                cause = f"the repository has no such branch, tag or commit: {ref}"
+                raise UnknownRefError(cause, nearest)
+        return resolved
 
     async def _allow_local(self, url: str) -> dict[str, str]:
         """Let git read another user's repository; return the variables for that."""

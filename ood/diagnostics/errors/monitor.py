@@ -25,6 +25,7 @@ from ood.diagnostics.errors.core.failing import (
     update_failing_routes,
 )
 from ood.diagnostics.errors.core.groups import StoredGroup
+from ood.diagnostics.listing import are_due_to_unreadiness
 from ood.errors import Remedy
 from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import Release
@@ -37,6 +38,7 @@ from ood.model.monitoring.problems import (
     expiry,
     with_full_stop,
 )
+from ood.model.remedies import WithUndo
 from ood.text.personal_data import error_signature, mask_digit_groups
 
 KIND = "route"
@@ -48,6 +50,8 @@ class KnownProblems(Protocol):
 
     def listed(self) -> Sequence[Problem]: ...
 
+    def of_app(self, name: str) -> Sequence[Problem]: ...
+
     def explains(self, name: str, *, besides: str = "") -> bool: ...
 
 
@@ -58,6 +62,7 @@ class _AppState:
     :ivar releases: the current one and the one before it, once a route fails.
     :ivar cause: the text of its problem.
     :ivar remedies: by the message of each error of a failing route.
+    :ivar noticed: when each route was first seen to fail, in RFC 3339.
     """
 
     release: str
@@ -67,6 +72,7 @@ class _AppState:
     releases: Sequence[Release] | None = None
     cause: str = ""
     remedies: dict[str, Sequence[Remedy]] = field(default_factory=dict)
+    noticed: dict[str, str] = field(default_factory=dict)
 
 
 class ErrorMonitor(BackgroundService):
@@ -84,13 +90,14 @@ class ErrorMonitor(BackgroundService):
         problems: KnownProblems,
         *,
         remedies: Callable[[str, str], Sequence[Remedy]],
+        with_undo: WithUndo,
     ) -> None:
         super().__init__()
         self._clock = monitoring_clock(clock)
         self._store, self._releases, self._problems = store, releases, problems
         self._capturer, self._recorder, self._routes = capturer, capturer.recorder, capturer.routes
         self._apps: dict[str, _AppState] = {}
-        self._remedies = remedies
+        self._remedies, self._with_undo = remedies, with_undo
         self._expired: set[str] = set()
         self._checking: set[str] = set()
         for problem in problems.unresolved():
@@ -226,11 +233,16 @@ class ErrorMonitor(BackgroundService):
     def _judge(self, name: str, state: _AppState, windows: Windows) -> None:
         # A later problem doesn't explain a listed one, whose end would be announced as resolved.
         is_listed = any((p.kind, p.subject) == (KIND, name) for p in self._problems.unresolved())
-        is_explained = not is_listed and self._problems.explains(name, besides=KIND)
+        is_explained = not is_listed and (
+            self._problems.explains(name, besides=KIND)
+            or are_due_to_unreadiness(self.diagnoses(name), self._problems.of_app(name))
+        )
         problems = [one for one in state.failing.values() if one.is_problem]
         state.failing = update_failing_routes(
             state.failing, self._clock.seconds(), windows, is_explained=is_explained
         )
+        now = to_rfc3339(wall_time())
+        state.noticed = {route: state.noticed.get(route, now) for route in state.failing}
         if any(one.has_expired for one in problems):
             self._expired.add(name)
         if not state.failing:
@@ -278,7 +290,9 @@ class ErrorMonitor(BackgroundService):
         failing, culprit = state.failing[route], self._culprit(name, state, route)
         summary = f"{route} fails: {failing.stats.errors} of {failing.stats.requests} requests"
         capture, remedies = state.captures.routes.get(route), list[Remedy]()
+        began = state.noticed.get(route, "")
         for group in self._errors(name, state, route):
+            began = min(began, group.first_seen) if group.routes else began
             remedies += state.remedies.get(group.message, ())
         if culprit:
             summary += f", since {_describe_deployment(culprit)}"
@@ -291,7 +305,7 @@ class ErrorMonitor(BackgroundService):
             summary=f"{summary}.",
             evidence=tuple(self._evidence(name, state, route, _quotation)),
             time=to_rfc3339(self._failed_at(failing)),
-        ).with_remedies(*remedies)
+        ).with_remedies(*self._with_undo(name, tuple(remedies), began))
 
     def _failed_at(self, failing: FailingRoute) -> datetime:
         return wall_time() - timedelta(seconds=self._clock.seconds() - failing.failed_at)

@@ -1,13 +1,34 @@
-"""The command line of a deployment."""
+"""The command line of a deployment, also with a corrected source or ref."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
 from shlex import join
 
+from msgspec.structs import replace
+
 from ood.common.paths import UPLOADS_DIRECTORY
-from ood.errors import mask_credentials
+from ood.errors import OodError, Remedy, mask_credentials
 from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.source_errors import CHECK_SOURCE, UnknownRefError
 from ood.model.document import App
+
+
+@contextmanager
+def correcting_source(name: str, app: App, order: DeployOrder) -> Iterator[None]:
+    """If an existing app's source or ref is missing, offer the deployment of another one."""
+    try:
+        yield
+    except UnknownRefError as error:
+        order = replace(order, source=error.source or order.source, ref=error.nearest)
+        error.set_remedies(Remedy(error.remedies[0].text, deployment_command(name, app, order)))
+        raise
+    except OodError as error:
+        if CHECK_SOURCE in error.remedies and order.source == app.source and not order.security:
+            command = deployment_command(name, app, replace(order, source="SOURCE"))
+            error.set_remedies(Remedy("if it has moved, give its new path or URL", command))
+        raise
 
 
 def deployment_command(name: str, app: App, order: DeployOrder) -> str:

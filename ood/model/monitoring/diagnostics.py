@@ -17,6 +17,8 @@ DIAGNOSED_BY = {
     "errors": ("failing", "regression", "slow"),
 }
 """The kinds of diagnoses that each kind of problem or advice includes."""
+FAILED_REQUESTS = ("route", "errors")
+"""The kinds of problems that count failed requests."""
 
 
 class CodeLocation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

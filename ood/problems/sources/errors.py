@@ -44,6 +44,7 @@ KIND = "errors"
 LOOK_SECONDS = 10.0
 CAUSES = frozenset(
     {"app", "crash", "data", "database", "deployment", "disk", "memory", "spin", "upstream"}
+    | {"unready"}
 )
 """Kinds of problems that make an app fail; the errors end with one, if the home page works."""
 ACQUAINT_SECONDS = 120.0

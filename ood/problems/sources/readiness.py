@@ -16,6 +16,7 @@ from ood.control.controller import Controller
 from ood.control.outcome import HOME_PAGE_BROKEN
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
+from ood.model.monitoring.diagnostics import FAILED_REQUESTS
 from ood.model.monitoring.findings import PROBLEM, Finding, app_fault
 from ood.model.monitoring.problems import (
     Problem,
@@ -110,6 +111,7 @@ class ReadinessProbe(PeriodicProbe):
         if finding.severity == PROBLEM:
             sentence = not_ready_text(cause, name) if kind == UNREADY else f"{name}: {cause}"
             cause, parent = with_full_stop(sentence), self._store.document.apps[name].part_of
+        is_known = self._crashes(name) or (kind == UNREADY and self._was_announced(name, finding))
         return Trouble(
             kind=kind,
             severity=finding.severity,
@@ -122,7 +124,15 @@ class ReadinessProbe(PeriodicProbe):
             relation=_RELATIONS.get(kind, TroubleRelation.NONE),
             after_seconds=LOGIN_SECONDS if is_login else 0.0,
             is_listed_early=is_login,
-            is_reported_elsewhere=self._is_server_down(name) if is_login else self._crashes(name),
+            is_reported_elsewhere=self._is_server_down(name) if is_login else is_known,
+        )
+
+    def _was_announced(self, name: str, finding: Finding) -> bool:
+        """Whether an alert about failed requests has come first, with the same remedy."""
+        return any(
+            problem.remedies[:1] == finding.remedies[:1]
+            for problem in self._problems.announced()
+            if problem.subject == name and problem.kind in FAILED_REQUESTS
         )
 
     def _crashes(self, name: str) -> bool:

@@ -8,9 +8,11 @@ from shlex import join, quote
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.errors import Remedy
+from ood.common.clock import to_rfc3339, wall_time
+from ood.errors import Remedy, remedies_of
 from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.document import App, to_plain
+from ood.model.remedies import need_new_code
 from ood.model.schema.key import APP_KEYS
 
 SUSPECT_SECONDS = 3600.0
@@ -30,6 +32,7 @@ class LastGoodSettings:
         self._latest: App | None = None
         self._before: App | None = None
         self._suspect_until = 0.0
+        self._changed_at = ""
         self._has_died = False
 
     def went_online(self, settings: App) -> None:
@@ -37,10 +40,20 @@ class LastGoodSettings:
             self._before = self._before if self._has_died else self._latest
             self._latest, self._has_died = settings, False
             self._suspect_until = self._clock.seconds() + SUSPECT_SECONDS
+            self._changed_at = to_rfc3339(wall_time())
 
     def died(self, settings: App) -> None:
         if self._latest is not None and not self._differ(self._latest, settings):
             self._has_died = self._clock.seconds() < self._suspect_until
+
+    def with_undo(self, remedies: tuple[Remedy, ...], began: str) -> tuple[Remedy, ...]:
+        """Add the undo of changed settings for a running app whose failure ``began`` after them."""
+        before, latest = self._before, self._latest
+        if not (before and latest and before.release == latest.release):
+            return remedies
+        if began < self._changed_at or (undo := self.way_back(latest)) is None:
+            return remedies
+        return remedies_of((undo, *remedies) if need_new_code(remedies) else (*remedies, undo))
 
     def way_back(self, failed: App) -> Remedy | None:
         """Return the remedy that undoes the recent change which has led to ``failed``."""

@@ -144,7 +144,8 @@ class TaskTests(SynchronousTestCase):
         self.assertEqual((problem["kind"], self.status()["state"]), ("task", "online"))
         self.assertIn("cron.bad", self.ood("why", APP))
         added = self.service.run("worker", "add", APP, "typo", "--", "nodde")
-        self.assertIn("exits when it starts", added.stderr)
+        self.assertIn("exits when it starts: ", added.stderr)
+        self.assertIn("nodde", added.stderr)
 
     def await_problem(self, text: str) -> None:
         wait_until(lambda: any(text in one["cause"] for one in self.status()["problems"]), text)

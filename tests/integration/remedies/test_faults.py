@@ -216,6 +216,31 @@ class UpdateTests(FaultCase):
     }
 
 
+def renamed_branch(case: FaultCase) -> Result:
+    git = "git -c user.name=a -c user.email=a@b"
+    case.write(OLD)
+    commit = f"git init -qb master && git add . && {git} commit -qm a"
+    subprocess.run(["sh", "-c", commit], cwd=case.source, check=True)
+    case.serve({}, "--ref", "master")
+    case.write(site())
+    subprocess.run(["sh", "-c", f"{commit} && git branch -m trunk"], cwd=case.source, check=True)
+    return case.attempt("update")
+
+
+def moved_directory(case: FaultCase) -> Result:
+    case.serve(OLD)
+    case.write(site())
+    case.service.environment["MOVED"] = str(case.source.rename(f"{case.source}-new"))
+    return case.attempt("update")
+
+
+class SourceTests(FaultCase):
+    faults = {
+        "renamed_branch": Fault(renamed_branch, "no such branch"),
+        "moved_directory": Fault(moved_directory, "does not exist", fill={"SOURCE": "$MOVED"}),
+    }
+
+
 class BuildTests(FaultCase):
     faults = {
         "variable_of_a_first_build": Fault(

@@ -58,6 +58,23 @@ def missing_error_page(case: FaultCase) -> None:
     (case.source / "502.html").unlink()
 
 
+def visit_until_listed(case: FaultCase) -> None:
+    wait_until(lambda: [case.page("/cart") for _ in range(20)] and case.problems(), "a problem")
+
+
+def harmful_variable(case: FaultCase) -> None:
+    case.serve(
+        site("if (process.env.PGSSLMODE) throw new Error('self-signed certificate')", "/cart")
+    )
+    case.configure("-s", "env.PGSSLMODE", "require")
+    case.service.ood("restart", case.app)
+    visit_until_listed(case)
+
+
+def has_cart(case: FaultCase) -> bool:
+    return all(case.page("/cart") == "repaired" for _ in range(20))
+
+
 class PageTests(FaultCase):
     faults = {
         "forced_update": Fault(forced_update, "home page fails", "home_page_fails"),
@@ -65,6 +82,7 @@ class PageTests(FaultCase):
             missing_variable, "PAYMENT_KEY", "home_page_fails", {"VALUE": "k-123456"}
         ),
         "changed_health_path": Fault(changed_health_path, "not healthy", "health", {"PATH": "up"}),
+        "harmful_variable": Fault(harmful_variable, "/cart fails", "errors", works=has_cart),
         "stuck_worker": Fault(stuck_worker, "not healthy", "health"),
         "missing_error_page": Fault(missing_error_page, "502.html is not used", "app"),
     }
@@ -124,8 +142,14 @@ def suspended_server(case: FaultCase) -> None:
     case.addCleanup(os.kill, server.process.pid, signal.SIGCONT)
 
 
-def has_cart(case: FaultCase) -> bool:
-    return case.page("/cart") == "repaired"
+def missing_table(case: FaultCase) -> None:
+    query = QUERY.replace("SELECT 1", "TABLE carts")
+    code = f"try {{ {query} }} catch {{ throw new Error('relation \"carts\" does not exist') }}"
+    case.serve(DRIVER | site(code, "/cart"), "--database", "postgres")
+    case.page("/cart")
+    wait_until(case.problems, "it isn't ready")
+    for _ in range(10):
+        visit_until_listed(case)
 
 
 class PostgresTests(FaultCase):
@@ -133,6 +157,13 @@ class PostgresTests(FaultCase):
     faults = {
         "undeclared_database": Fault(undeclared_database, "home page fails", "home_page_fails"),
         "removed_database": Fault(removed_database, "needs PostgreSQL", "unready", works=has_cart),
+        "missing_table": Fault(
+            missing_table,
+            "lacks a table",
+            "unready",
+            {"COMMAND": "psql -c 'CREATE TABLE carts ()'"},
+            works=has_cart,
+        ),
         "changed_password": Fault(changed_password, "can't be used", "database", works=has_cart),
         "suspended_server": Fault(suspended_server, "PostgreSQL", "database", works=has_cart),
     }

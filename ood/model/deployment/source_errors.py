@@ -1,0 +1,22 @@
+"""Faults of a source, whose remedies depend on whether its app exists."""
+
+from __future__ import annotations
+
+from shlex import quote
+
+from ood.errors import ReleaseError, Remedy
+from ood.model.remedies import REPEAT_INIT
+
+CHECK_SOURCE = Remedy("check the path or URL")
+
+
+class UnknownRefError(ReleaseError):
+    """A source lacks the wanted branch, tag or version, but has ``nearest``.
+
+    :ivar source: replaces a source that may include the wanted version.
+    """
+
+    def __init__(self, message: str, nearest: str, source: str = "") -> None:
+        command = f"{REPEAT_INIT} --ref {quote(nearest)}"
+        super().__init__(message, Remedy(f"to use {nearest} instead", command))
+        self.nearest, self.source = nearest, source
