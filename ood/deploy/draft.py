@@ -200,7 +200,8 @@ class Draft:
         try:
             is_project = await unpack_project(self._source, self._steps, runtime)
         except ReleaseError as error:
-            if self._steps.context.is_first or not any("ETARGET" in line for line in error.log):
+            lacks_version = any("No match" in line for line in error.log)
+            if self._steps.context.is_first or not (self._source.version and lacks_version):
                 raise
             raise UnknownRefError(error.message, "latest", f"npm:{self._source.name}") from None
         try:

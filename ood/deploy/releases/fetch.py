@@ -253,7 +253,8 @@ class SourceFetcher:
         # In a directory of the app, git would read the settings of a repository there.
         ask = partial(self._steps.ask, seconds=seconds, directory="/", env=env, account=reader)
         resolved = refs.resolve_git(source.ref, await ask(command))
-        if not (resolved.commit or resolved.pinned):
+        is_pull_request = resolved.ref.endswith("/head")
+        if not (resolved.commit or resolved.pinned or is_pull_request):
             ref = source.ref or "HEAD"
             if nearest := refs.nearest_ref(ref, await ask(refs.all_refs_command(source.url))):
                 cause = f"the repository has no such branch, tag or commit: {ref}"
