@@ -63,7 +63,7 @@ def collect_evidence(
         return AppDiagnostics()
     hidden, death = masker.secrets(name), None
     with suppress(NotFoundError, KeyError):  # it has gone, as when the service stops
-        death = next(iter(apps.find(name).deaths().deaths), None)
+        death = next((own for own in apps.find(name).deaths().deaths if not own.task), None)
     with suppress(OSError):
         return AppDiagnostics(logs.last(name, LOG_LINES), death, hidden)
     return AppDiagnostics((), death, hidden)

@@ -23,9 +23,10 @@ def _explains(diagnosis: Diagnosis, problem: Trouble | Problem) -> bool:
 
 
 def are_due_to_unreadiness(diagnoses: Sequence[Diagnosis], problems: Iterable[Problem]) -> bool:
-    """Whether the problem that an app isn't ready has the first remedy of all these diagnoses."""
+    """Whether the problem that an app isn't ready has the first remedy of every failing route."""
     known = {remedy for one in problems if one.kind == UNREADY for remedy in one.remedies}
-    return bool(diagnoses) and all(known.intersection(one.remedies[:1]) for one in diagnoses)
+    failing = [one for one in diagnoses if one.kind != "slow"]
+    return bool(failing) and all(known.intersection(one.remedies[:1]) for one in failing)
 
 
 def with_diagnoses(

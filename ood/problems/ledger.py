@@ -156,10 +156,12 @@ class ProblemLedger:
     def ended(self) -> list[Problem]:
         recent = (each for each in self.record.entries.values() if each.problem.ended and each.told)
         ended = [entry.problem for entry in self.record.past]
-        ended += (self._as_ended(entry.problem) for entry in recent)
+        ended += map(self._as_ended, recent)
         return sorted(ended, key=lambda problem: problem.ended or "", reverse=True)[:ENDED_KEPT]
 
-    def _as_ended(self, problem: Problem) -> Problem:
+    def _as_ended(self, entry: LedgerEntry) -> Problem:
+        """Return an ended problem with the cause that was announced."""
+        problem = replace(entry.problem, cause=entry.told_cause or entry.problem.cause)
         return replace(problem, expired=True) if self._is_closed(problem) else problem
 
     def silence(self, id_: str, until: datetime | None) -> Problem | None:
@@ -344,9 +346,7 @@ class ProblemLedger:
                 entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
                 entry.told_as_warning = entry.relation is TroubleRelation.NONE
             else:
-                entry.problem = replace(
-                    self._as_ended(entry.problem), cause=entry.told_cause or entry.problem.cause
-                )
+                entry.problem = self._as_ended(entry)
                 self._remove(id_)
                 self.record.past = [*self.record.past, entry][-ENDED_KEPT:]
             yield outcome, self._shown(entry.problem)

@@ -63,6 +63,11 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(cause(**facts).kind, "no-database")
         self.assertEqual(cause(**facts, had_started=True).kind, "exception")
 
+    def test_only_a_crash_at_startup_is_put_down_to_unset_variables(self) -> None:
+        facts = {"code": 1, "err": UNCAUGHT.splitlines(), "app_facts": AppFacts(unset=("TO",))}
+        self.assertIn("env.TO", cause(**facts).remedies[0].command)
+        self.assertEqual(cause(**facts, had_started=True).remedies, ())
+
     def test_native_crash_advises_a_rebuild_with_another_node(self) -> None:
         """After a native crash the advice is to rebuild, with another Node if possible."""
         site = AppFacts(unavailable_node="engines.node: ^22.23.1 is not available", other_node="22")

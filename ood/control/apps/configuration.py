@@ -24,7 +24,7 @@ from ood.control.settings.checks import (
 from ood.control.settings.generated_secrets import with_rotated_secrets
 from ood.control.settings.provenance import with_user_changes, without_unset_variables
 from ood.control.settings.users import NEW, choose_user
-from ood.control.updates.versions import schedule_advice
+from ood.control.updates.versions import schedule_findings
 from ood.deploy.core.releases import without_version
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
@@ -189,7 +189,7 @@ class ConfigCommands:
                 await self._machines.settled(name, again=True)
         if name is not None and "updateSchedule" in changes:
             warnings += map(
-                str, schedule_advice(name, after.app(name), self._deps.update_status(name))
+                str, schedule_findings(name, after.app(name), self._deps.update_status(name))
             )
         shown = self.show(name)
         warnings += [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]

@@ -15,7 +15,7 @@ from ood.common.clock import to_rfc3339
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
-from ood.control.updates.versions import schedule_advice
+from ood.control.updates.versions import schedule_findings
 from ood.errors import Remedy
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
@@ -99,7 +99,7 @@ class AppStatuses:
             *self._deps.snapshots.trouble(name),
             *([f"it runs on {node}"] if node is not None and node.lacking else []),
             *unprotected_tool_advice(name, app),
-            *schedule_advice(name, app, update),
+            *schedule_findings(name, app, update),
             *nextjs_cache_advice(name, placed),
         )
 

@@ -18,7 +18,7 @@ from ood.interfaces import IStore
 from ood.model.deployment.pushes import may_be_git
 from ood.model.deployment.release import DeployOrder, NothingNewError, PushOrder
 from ood.model.document import App, Document
-from ood.model.monitoring.findings import Finding, app_advice
+from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.values import tags
 from ood.model.values.revisions import COMMIT_DIGITS, ResolvedRef, Revision, UpdateStatus
 from ood.procmon.jobs.timetable import find_time_zone, next_time
@@ -180,7 +180,7 @@ class KnownVersions:
         )
 
 
-def schedule_advice(name: str, app: App, status: UpdateStatus | None) -> Iterator[Finding]:
+def schedule_findings(name: str, app: App, status: UpdateStatus | None) -> Iterator[Finding]:
     """Say so if an app's ``updateSchedule`` can never deploy anything."""
     if not app.update_schedule or status is None:
         return
@@ -198,7 +198,8 @@ def schedule_advice(name: str, app: App, status: UpdateStatus | None) -> Iterato
             f"updateSchedule has no effect while the app is pinned to {tag}", unpin, off
         )
     elif not (status.current or is_package or (app.source and may_be_git(app.source, app.ref))):
-        yield app_advice(NO_VERSIONS, off)
+        follow = Remedy("give its repository as a URL", join(("ood", "deploy", name, "GIT_URL")))
+        yield app_fault(NO_VERSIONS, follow, off)
 
 
 def nothing_new_notes(

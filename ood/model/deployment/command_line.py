@@ -27,7 +27,9 @@ def correcting_source(name: str, app: App, order: DeployOrder) -> Iterator[None]
     except OodError as error:
         if CHECK_SOURCE in error.remedies and order.source == app.source and not order.security:
             command = deployment_command(name, app, replace(order, source="SOURCE"))
-            error.set_remedies(Remedy("if it has moved, give its new path or URL", command))
+            scheme, is_url, _ = (app.source or "").partition("://")
+            place = f"{scheme}:// URL" if is_url else "path or URL"  # a path isn't followed
+            error.set_remedies(Remedy(f"if it has moved, give its new {place}", command))
         raise
 
 

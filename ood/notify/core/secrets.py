@@ -23,6 +23,8 @@ _SECRET_NAME = re.compile(
 )
 _HARMLESS = re.compile(r".{,7}|[a-z]{,12}|[\d.:]{,21}|(/[a-z_.-]+)+/?|https?://[\w.:-]+/?")
 """Values of variables with ordinary names: short ones, a word, an address, a path, an origin."""
+_PLACEHOLDER = re.compile(r"\{[a-z]+\.url\}")
+"""Stands for a database's URL, also in remedies."""
 _URL_PASSWORD = re.compile(r"://[^:/@\s]*:([^\s]+)@")
 _KEY = re.compile(r"[A-Za-z0-9_-]{16,}")
 """If it has a digit, a key within a longer value, such as a URL or JSON; it may be logged alone."""
@@ -47,7 +49,9 @@ def secrets_to_mask(variables: Iterable[tuple[str, str]], public: Collection[str
     """
     found: set[str] = set()
     for name, value in variables:
-        if value not in public and (_SECRET_NAME.search(name) or not _HARMLESS.fullmatch(value)):
+        if value in public or _PLACEHOLDER.fullmatch(value):
+            continue
+        if _SECRET_NAME.search(name) or not _HARMLESS.fullmatch(value):
             found.update(_spellings(value))
     return {text for text in found if len(text) >= SECRET_CHARACTERS_MIN} - {"true", "false"}
 

@@ -160,6 +160,8 @@ def explain_exit(facts: ExitFacts) -> CrashCause:
     )
     if not facts.had_started or cause.kind in ("variable", "database-login"):
         cause = _for_lack_of_database(facts.app_facts, cause) or cause
+    elif cause.hint == advise_on_unset_variables(facts.app_facts):  # it has run without them
+        cause = replace(cause, hint="")
     return _filled(_by_fixed_login(facts.app_facts, cause), facts.app, facts.cwd)
 
 
