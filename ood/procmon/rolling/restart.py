@@ -9,13 +9,14 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from shlex import quote
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
 from ood.common.speed import scaled_wait_seconds
-from ood.errors import LossyRemedy, OodError, WorkerError
+from ood.errors import LossyRemedy, OodError, Remedy, WorkerError
 from ood.model.deployment.release import VERIFYING
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
@@ -306,7 +307,9 @@ class RollingRestart:
         )
         text = "if it can't run twice, stop the old worker first; otherwise this takes it down"
         command = setting_remedy("", app.name, "overlap", "false").command
-        error.add_remedies(LossyRemedy(text, command))
+        own = (remedy for remedy in error.remedies if remedy != see_why(app.name))
+        retry = Remedy("once that is fixed", f"ood restart {quote(app.name)}")
+        error.set_remedies(*own, retry, see_why(app.name), LossyRemedy(text, command))
         return False
 
     async def _start_first(
