@@ -35,8 +35,10 @@ def correcting_source(name: str, app: App, order: DeployOrder) -> Iterator[None]
 
 def deployment_command(name: str, app: App, order: DeployOrder) -> str:
     """Return the command that repeats a deployment; ``SOURCE`` is an upload or a secret URL."""
-    if order.security or (order.fresh and not (order.source or order.ref)):
-        return join(("ood", "update", name, "--security" if order.security else "--fresh"))
+    if order.security:
+        return join(("ood", "update", name, "--security"))
+    if order.fresh and not (order.source or order.ref):
+        return join(("ood", "update", name, "--fresh"))
     words = []
     if (source := order.source) and (source != app.source or (app.ref and not order.ref)):
         is_hidden = source != mask_credentials(source) or UPLOADS_DIRECTORY in source

@@ -470,14 +470,13 @@ def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> Hint:
     return advise_new_database("mongodb")
 
 
-def advise_on_postgres_login(facts: AppFacts, user: str) -> Hint:
+def advise_on_postgres_login(_: AppFacts, user: str) -> Hint:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
     quoted = shlex.quote(f'\\password "{user}"')
-    show = "ood run {app} -- printenv PGPASSWORD && " if "PGPASSWORD" in facts.variables else ""
     return (
         Remedy(
             "give that user the password that the app uses",
-            show + f"sudo -u postgres psql -c {quoted}{RESTART}",
+            f"sudo -u postgres psql -c {quoted}{RESTART}",
         ),
         Remedy(
             "if the user doesn't exist",

@@ -161,7 +161,7 @@ class PostgresTests(FaultCase):
             missing_table,
             "lacks a table",
             "unready",
-            {"COMMAND": "psql -c 'CREATE TABLE carts ()'"},
+            {"COMMAND": "psql -c 'CREATE TABLE carts (id int)'"},
             works=has_cart,
         ),
         "changed_password": Fault(changed_password, "can't be used", "database", works=has_cart),
