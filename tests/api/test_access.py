@@ -74,6 +74,8 @@ class TwoProblems:
         shared = replace(shared, evidence=("a line of its log",))
         return shared, replace(shared, id="2", apps=(OTHER,))
 
+    listed = unresolved
+
     def advice(self) -> tuple[Problem, ...]:
         return ()
 

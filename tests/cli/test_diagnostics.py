@@ -85,7 +85,7 @@ No worker of shop.example has crashed.
 """
         self.assertEqual(self.why(), expected)
 
-    def test_problem_keeps_its_cause_unless_a_diagnosis_has_it(self) -> None:
+    def test_problem_keeps_its_cause_beside_any_diagnosis(self) -> None:
         app = "shop.example"
         trouble = Trouble(kind="route", subject=app, apps=(app,), cause="Checkout fails.")
         self.problems = ProblemService(Path(self.mktemp()), self.clock, self.events)
@@ -94,7 +94,7 @@ No worker of shop.example has crashed.
         self.serve(replace(FAILING, kind="leak"))
         self.assertIn(trouble.cause, self.why())
         self.serve(FAILING)
-        self.assertNotIn(trouble.cause, self.why())
+        self.assertIn(trouble.cause, self.why())
         self.assertIn(self.problems.unresolved()[0].id, self.why())
 
     def test_only_a_few_recent_errors_are_listed(self) -> None:

@@ -48,4 +48,7 @@ class FailureTests(SynchronousTestCase):
         with self.assertRaises(ReleaseError) as caught, explain_unmet_requirement(situation):
             raise ReleaseError("it failed", "change the command", output.lines)
         (remedy,) = caught.exception.remedies
-        self.assertEqual(remedy.command, "ood config -a shop -s postgresExtensions vector,postgis")
+        self.assertEqual(
+            remedy.command,
+            "ood config -a shop -s postgresExtensions vector,postgis && ood deploy shop",
+        )
