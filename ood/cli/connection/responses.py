@@ -369,6 +369,11 @@ if TYPE_CHECKING:
         postgresExtensions: NotRequired[list[str]]
         releaseWatch: NotRequired[int]
         autoRollback: NotRequired[bool]
+        private: NotRequired[bool]
+        setupPath: NotRequired[str]
+        ownLogin: NotRequired[bool]
+        adminProbe: NotRequired[str]
+        adminProbeAnswer: NotRequired[str]
         maintenance: AppMaintenance | None
         running: bool
         release: str | None

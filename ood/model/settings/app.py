@@ -8,13 +8,13 @@ from ood.model.apps.site_port import OBSERVED_PORTS, ObservedPorts
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
 from ood.model.settings.key import Group, Key, Needs
-from ood.model.settings.release_watch import ReleaseWatchSettings
+from ood.model.settings.privacy import PrivacySettings
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, RELEASE
 from ood.model.values.node_versions import NODE_CHOICE, NodeChoice
 
 
-class AppSettings(ReleaseWatchSettings, frozen=True, kw_only=True):
+class AppSettings(PrivacySettings, frozen=True, kw_only=True):
     """All settings of an app: those that users set, and those that commands record.
 
     :ivar release: None if the app runs in ``cwd``.

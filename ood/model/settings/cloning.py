@@ -17,6 +17,7 @@ COPIED = frozenset(
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
         *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency", "concurrencyExempt"),
         *("updateCheck", "deployPaths", "observedPorts"),
+        *("private", "setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )
