@@ -15,6 +15,7 @@ nav:
           - guides/installing.md
           - guides/migrating.md
       - Deploying:
+          - guides/well-known-apps.md
           - guides/deploying.md
           - guides/environment-variables.md
           - guides/build-command.md
@@ -70,6 +71,7 @@ nav:
           - reference/updates.md
           - reference/plan.md
           - reference/projects.md
+          - reference/recipes.md
           - reference/apps.md
           - reference/clones.md
       - Traffic:

@@ -29,6 +29,7 @@ from ood.api.operations import OPERATIONS
 from ood.api.operations.account import AccountHandlers
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
+from ood.api.operations.catalog import CatalogHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingIpHandlers
@@ -196,6 +197,7 @@ class Api:
             ReleaseHandlers(controller),
             SnapshotHandlers(controller, snapshots, storage, clock),
             PlanHandlers(controller),
+            CatalogHandlers(),
             CloneHandlers(controller, clones),
             ProfileHandlers(controller, profiles),
             RenameHandlers(controller, renames),

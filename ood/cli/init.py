@@ -56,7 +56,7 @@ DECIDING_SETTINGS = ("script", "cwd", *SOURCE_OPTIONS)
     "ood init example.com https://github.com/me/site.git",
     "ood init example.com ~/site",
     "ood init wiki.example https://github.com/me/wiki.git --database postgres",
-    "ood init flows.example.com npm:node-red",
+    "ood init blog.example.com app:ghost",
     "ood init example.com --cwd /srv/site --user www-data --instances max",
     "ood init docs --static /var/www/docs",
     "ood init mailer --script worker.js --worker",
@@ -104,6 +104,9 @@ def init_command(invocation: Invocation, /, app: str, **options: Any) -> None:
     SOURCE is a directory, an archive, a git URL or npm:NAME. It is copied, installed and built; ood
     update fetches new versions from it later. Without SOURCE, the app runs in place, in the current
     directory or --cwd.
+
+    SOURCE can also be app:NAME from ood catalog, or app:FILE with a recipe of your own. Such an app
+    stays private until you publish it.
     """
     add_app(invocation, app, options)
 

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
     "Apps": {
         "init": ("init", "Create an app"),
+        "catalog": ("deploying.catalog", "List well-known apps that are ready to install"),
         "start": ("apps.lifecycle", "Start apps"),
         "stop": ("apps.lifecycle", "Stop apps"),
         "restart": ("apps.lifecycle", "Restart apps without downtime"),

@@ -22,7 +22,9 @@ from ood.common.background import wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core import releases
 from ood.deploy.planning.advice import explain_unmet_requirement
+from ood.deploy.planning.known_apps import with_known_database
 from ood.deploy.planning.orms import explain_failed_migration
+from ood.deploy.planning.recipes import with_recipe_entries
 from ood.deploy.planning.ref import plan_ref
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.dependencies import BuildDependencies
@@ -69,6 +71,7 @@ from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
 from ood.model.values.revisions import ResolvedRef
+from ood.system.machine import free_bytes
 from ood.system.redaction import (
     blank_env_file,
     edit_text,
@@ -223,7 +226,8 @@ class Draft:
         )
         facts = await deps.analyzer.analyse(request, steps.context.account)
         situation = replace(self._situation, facts=facts, current_facts=await self._current_facts())
-        self._situation = situation
+        self._situation = situation = with_known_database(situation)
+        self._free_bytes = free_bytes()
         self._build = BuildStage(deps, situation, steps)
         self._variables = VariableStage(deps, situation, steps)
         self._databases = DatabaseStage(deps, situation, steps)
@@ -261,7 +265,7 @@ class Draft:
         if failure := self._build.facts.failure:
             text = f"ood uses only what the project declares, because {failure}."
             plans.insert(0, Plan(suggestions=(Suggestion(text=text, warning=True),)))
-        return merge_plans(*plans)
+        return with_recipe_entries(merge_plans(*plans), self._situation, self._free_bytes)
 
     async def provision(self) -> None:
         await self._requirements.install_packages()

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from functools import cache
+from typing import Any
 
+from msgspec.structs import asdict
 from twisted.plugin import IPlugin
 from zope.interface import classImplements
 
@@ -17,6 +19,7 @@ from ood.detect.core.framework import Framework
 from ood.detect.core.plan import BuildPlan, Question, Result, Site
 from ood.detect.core.project import Files, Project
 from ood.detect.interfaces import IDetector
+from ood.recipes.shipped import shipped_recipes
 
 classImplements(Framework, IPlugin, IDetector)
 classImplements(Application, IPlugin, IDetector)
@@ -29,7 +32,12 @@ def detectors() -> tuple[IDetector, ...]:
 
     :raises PluginError: one can't be imported, or two have the same name.
     """
-    found = registry.plugins(IDetector, frameworks)
+    found: dict[str, Any] = {
+        recipe.package: Application(recipe.package, recipe.title, **asdict(recipe.detected))
+        for recipe in shipped_recipes().values()
+        if recipe.detected is not None
+    }
+    found |= registry.plugins(IDetector, frameworks)
     return tuple(sorted(found.values(), key=lambda one: (one.rank, one.name)))
 
 

@@ -120,7 +120,7 @@ def _why_forbidden(app: str, key: str, value: Any) -> str:
         return f"only the server's administrator can change it; {by_hand}"
     if key == "interpreter" and value not in WITHIN_RELEASE:
         return f"that program is not part of the release; {by_hand}"
-    outside = next(filter(escapes_release, _paths(key, value)), "")
+    outside = next(filter(escapes_release, paths_in(key, value)), "")
     if outside:
         return f"{outside} is not part of the release; {by_hand}"
     foreign = [host for host in _hosts(key, value) if not _is_own_host(app, host)]
@@ -134,7 +134,8 @@ def _is_own_host(app: str, host: str) -> bool:
     return "." in app and not app.endswith(".localhost") and host.endswith(f".{app}")
 
 
-def _paths(key: str, value: Any) -> Iterable[str]:
+def paths_in(key: str, value: Any) -> Iterable[str]:
+    """Return the paths in a setting's value that must stay within the release."""
     if not APP_KEYS[key].has_paths or isinstance(value, bool):
         return ()
     if isinstance(value, str):

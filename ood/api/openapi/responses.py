@@ -46,6 +46,7 @@ LISTS = {
     "TokenList": ("tokens", "Token"),
     "UserList": ("users", "User"),
     "Log": ("lines", "LogLine"),
+    "Catalog": ("apps", "CatalogApp"),
     "NodeList": ("versions", "NodeUse"),
     "NodeUpdateList": ("updates", "NodeUpdate"),
     "KeptCopyList": ("copies", "KeptCopy"),

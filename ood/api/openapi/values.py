@@ -13,6 +13,7 @@ from ood.api.operations.tokens import Token
 from ood.api.public.accounts import User
 from ood.api.sessions import Caller
 from ood.events.bus import KINDS, Event
+from ood.model.apps.recipes import CatalogApp
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
     ClusterBackup,
@@ -107,6 +108,7 @@ def struct_schemas() -> Schema:
             RecoveryPlan,
             NodeUpdate,
             NodeUse,
+            CatalogApp,
             DeployOrder,
             JoiningMachine,
             MachineUsage,
@@ -145,12 +147,14 @@ def struct_schemas() -> Schema:
     order = _order(found["Order"])
     config = {**reference("AppChanges"), "description": "The settings that the user specifies."}
     start = {"type": "boolean", "description": "Whether to start it, too."}
-    first = {**order["properties"], "config": config, "start": start}
+    recipe = {"type": "object", "description": "A new app's own recipe, for the source app:NAME."}
+    planned = {**order["properties"], "config": config, "recipe": recipe}
+    first = {**planned, "start": start}
     return {
         **found,
         "User": {**found["User"], "required": ["name"]},
         "Order": order,
-        "PlanOrder": {**order, "properties": {**order["properties"], "config": config}},
+        "PlanOrder": {**order, "properties": planned},
         "FirstOrder": {**order, "properties": first, "required": ["source"]},
     }
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ood.api.operations.account import AccountHandlers
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
+from ood.api.operations.catalog import CatalogHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
@@ -32,6 +33,7 @@ GROUPS = (
     SnapshotHandlers,
     BuildHandlers,
     PlanHandlers,
+    CatalogHandlers,
     CloneHandlers,
     ProfileHandlers,
     RenameHandlers,

@@ -37,6 +37,7 @@ from ood.api.status_changes import Plain
 from ood.api.streams import ProgressStream, ResponseStream
 from ood.errors import Fault, InvalidError, OodError, UnavailableError, mask_credentials
 from ood.interfaces import IBuilds, IController
+from ood.model.apps.recipes import RECIPE
 from ood.model.deployment.release import (
     SNAPSHOT_CHOICES,
     AttributedOrder,
@@ -140,7 +141,9 @@ def parse_order_with_config(body: Mapping[str, Any]) -> tuple[DeployOrder, Mappi
 
 def parse_init_order(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str, Any]]:
     """Parse the request body for a new app into deployment options and app settings."""
-    order, config = parse_order_with_config(body)
+    order, config = parse_order_with_config({key: body[key] for key in body if key != RECIPE})
+    if RECIPE in body:
+        config = {**config, RECIPE: body[RECIPE]}
     if order.security:
         raise InvalidError([Fault("security", "needs an existing app", "false")])
     return order, with_entries_nested(config)

@@ -380,6 +380,7 @@ if TYPE_CHECKING:
         nodeChoice: NotRequired[dict[str, object] | None]
         accessId: NotRequired[str]
         answers: NotRequired[dict[str, str]]
+        recipe: NotRequired[dict[str, object] | None]
         cloneOf: NotRequired[str | None]
         clonedSecrets: NotRequired[bool]
         clonedSource: NotRequired[str]
@@ -831,6 +832,19 @@ if TYPE_CHECKING:
 
     class Plans(TypedDict):
         plans: dict[str, Plan]
+
+    class Catalog(TypedDict):
+        apps: list[CatalogApp]
+
+    class CatalogApp(TypedDict):
+        source: str
+        title: str
+        description: str
+        website: str
+        package: str
+        database: str
+        memoryBytes: int
+        fits: bool
 
     class Cloned(TypedDict):
         app: AppStatus

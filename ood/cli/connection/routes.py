@@ -187,6 +187,10 @@ def plan_new_app(app: str) -> ProgressRequest[responses.Plans]:
     return ProgressRequest("POST", app_path(app, "first-plan"))
 
 
+def get_catalog() -> Request[responses.Catalog]:
+    return Request("GET", "/catalog")
+
+
 def clone_app(app: str) -> ProgressRequest[responses.Cloned]:
     return ProgressRequest("POST", app_path(app, "clones"))
 

@@ -12,6 +12,7 @@ from ood.cli.connection import responses, routes
 from ood.cli.console.prompts import ROOT, confirm_root, is_interactive
 from ood.cli.deploying.deploy import run_deployment, with_resolved_source
 from ood.cli.deploying.plan_review import ReviewResult, review_plan
+from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.model.data.engines import SQL, TITLES
@@ -66,7 +67,7 @@ async def _init(
     session: CommandContext, app: str, order: Mapping[str, Any], *, reviews: bool
 ) -> None:
     output = session.output
-    body = with_resolved_source(session, order)
+    body = with_resolved_source(session, with_local_recipe(order))
     body, seen = await review_plan(session, app, body) if reviews else ReviewResult(body)
     steps = await run_deployment(session, routes.init_app_from(app), body, seen=seen)
     status = steps.finished()["app"]

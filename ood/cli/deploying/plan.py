@@ -19,6 +19,7 @@ from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.output import Output
 from ood.cli.deploying.deploy import run_deployment, with_resolved_source
 from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_suggestions
+from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.deploying.source_options import source_options, variables_from_options, with_setting
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -65,7 +66,7 @@ def plan_command(invocation: Invocation, /, app: str, *, current: bool, **option
             return
         apps = {one["name"] for one in (await session.client.ask(routes.list_apps()))["apps"]}
         if name not in apps and options["source"]:
-            result = await _dry_run(session, routes.plan_new_app(name), order)
+            result = await _dry_run(session, routes.plan_new_app(name), with_local_recipe(order))
             _show(session.output, name, dry_run_plans(result), is_new=True)
         elif name not in apps and (":" in app or "/" in app or os.path.exists(app)):
             await _show_unnamed(session, {**order, "source": app})
@@ -100,7 +101,7 @@ async def _dry_run(
 async def _show_unnamed(session: CommandContext, order: Mapping[str, Any]) -> None:
     name = f"plan-{secrets.token_hex(4)}"  # no other dry run or deleted app has it
     try:
-        result = await _dry_run(session, routes.plan_new_app(name), order)
+        result = await _dry_run(session, routes.plan_new_app(name), with_local_recipe(order))
     except ApiError as error:
         raise ApiError(_unnamed(error.error, name)) from None
     _show(session.output, UNNAMED, dry_run_plans(_unnamed(result, name)), is_new=True)

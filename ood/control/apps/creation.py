@@ -14,6 +14,7 @@ from ood.common.background import run_shielded
 from ood.common.reporting import append_error_to, warn_on_error
 from ood.control.apps.configuration import ConfigCommands
 from ood.control.apps.new_app import NewAppTarget
+from ood.control.apps.recipes import NewApp, apply_recipe, find_recipe, on_top_of
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline, dry_run
@@ -27,6 +28,7 @@ from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API, DIRECTORY
 from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError, Remedy
 from ood.model.access.weak_rules import check_new_access_rules
+from ood.model.apps.recipes import RECIPE
 from ood.model.apps.types import PROXY
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, to_plain
@@ -125,10 +127,16 @@ class AppCreator:
     async def _init(
         self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> bool:
-        values = _checked(values)
+        given = values
+        order, values, note = self._completed(name, order, values)
         app = self._planned(name, order, values)
         existing = self._store.document.apps.get(name)
         if existing is not None:
+            if app.recipe is not None:
+                if existing.recipe is None:
+                    reason = f"the app {name} already exists, without a recipe"
+                    raise ConflictError(reason, "choose another name")
+                values = on_top_of(to_plain(existing), _checked(given))
             _check_same_source(name, existing, order, values)
             self._check_databases(name, order)
             progress.note(f"{name} already exists, from the same source")
@@ -149,7 +157,21 @@ class AppCreator:
                 free_port="port" not in values,
             )
             await Pipeline(self._releases, target, progress).run()
+        if note:
+            progress.note(note.replace("{app}", shlex.quote(name)))
         return True
+
+    def _completed(self, name: str, order: DeployOrder, values: Mapping[str, Any]) -> NewApp:
+        """Check the user's settings, and add those of the recipe that the source may name."""
+        wanted = NewApp(order, _checked(values))
+        recipe = find_recipe(order, values.get(RECIPE))
+        if recipe is None:
+            return wanted
+        if not self._machines.has_one_version():
+            reason = "recipes need the same version of ood on all servers of the cluster"
+            raise ConflictError(reason, Remedy("to see their versions", "ood cluster status"))
+        former = self._store.document.apps.get(name) or self._snapshots.former_settings(name)
+        return apply_recipe(recipe, wanted, former, sorted(self._engines(name)))
 
     async def dry_run_plans(
         self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
@@ -174,7 +196,7 @@ class AppCreator:
     async def _dry_run_plan(
         self, name: str, order: DeployOrder, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> Plan:
-        values = _checked(values)
+        order, values, _ = self._completed(name, order, values)
         planned = self._planned(name, order, values)
         async with self._set_up(name, planned, values, progress, "preparing a dry run") as app:
             plan: Plan = await self._releases.with_draft(
@@ -297,7 +319,8 @@ def _for_pages(
 
 
 def _checked(values: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Check a new app's settings; return them without a user that is yet to be created."""
+    """Check a new app's settings; return them without a recipe or a user yet to be created."""
+    values = {key: value for key, value in values.items() if key != RECIPE}
     check_settable(values)
     is_new = values.get("user") in {None, NEW} and os.geteuid() == 0
     return {key: value for key, value in values.items() if key != "user" or not is_new}

@@ -100,8 +100,10 @@ class CloneBlueprint:
         return changed(self.addresses, passwords=passwords)
 
     def _is_plain(self, name: str) -> bool:
-        """Whether a variable only says where the app or its data is."""
+        """Whether a variable only says where the app or its data is, or is its recipe's."""
         value = self._env[name]
+        if self.app.recipe and self.app.recipe.env.get(name) == value:
+            return True
         is_place = value.removeprefix("file:").startswith((placeholders.DATA, placeholders.URL))
         engines = (login.engine for login in self.logins)
         return is_place or placeholders.names_database(value, engines)

@@ -13,6 +13,7 @@ from urllib.parse import unquote
 
 from ood.model.values import tags
 from ood.model.values.names import RELEASE
+from ood.recipes.format import PREFIX
 
 RELEASES_KEPT = 5
 """Releases to keep, including the current one: enough to go back a working day."""
@@ -151,6 +152,8 @@ def parse_source(text: str, ref: str | None) -> Source:
         return ArchiveSource(text, certain=_ARCHIVE_URL.fullmatch(text) is not None)
     if _GIT_URL.match(text):
         return GitSource(text.removeprefix("git+"), ref)
+    if text.startswith(PREFIX):
+        raise ValueError(f"{text} is a recipe, which only creates apps; choose a version with ref")
     if not text.startswith("/"):
         problem = f"{text} is not an absolute path, a git URL or npm:NAME"
         raise ValueError(problem)

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from ood.deploy.planning.known_apps import sqlite_warning
 from ood.deploy.planning.processes import component_data_warning
 from ood.deploy.planning.situation import Situation
 from ood.detect.core.project import string_entries
@@ -372,7 +373,9 @@ class DatabaseDecision:
         for engine in (one for one in self._engines if not self._skips(DATABASE, one)):
             if diverted := self._diverted(engine):
                 yield source_suggestion(name, diverted)
-            if self._situation.infers:
+            if on_sqlite := sqlite_warning(self._situation, engine):
+                yield on_sqlite
+            elif self._situation.infers:
                 yield from login_suggestions(facts, name, engine, self._port(engine), self._given)
             yield from self._on_variables(engine)
         for engine in (need.engine for need in facts.needs if need.engine not in self._engines):

@@ -41,6 +41,7 @@ def analysis_request(situation: Situation, root: str, programs: Collection[str])
         start=configured_start(situation),
         current_directory=current.found.get("directory", "") if current and app.release else None,
         extra_packages=app.extra_packages,
+        recipe_files=app.recipe.files if app.recipe else None,
         only_files=serves_files(situation),
     )
 

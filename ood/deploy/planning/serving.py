@@ -13,6 +13,7 @@ from msgspec import structs
 from ood.deploy.planning.advice import how_to_set
 from ood.deploy.planning.build import config_command, edit_entry, question_error
 from ood.deploy.planning.frontend_api import LOCALHOST, local_ports
+from ood.deploy.planning.known_apps import sqlite_variables, uses_database_server
 from ood.deploy.planning.recorded_plan import EARLIER
 from ood.deploy.planning.request import (
     configured_start,
@@ -150,7 +151,7 @@ class ServingDecision:
                 PlanEntry(
                     kind=SETTING,
                     name=key,
-                    value=_shown(value),
+                    value=shown_value(value),
                     basis=basis,
                     evidence=evidence,
                     setting=key,
@@ -182,6 +183,8 @@ class ServingDecision:
             server = replace(
                 server, env={}, interpreter=program.value if program else server.interpreter
             )
+            if situation.is_from_recipe("args"):  # the administrator's may have a password
+                server = replace(server, args=situation.app.args)
             value = line or server.command()
         own = situation.declared(START_COMMAND if line else SCRIPT)
         chosen = own.evidence if own else "--script" * (SCRIPT in situation.order.answers)
@@ -235,20 +238,21 @@ class ServingDecision:
 
     def _add_variable(self, name: str, value: str, evidence: str) -> None:
         situation, key = self._situation, f"env.{name}"
-        if f"{VARIABLE}:{name}" in situation.skipped:
+        for_sqlite = sqlite_variables(situation).get(name) == value
+        if f"{VARIABLE}:{name}" in situation.skipped or (
+            for_sqlite and uses_database_server(situation)
+        ):
             return
         self.settings.setdefault("env", {})[name] = value
         if name not in {*situation.app.env, *situation.configured} and not situation.app.is_removed(
             key
         ):
-            shown = (
-                value if _PLAIN_VARIABLES.fullmatch(name) or re.match(r"\{\w+\}", value) else "***"
-            )
+            is_plain = for_sqlite or _PLAIN_VARIABLES.fullmatch(name) or re.match(r"\{\w+\}", value)
             self._entries.append(
                 PlanEntry(
                     kind=VARIABLE,
                     name=name,
-                    value=shown,
+                    value=value if is_plain else "***",
                     basis=DECLARED,
                     evidence=evidence,
                     setting=key,
@@ -364,9 +368,10 @@ def can_wrap_start(situation: Situation, server: Server | None) -> bool:
     return server.interpreter in {"node", "npm"}
 
 
-def _shown(value: object) -> str:
+def shown_value(value: object) -> str:
+    """Format a setting's value for the plan."""
     if isinstance(value, dict):
         return ", ".join(f"{key} -> {target}" for key, target in value.items())
-    if isinstance(value, list):
-        return ",".join(value)
+    if isinstance(value, list | tuple):
+        return ",".join(map(str, value))
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -7,12 +7,16 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from msgspec.json import encode
+
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
 from ood.model.plan import COMMANDS, SKIP
 from ood.model.project_config import ProjectConfig
+
+FROM_RECIPE = "the recipe"
 
 
 class DeclaredSetting(NamedTuple):
@@ -51,10 +55,16 @@ class Situation:
     def declared(self, key: str) -> DeclaredSetting | None:
         """Return a setting of the administrator, or else of the project."""
         if key in self._own:
-            return DeclaredSetting(self._own[key], f"your setting {key}")
+            evidence = FROM_RECIPE if self.is_from_recipe(key) else f"your setting {key}"
+            return DeclaredSetting(self._own[key], evidence)
         if key in self.project.config:
             return DeclaredSetting(self.project.config[key], f'{self.project.name}, "{key}"')
         return None
+
+    def is_from_recipe(self, key: str) -> bool:
+        """Whether a setting still has the value that the app's recipe gave it."""
+        supplied = self.app.recipe.settings if self.app.recipe else {}
+        return key in supplied and encode(supplied[key]) == encode(self._own.get(key))
 
     @property
     def commands(self) -> dict[str, str]:

@@ -27,6 +27,7 @@ from ood.detect.building.facts import (
 )
 from ood.detect.building.overlay import FileOverlay
 from ood.detect.building.start import expected_serving
+from ood.detect.core.application import Application
 from ood.detect.core.plan import BuildCommand, BuildPlan, Server
 from ood.detect.core.plugins import plugin_directories
 from ood.detect.core.project import PACKAGE, Files, Project
@@ -62,6 +63,7 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
     frontend = _frontend(editor, plan, request)
     root, project = Project(editor.files), Project(editor.files, recipe.directory)
     line = request.commands.get(BUILD_COMMAND)
+    detector: object = serving.detector_of(project, detection.detectors())
     facts = BuildFacts(
         directory=recipe.directory,
         base=recipe.base,
@@ -77,6 +79,7 @@ def analyse_build(files: Files, request: AnalysisRequest) -> tuple[Files, BuildF
         ),
         unshown_frontend=frontends.unshown_frontend(root, project, detection.detectors()),
         health_path=appjson.health_path(project),
+        application=detector.name if isinstance(detector, Application) else "",
         plugin_directories=plugin_directories(project),
         generated=dict(_generated(project)),
         system_packages=_system_packages(root) | _system_packages(project),

@@ -76,8 +76,9 @@ class SourceEditor:
         """Record the edits for one package; return the dependency that they need, if any."""
         project, package = Project(self.files, plan.directory), ""
         manifest = project.path(PACKAGE)
+        wanted = plan.files if self._request.recipe_files is None else self._request.recipe_files
         needed = {
-            project.path(name): text for name, text in plan.files.items() if not project.has(name)
+            project.path(name): text for name, text in wanted.items() if not project.has(name)
         }
         self._add("app-files", "create", needed, manifest)
         self._add(

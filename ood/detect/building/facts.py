@@ -188,6 +188,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar api: how the app calls its API, if that is a separate app.
     :ivar expected: how the app will be served, as far as is known before the build.
     :ivar unshown_frontend: a likely front end's directory, to suggest if the app has no home page.
+    :ivar application: the package of the well-known app that it is; usually empty.
     :ivar plugin_directories: directories into which the running app installs programs.
     :ivar generated: maps source files that the app writes at startup to where that is configured.
     :ivar system_packages: maps the words in its lists of Debian packages to their file.
@@ -210,6 +211,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     expected: ServingFacts = ServingFacts()
     unshown_frontend: str = ""
     health_path: str = ""
+    application: str = ""
     plugin_directories: tuple[str, ...] = ()
     generated: Mapping[str, str] = {}
     processes: tuple[DeclaredProcess, ...] = ()

@@ -74,7 +74,8 @@ def _result(project: Project, request: AnalysisRequest) -> Result | Question | N
     if line := request.commands.get(START_COMMAND):
         server = literal_node_server(project, line)
         server = server or Server(COMMAND_FILE, "sh", command_line=with_exec(line))
-        return serving.result_for_server(project, server, detection.detectors())
+        detectors = detection.detectors() if request.recipe_files is None else ()
+        return serving.result_for_server(project, server, detectors)
     if start := request.start:
         is_script = start.script in project.scripts and not project.has(start.script)
         server = Server(start.script, "npm" if is_script else start.interpreter)

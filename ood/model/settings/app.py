@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Annotated
 
 from ood.model.apps import program
+from ood.model.apps.recipes import APPLIED_RECIPE, AppliedRecipe
 from ood.model.apps.site_port import OBSERVED_PORTS, ObservedPorts
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
@@ -82,6 +83,16 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
             shape=True,
         ),
     ] = {}
+    recipe: Annotated[
+        AppliedRecipe | None,
+        Key(
+            APPLIED_RECIPE,
+            "The files and values that the app's recipe supplied when the app was created.",
+            set_by="ood init",
+            needs=Needs.NOTHING,
+            shape=True,
+        ),
+    ] = None
     clone_of: Annotated[
         str | None,
         Key(

@@ -24,6 +24,7 @@ DIAGNOSTICS = "#/apps/shop/deaths"
 
 PLACES = {
     "init": ("#/add", "Install and start"),
+    "catalog": ("#/add", "Well-known apps"),
     "start": ("#/", "Start asleep"),
     "stop": ("#/", "Stop shop"),
     "restart": (APP, "Restart"),

@@ -3,6 +3,7 @@
 import * as actions from "./actions.js";
 import { appPath, request, sessionKey } from "./api.js";
 import { jobView } from "./builds.js";
+import { catalogView } from "./catalog.js";
 import { archive, install, sourceOf } from "./deploying.js";
 import { dialog } from "./dialog.js";
 import { h, show, text } from "./dom.js";
@@ -91,7 +92,7 @@ function resultContent(name, job, title, tone, whyTab) {
 export function addView(root) {
   const name = field("name", "Name", textInput("shop.example.com"), "The host name visitors use, or any single word.");
   const source = field("source", "Source", textInput("https://github.com/me/shop.git"),
-    "A git URL, npm:NAME for an app from npm, or the path of a directory or archive on the server.");
+    "A well-known app from below, a git URL, npm:NAME for an app from npm, or the path of a directory or archive on the server.");
   const ref = field("ref", "Branch, tag or commit", textInput(), "For git repositories. Leave empty for the default branch.");
   const file = archive(source);
   const variables = variablesField();
@@ -184,7 +185,13 @@ export function addView(root) {
   } }, name.node, h("div.fields", source.node, ref.node), file.node, h("div.fields", variables.node, database.node),
   h("p.doc", "ood detects the framework, installs and builds the app, and runs it under its own user account. You can leave this page in the meantime."),
   h("div.actions", submit, planButton, progress));
-  root.append(heading("Add an app", button("Add from this server", addFromServer)), form, plan.node, result, job);
+  const catalog = catalogView((chosen) => {
+    source.control.value = chosen;
+    ref.control.value = file.control.value = "";
+    file.control.dispatchEvent(new Event("change"));
+    name.control.focus();
+  });
+  root.append(heading("Add an app", button("Add from this server", addFromServer)), form, plan.node, result, job, catalog);
   function close() {
     plannedApps.clear();
     plan.reset();

@@ -1,0 +1,28 @@
+"""``ood catalog``."""
+
+from __future__ import annotations
+
+from ood.cli.connection import routes
+from ood.cli.root import command
+from ood.cli.session import CommandContext
+from ood.text.sizes import format_size
+
+
+@command("catalog", "ood catalog")
+async def catalog_command(session: CommandContext) -> None:
+    """List the well-known apps that ood can install with one command.
+
+    Each stays private until you have set it up. See: ood help well-known-apps
+    """
+    output, answer = session.output, await session.client.ask(routes.get_catalog())
+    if output.json:
+        output.value(answer)
+        return
+    rows = [
+        (app["source"], format_size(app["memoryBytes"]), app["database"] or "-", app["description"])
+        for app in answer["apps"]
+    ]
+    output.table(("source", "memory", "database", "description"), rows, {"memory"})
+    if large := [app["title"] for app in answer["apps"] if not app["fits"]]:
+        output.sentence(f"This server has too little memory available for {', '.join(large)}.")
+    output.advise("To install one", "ood init DOMAIN SOURCE")

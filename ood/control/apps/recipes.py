@@ -1,0 +1,148 @@
+"""Turns ``app:NAME`` into an npm source and ordinary settings, once, when an app is created."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Any, NamedTuple
+
+import msgspec
+
+from ood.control.settings.generated_secrets import new_secret_value
+from ood.control.settings.provenance import PERSISTENT_KEY, SCRIPT
+from ood.detect.building.facts import START_COMMAND
+from ood.errors import Fault, InvalidError
+from ood.model.apps.recipes import RECIPE, AppliedRecipe
+from ood.model.apps.variables import is_credential
+from ood.model.data.engines import REDIS, SQLITE
+from ood.model.deployment.release import DeployOrder
+from ood.model.document import App
+from ood.model.logins import ASK, DATABASE, NONE
+from ood.model.plan import SECRET, SKIP
+from ood.model.schema import APP_KEYS, parse_value
+from ood.model.values.units import parse_size_bytes
+from ood.recipes.checks import check_recipe
+from ood.recipes.format import PREFIX, Recipe, is_path, split_source, to_recipe
+from ood.recipes.shipped import catalog
+
+DEFAULTS = {"private": True, "setupPath": "/", "sourceAnalysis": False}
+"""The settings of every recipe. It says what the app needs, so nothing has to be inferred."""
+
+
+class NewApp(NamedTuple):
+    """The first deployment and the settings of a new app.
+
+    :ivar note: advice for the administrator, once the app exists.
+    """
+
+    order: DeployOrder
+    values: Mapping[str, Any]
+    note: str = ""
+
+
+def find_recipe(order: DeployOrder, local: object) -> Recipe | None:
+    """Return the recipe that an order's source names; None for any other source.
+
+    :param local: the content of a recipe's file, if the client has sent one.
+    :raises InvalidError: it is unknown or invalid.
+    """
+    if not (order.source or "").startswith(PREFIX):
+        if local is not None:
+            raise InvalidError([Fault(RECIPE, f"needs a source that begins with {PREFIX}")])
+        return None
+    name, _ = split_source(order.source or "")
+    recipe = catalog().get(name.lower()) if local is None else to_recipe(name, local)
+    if recipe is None:
+        problem = "is a file, which only the command line reads" if is_path(name) else "is unknown"
+        allowed = ", ".join(PREFIX + known for known in catalog())
+        raise InvalidError([Fault("source", f"the recipe {name} {problem}", allowed)])
+    check_recipe(name, recipe)
+    return recipe
+
+
+def apply_recipe(
+    recipe: Recipe, wanted: NewApp, former: App | None, present: Collection[str]
+) -> NewApp:
+    """Complete what the administrator has asked for with a recipe.
+
+    :param former: an app of the same name, usually deleted. If it ran the same package, the new one
+        gets its data, and so keeps its secrets and its kind of database.
+    :param present: the engines of that app's databases.
+    :raises InvalidError: the recipe doesn't support the request.
+    """
+    order, given, source = wanted.order, _parsed(wanted.values), f"npm:{recipe.package}"
+    usual, kept, skipped = recipe.database, {}, given.get(SKIP, ())
+    if former is not None and f"{former.source}@".startswith(f"{source}@"):
+        usual = next((one for one in (*present, SQLITE) if one in _main_engines(recipe)), usual)
+        kept = dict(former.env)
+    engines = _engines(recipe, order.answers.get(DATABASE, ""), usual, skipped)
+    settings = _parsed({**DEFAULTS, **recipe.settings})
+    if SCRIPT in order.answers or given.keys() & {SCRIPT, START_COMMAND}:
+        settings = {key: settings[key] for key in settings if key not in {SCRIPT, START_COMMAND}}
+    env, ref = settings.pop("env", {}), settings.pop("ref", None)
+    for engine in engines:
+        env |= recipe.databases.get(engine, {})
+    secrets = {
+        name: kept.get(name) or new_secret_value(name)
+        for name in recipe.secrets
+        if name not in given.get("env", {}) and f"{SECRET}:{name}" not in skipped
+    }
+    record = AppliedRecipe(
+        title=recipe.title,
+        memory=parse_size_bytes(recipe.memory) if recipe.memory else 0,
+        files=recipe.files,
+        settings=settings,
+        env={name: value for name, value in env.items() if not is_credential(name)},
+        secrets=tuple(secrets),
+    )
+    supplied = {**settings, "env": env | secrets, RECIPE: msgspec.to_builtins(record)}
+    servers = ",".join(engine for engine in engines if engine != SQLITE) or NONE
+    order = msgspec.structs.replace(
+        order,
+        source=source,
+        ref=_version(order) or given.get("ref") or ref,
+        answers={**order.answers, DATABASE: servers},
+    )
+    return NewApp(order, supplied | on_top_of(supplied, given), recipe.note)
+
+
+def on_top_of(base: Mapping[str, Any], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``values``, where objects and persistent paths also keep the entries of ``base``."""
+    merged = _parsed(values)
+    for key in merged.keys() & base.keys():
+        if APP_KEYS[key].kind.entries:
+            merged[key] = {**base[key], **merged[key]}
+        elif key == PERSISTENT_KEY:
+            merged[key] = [*dict.fromkeys((*base[key], *merged[key]))]
+    return merged
+
+
+def _parsed(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return settings in the form in which they are stored."""
+    return {
+        key: msgspec.to_builtins(parse_value(APP_KEYS, key, value))
+        for key, value in values.items()
+        if value is not None
+    }
+
+
+def _version(order: DeployOrder) -> str | None:
+    _, version = split_source(order.source or "")
+    if version and order.ref:
+        raise InvalidError([Fault("ref", f"the version is given twice: {version} and {order.ref}")])
+    return version or order.ref
+
+
+def _main_engines(recipe: Recipe) -> list[str]:
+    return [engine for engine in recipe.databases if engine != REDIS]
+
+
+def _engines(recipe: Recipe, answer: str, usual: str, skipped: Collection[str]) -> list[str]:
+    """Return the engines of a new app. Redis comes in addition to its main database."""
+    asked = [SQLITE if one == NONE else one for one in answer.split(",") if one not in {"", ASK}]
+    main, supported = [engine for engine in asked if engine != REDIS], _main_engines(recipe)
+    if usual and not main:
+        return [*dict.fromkeys((SQLITE if f"{DATABASE}:{usual}" in skipped else usual, *asked))]
+    if supported and answer != NONE and (len(main) > 1 or main[0] not in supported):
+        problem = f"{recipe.title} can't use {' with '.join(main)}"
+        raise InvalidError([Fault(DATABASE, problem, ", ".join((*supported, NONE)))])
+    return asked

@@ -1,0 +1,5 @@
+title: http-server
+package: http-server
+detected:
+  args: [public, --no-dotfiles]
+  persistent: [public/]

@@ -1,0 +1,4 @@
+title: mongo-express
+package: mongo-express
+settings:
+  adminProbe: GET /

@@ -1,0 +1,5 @@
+title: Node-RED
+package: node-red
+settings:
+  adminProbe: GET /flows
+detected: {}

@@ -1,0 +1,4 @@
+title: Redis Commander
+package: redis-commander
+settings:
+  adminProbe: GET /connections

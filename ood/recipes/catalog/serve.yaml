@@ -1,0 +1,5 @@
+title: serve
+package: serve
+detected:
+  args: [public]
+  persistent: [public/]

@@ -1,0 +1,4 @@
+title: Uptime Kuma
+package: uptime-kuma
+detected:
+  args: [--run]

@@ -1,0 +1,46 @@
+title: Verdaccio
+description: Private npm registry
+website: https://verdaccio.org/docs/configuration
+package: verdaccio
+memory: 200M
+note: "log in as admin; to see the password: ood run {app} -- printenv ADMIN_PASSWORD"
+secrets: [ADMIN_PASSWORD]
+settings:
+  node: "22"
+  script: start.cjs
+  args: [--config, registry/config.yaml, --listen, "127.0.0.1:{port}"]
+  env:
+    VERDACCIO_PUBLIC_URL: "{url}"
+  shared: [registry/]
+  overlap: false # it keeps the list of packages in memory
+  healthPath: /-/ping
+  # It looks at this invalid name only if anyone may register, and so publish packages.
+  adminProbe: PUT /-/user/org.couchdb.user:ood:probe {"name":"ood:probe","password":"never stored"}
+  adminProbeAnswer: 409 non-uri-safe
+files:
+  registry/config.yaml: |
+    storage: ./storage
+    auth:
+      htpasswd: { file: ./htpasswd, algorithm: bcrypt, max_users: -1 } # nobody can register
+    uplinks:
+      npmjs: { url: "https://registry.npmjs.org/" }
+    packages:
+      "@local/*": { access: $authenticated, publish: $authenticated }
+      "**": { access: $authenticated, publish: $authenticated, proxy: npmjs }
+    server: { trustProxy: loopback }
+    middlewares:
+      audit: { enabled: true }
+    log: { type: stdout, format: pretty, level: warn }
+  start.cjs: |
+    // Gives the user admin the password in ADMIN_PASSWORD, and starts Verdaccio.
+    const fs = require('node:fs');
+
+    const [file, password] = ['registry/htpasswd', process.env.ADMIN_PASSWORD];
+    if (password) {
+      const others = fs.readFileSync(file, { encoding: 'utf8', flag: 'a+' }).replace(/^admin:.*\n?/m, '');
+      const admin = `admin:${require('bcryptjs').hashSync(password)}\n`;
+      fs.writeFileSync(`${file}.new`, admin + others, { mode: 0o600, flush: true });
+      fs.renameSync(`${file}.new`, file);
+    }
+    import('./node_modules/verdaccio/bin/verdaccio');
+detected: {}

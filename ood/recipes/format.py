@@ -1,0 +1,97 @@
+"""The format of a recipe's file, as ``docs/reference/recipes.md`` describes it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+
+from ood.errors import Fault, InvalidError
+
+PREFIX = "app:"
+"""Begins a source that names a recipe."""
+_SOURCE = re.compile(r"(.*?)(?:@([^/@]+)(?<!\.yaml)(?<!\.yml))?", re.DOTALL)
+
+
+class Detected(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """How the app runs if it is recognized in another source, such as ``npm:NAME``.
+
+    Each of their deployments reads this anew, so a change would affect installed apps. The fields
+    are those of :class:`~ood.detect.core.application.Application`.
+    """
+
+    script: str = ""
+    args: tuple[str, ...] = ()
+    env: Mapping[str, str] = {}
+    persistent: tuple[str, ...] = ()
+    files: Mapping[str, str] = {}
+    makes_database: bool = False
+    health: str = ""
+
+
+class Recipe(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The instructions for installing an app from npm.
+
+    :ivar description: empty for an app that ood only recognizes, and doesn't offer.
+    :ivar repository: the name of its git repository, if that differs from the package's.
+    :ivar database: the recommended one of ``databases``.
+    :ivar databases: the variables for each engine that it supports.
+    """
+
+    title: str
+    package: str
+    description: str = ""
+    website: str = ""
+    repository: str = ""
+    memory: str = ""
+    note: str = ""
+    secrets: tuple[str, ...] = ()
+    database: str = ""
+    databases: Mapping[str, Mapping[str, str]] = {}
+    files: Mapping[str, str] = {}
+    settings: Mapping[str, Any] = {}
+    detected: Detected | None = None
+
+
+def split_source(source: str) -> tuple[str, str | None]:
+    """Return the name or path in ``app:NAME[@VERSION]``, and the version."""
+    found = _SOURCE.fullmatch(source.removeprefix(PREFIX))
+    assert found is not None, "it matches any text"
+    return found[1], found[2]
+
+
+def is_path(name: str) -> bool:
+    """Whether ``app:NAME`` refers to a file instead of the catalog."""
+    return "/" in name or name.endswith((".yaml", ".yml"))
+
+
+def to_recipe(name: str, value: object) -> Recipe:
+    """Convert plain values to a recipe.
+
+    :raises InvalidError: a field is unknown, missing or of the wrong type.
+    """
+    try:
+        return msgspec.convert(value, Recipe)
+    except msgspec.ValidationError as error:
+        raise InvalidError([Fault(name, str(error).replace("$.", ""))]) from None
+
+
+def parse_recipe(name: str, content: bytes) -> Recipe:
+    """Parse a recipe's file.
+
+    :raises InvalidError: it is malformed. The message quotes none of its lines.
+    """
+    import yaml  # noqa: PLC0415 - an idle service does without it
+
+    loader = yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader
+    try:
+        if any(isinstance(token, yaml.AliasToken) for token in yaml.scan(content, loader)):
+            raise InvalidError([Fault(name, "has a YAML alias; quote values that begin with *")])
+        value = yaml.load(content, loader)  # noqa: S506 - both loaders are safe
+    except (yaml.YAMLError, ValueError, RecursionError) as error:
+        mark = getattr(error, "problem_mark", None)
+        place = f"{name}, line {mark.line + 1}" if mark else name
+        raise InvalidError([Fault(place, "is not valid YAML")]) from None
+    return to_recipe(name, value)
