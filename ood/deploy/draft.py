@@ -17,6 +17,11 @@ from typing import Any
 from msgspec import structs
 from zope.interface import implementer
 
+from ood.model.values.tags import TAGS
+from ood.system.command import NodeRuntime
+from ood.model.deployment.release import AgedOrder
+from ood.deploy.releases.npm import chooses_version
+from ood.deploy.releases.inherited_state import deployed_version
 from ood.common import userfiles
 from ood.common.background import wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
@@ -129,10 +134,17 @@ class Draft:
     async def fetch(self) -> None:
         situation, steps, inherited = self._situation, self._steps, self._inherited
         name, app, databases = situation.name, situation.app, self._deps.databases
-        with steps.fetching(*releases.local_paths(self._source)):
-            await self._fetch.fetch(self._source)
+        source, checked = self._source, inherited.checked_release(self._source)
+        if checked and isinstance(source, releases.GitSource):
+            source = replace(source, ref=TAGS + checked.version)
+        with steps.fetching(*releases.local_paths(source)):
+            await self._fetch.fetch(source)
             self._commit = await self._fetch.commit()
-        self._resolved = self._fetch.resolved
+        if checked and checked.commit != (self._commit.name if self._commit else ""):
+            error = ReleaseError(f"the tag {checked.version} has just moved to another commit")
+            error.is_transient = True
+            raise error
+        self._resolved = checked or self._fetch.resolved
         if inherited.undoes_rollback(self._commit, situation.records):
             steps.begin(HELD_BACK)
             raise NothingNewError
@@ -140,7 +152,8 @@ class Draft:
         if not await self._is_dependency():
             project = _read_config(name, DiskFiles(self._target, inside_only=True))
         if self._resolved is not None and not (inherited.order.repeat or inherited.order.security):
-            self._on_resolved(self._resolved)
+            if checked is None:
+                self._on_resolved(self._resolved)
             inherited.check_version(self._resolved, self._target, situation.records)
         self.digest = await self._deps.in_thread(digest_of, self._target)
         if databases is not None and inherited.current is not None and app.running:
@@ -200,23 +213,38 @@ class Draft:
         if not isinstance(self._source, releases.NpmSource):
             return False
         runtime = await self._node.provision()
+        package = await self._choose_package(self._source, runtime)
         try:
-            is_project = await unpack_project(self._source, self._steps, runtime)
+            is_project = await unpack_project(package, self._steps, runtime)
         except ReleaseError as error:
             lacks_version = any("No match" in line for line in error.log)
             if self._steps.context.is_first or not (self._source.version and lacks_version):
                 raise
             raise UnknownRefError(error.message, "latest", f"npm:{self._source.name}") from None
-        try:
-            self._resolved = await resolve_version(self._source, self._steps, runtime)
-        except ReleaseError:
-            if isinstance(self._inherited.order, PushOrder):  # it might be a downgrade
-                raise
         if is_project:
             return False
         await write_lock_file(self._steps, runtime, revalidate=True)
         self._added.add(LOCK)
         return True
+
+    async def _choose_package(
+        self, source: releases.NpmSource, runtime: NodeRuntime
+    ) -> releases.NpmSource:
+        """Resolve the ref, unless a schedule has done so; return what npm is to install."""
+        steps, name, app = self._steps, self._situation.name, self._situation.app
+        steps.begin(f"looking for {source.name}@{source.version or app.update_channel or 'latest'}")
+        if self._resolved is None:
+            deployed = deployed_version(self._deps.files, name, app, source)
+            try:
+                self._resolved = await resolve_version(source, steps, runtime, app, deployed)
+            except ReleaseError:
+                if app.update_channel or isinstance(self._inherited.order, PushOrder):
+                    raise  # npm's own choice might be a beta or a downgrade
+                return source
+        if chooses_version(app) or isinstance(self._inherited.order, AgedOrder):
+            source = replace(source, version=self._resolved.version)
+            await steps.replace("package.json", releases.wrapper_manifest(source))
+        return source
 
     async def plan(self) -> Plan:
         deps, steps = self._deps, self._steps

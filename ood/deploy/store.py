@@ -27,6 +27,7 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
+from ood.deploy.releases.inherited_state import deployed_version
 from ood.common.background import InThread, TaskService, run_shielded
 from ood.common.clock import PeriodicCall, wall_time
 from ood.deploy.core import releases
@@ -291,7 +292,9 @@ class ReleaseStore(TaskService):
             self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)),
         ):
             if isinstance(source, releases.NpmSource):
-                return await resolve_version(source, steps, self._deps.runtime.for_app(app))
+                runtime = self._deps.runtime.for_app(app)
+                deployed = deployed_version(self._files, name, app, source)
+                return await resolve_version(source, steps, runtime, app, deployed)
             if not isinstance(source, releases.GitSource):  # an https:// URL without .git
                 source = releases.GitSource(source.path, None)
             with steps.fetching(*releases.local_paths(source)):

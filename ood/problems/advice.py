@@ -46,7 +46,14 @@ def _findings(status: AppStatus) -> Iterator[Finding]:
             yield app_advice(text, kind="certificate")
     if (update := status.update) and update.newer:
         remedy = Remedy("to deploy it", update.command)
-        yield app_advice(f"version {update.newer} is available", remedy, kind="newer_version")
+        text = f"version {update.newer} is available"
+        if update.waiting:
+            text += ", but too young for a scheduled update (minimumReleaseAge)"
+        yield app_advice(text, remedy, kind="newer_version")
+    if update and update.major:
+        remedy = Remedy("read its upgrade notes, then", update.major_command)
+        text = f"the new major version {update.major} is available"
+        yield app_advice(text, remedy, kind="newer_version")
     if status.pending_restart:
         remedy = restart_remedy(status.name)
         yield app_advice("a restart is pending", remedy, kind="pending_restart")

@@ -28,7 +28,7 @@ FIXED_WORDS = frozenset({"code", "kind", "type", "state", "outcome", "via", "str
 """Keys whose word, such as ``worker``, is an app's name only by coincidence."""
 READABLE = frozenset(
     {"running", "release", "ref", "onPush", "port", "confine", "previewBranches", "previewPassword"}
-    | {"updateCheck", "updateSchedule", "deployPaths"}
+    | {"updateCheck", "updateSchedule", "updateChannel", "minimumReleaseAge", "deployPaths"}
 )
 """Settings that developers see besides their own, and those in a project that aren't secret."""
 _WORD = re.compile(r"\w(?:[\w.-]*\w)?")

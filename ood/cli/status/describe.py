@@ -89,6 +89,8 @@ def _update_details(update: responses.UpdateStatus | None) -> Iterable[tuple[str
     if update["nextUpdate"]:
         skipped = f"; it skips {update['skipped']}" if update["skipped"] else ""
         yield "next update", _in_schedule_zone(update["nextUpdate"]) + skipped
+    if until := update.get("waitingUntil"):
+        yield "waiting", f"{update.get('waiting')}, old enough from {_in_schedule_zone(until)}"
 
 
 def _traffic(app: responses.AppStatus) -> str:

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.common.background import run_shielded
 from ood.common.reporting import append_error_to, warn_on_error
 from ood.control.apps.configuration import ConfigCommands
@@ -227,6 +228,9 @@ class AppCreator:
                     app = msgspec.structs.replace(app, snapshot_required=True)
                 if "autoRollback" not in values and self._machines.has_one_version():
                     app = msgspec.structs.replace(app, auto_rollback=True)
+                ages = "minimumReleaseAge" not in values and (app.source or "").startswith("npm:")
+                if ages and self._machines.has_one_version():
+                    app = msgspec.structs.replace(app, minimum_release_age=NEW_PACKAGE_AGE_MS)
                 yield with_rotated_secrets(app, self._snapshots.former_settings(name))
             finally:
                 if name not in self._store.document.apps:

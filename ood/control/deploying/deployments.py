@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 from twisted.internet.task import deferLater
 
+from ood.control.updates.rollbacks import skip_later_releases
 from ood.common.background import run_shielded
 from ood.common.reporting import warn_on_error
 from ood.common.waiting import Waiters
@@ -257,7 +258,7 @@ class Deployments:
             new = self._app(component).release
             if new != release:
                 with warn_on_error(f"can't undo the update of {component}", note):
-                    await self.roll_back_locked(component, release, overwrite=True)
+                    await self.roll_back_locked(component, release, overwrite=True, skips=False)
                     if new is not None and new not in self.releases_in_use(component):
                         await self._releases.remove(component, new)
 
@@ -316,6 +317,8 @@ class Deployments:
         if name in apps and snapshot in whole:
             self._interruptions.forget(name)
         try:
+            for app in apps:
+                await skip_later_releases(self._deps, self._machines, app)
             for app in apps:
                 await self._machines.settled(app)
         except OodError as error:
@@ -387,9 +390,12 @@ class Deployments:
         await self._store.update(lambda document: with_app_values(document, name, user=user))
 
     async def roll_back_locked(
-        self, name: str, release: str | None, *, overwrite: bool, automatic: bool = False
+        self, name: str, release: str | None, *, overwrite: bool, automatic: bool = False, skips: bool = True
     ) -> list[str]:
-        """Activate an earlier release of one app, whose lock the caller holds; return remarks."""
+        """Activate an earlier release of one app, whose lock the caller holds; return remarks.
+
+        :param skips: whether automatic updates are to skip the later versions.
+        """
         check_has_files(name, self._app(name))
         await self._deps.snapshots.resumed(name)
         names = [record.name for record in self.listed(name)]
@@ -402,8 +408,15 @@ class Deployments:
             await self._machines.apply_user(name)
             record = None if wanted is None else self.release_record(name, wanted)
 
+            async def switch() -> list[str]:
+                regressed = self._app(name).release if automatic else None
+                notes = await self._switcher.activate_earlier(name, record)
+                if skips:
+                    await skip_later_releases(self._deps, self._machines, name, regressed=regressed)
+                return notes
+
             async def activate() -> list[str]:
-                return await run_shielded(self._switcher.activate_earlier(name, record), final=True)
+                return await run_shielded(switch(), final=True)
 
             earlier, _ = configure_for_release(name, self._app(name), record)
             ahead = await self._startup.later_migration_warnings(name, self._app(name), earlier)

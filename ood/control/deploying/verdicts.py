@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 from twisted.internet.task import deferLater
 
+from ood.model.values.revisions import SKIPPED
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
 from ood.errors import OodError, Remedy
@@ -94,9 +95,10 @@ def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, dig
     :raises NothingNewError: it would.
     :raises RegressionError: the same, if the order asks for a verdict.
     """
-    if not order.if_new or digest not in rolled_back_digests(deps, name):
-        return
     app = deps.store.document.app(name)
+    is_skipped = app.rolled_back.get(digest) == SKIPPED  # a restored app has no verdicts
+    if not (order.if_new and (is_skipped or digest in rolled_back_digests(deps, name))):
+        return
     releases = deps.releases.listed(name, app.release)
     if any(release.current and release.digest == digest for release in releases):
         return

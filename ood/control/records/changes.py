@@ -49,7 +49,7 @@ class ConfigChangePublisher:
             if old is None or new is None:
                 what = "added" if old is None else "removed"
                 self._publish(f"{name} was {what}", name, what=what)
-            elif (keys := changed_keys(old, new)) and keys != ("observedPorts",):
+            elif (keys := changed_keys(old, new)) and {*keys} - {"observedPorts", "rolledBack"}:
                 self._publish(f"{name} {_what_happened(new, keys)}", name, keys)
         if keys := changed_keys(before.settings, document.settings):
             self._publish(f"settings were changed: {', '.join(keys)}", "", keys)

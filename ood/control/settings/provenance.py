@@ -319,6 +319,8 @@ def configure_for_release(
     :raises InvalidError: the release's settings conflict.
     """
     changes: dict[str, object] = {"release": None if release is None else release.name}
+    own = (release.label, release.digest) if release else ()
+    changes["rolled_back"] = {key: each for key, each in app.rolled_back.items() if key not in own}
     if order is not None and app.source is not None:
         answers = {key: value for key, value in order.answers.items() if key != DATABASE}
         changes.update(answers=answers)

@@ -19,9 +19,10 @@ from ood.deploy.releases.deploykeys import RepositoryAccessError, TokenRefusedEr
 from ood.errors import ConflictError, OodError, Remedy
 from ood.events.bus import EventBus
 from ood.interfaces import IStore
-from ood.model.deployment.release import PushOrder
+from ood.model.deployment.release import AgedOrder, PushOrder
+from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.model.document import App
-from ood.model.values.revisions import ResolvedRef
+from ood.model.values.revisions import ResolvedRef, UpdateStatus
 from ood.procmon.jobs.timetable import find_time_zone, is_due_between
 
 LOOK_SECONDS = 60.0
@@ -170,12 +171,19 @@ class Updater(Service):
         resolved = check.resolved
         if check.error or resolved is None or deployed is None or not _takes_updates(app):
             return
+        order = PushOrder(if_new=True, commits=frozenset({""}))
+        if cutoff := versions.cutoff(app):
+            resolved = resolved.as_of(cutoff)
+            checked = resolved if resolved.version else None
+            order = AgedOrder(if_new=True, commits=order.commits, checked=checked, cutoff=cutoff)
         failure = self._failures.last(name, DEPLOY)
         if not resolved.is_update_of(deployed):
             if failure and failure.is_automatic:  # the version that failed was withdrawn
                 self._failures.clear(name, DEPLOY)
             return
-        if versions.was_tried(name, resolved) and not (failure and failure.is_transient):
+        # A command or a webhook may have failed to download it.
+        is_owed = failure and failure.is_transient and not versions.failed_downloads(name, resolved)
+        if (versions.was_tried(name, resolved) and not is_owed) or versions.is_paused(name, resolved):
             self._failures.confirm(name, DEPLOY)
             return
 
@@ -183,20 +191,26 @@ class Updater(Service):
             if not versions.was_tried(name, resolved):
                 versions.mark_tried(name, resolved)
 
-        await self._deps.deploy(name, PushOrder(if_new=True, commits=frozenset({""})), mark_tried)
+        try:
+            await self._deps.deploy(name, order, mark_tried)
+        except OodError as error:
+            if error.is_transient or failure_kind(error) is FailureKind.NO_PACKAGE:
+                versions.download_failed(name, resolved)
+            raise
 
     def _announce(self, name: str) -> None:
-        status = self._versions.status(name)
-        if status and status.newer and self._versions.mark_announced(name, status.newer):
-            self._deps.events.publish(
-                "version",
-                f"{name} runs {status.current}, and {status.newer} is available. "
-                f"To deploy it: {status.command}",
-                name,
-                current=status.current,
-                newer=status.newer,
-                command=status.command,
-            )
+        status = self._versions.status(name) or UpdateStatus()
+        for newer, command in ((status.newer, status.command), (status.major, status.major_command)):
+            if newer and self._versions.mark_announced(name, newer):
+                self._deps.events.publish(
+                    "version",
+                    f"{name} runs {status.current}, and {newer} is available. "
+                    f"To deploy it: {command}",
+                    name,
+                    current=status.current,
+                    newer=newer,
+                    command=command,
+                )
 
 
 def _check_exists(resolved: ResolvedRef) -> None:

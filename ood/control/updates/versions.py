@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from datetime import datetime
+from datetime import datetime, timedelta
 from hashlib import sha256
 from pathlib import Path
 from shlex import join
@@ -16,17 +16,21 @@ from ood.deploy.core.releases import may_be_short_commit
 from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.deployment.pushes import may_be_git
-from ood.model.deployment.release import DeployOrder, NothingNewError, PushOrder
+from ood.model.deployment.release import AgedOrder, DeployOrder, NothingNewError, PushOrder
 from ood.model.document import App, Document
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
-from ood.model.values import tags
-from ood.model.values.revisions import COMMIT_DIGITS, ResolvedRef, Revision, UpdateStatus
+from ood.model.values import semver, tags
+from ood.model.values.revisions import SKIPPED, WITHDRAWN, COMMIT_DIGITS, ResolvedRef, Revision, UpdateStatus
 from ood.procmon.jobs.timetable import find_time_zone, next_time
 
 VERSIONS_KEPT = 20
 """Tried and announced versions to remember: an earlier one returns if later tags are deleted."""
 FETCHES_KEPT = 100
 """Apps whose last fetch is held in memory; more are never deployed at once."""
+DOWNLOADS_MAX = 10
+"""Scheduled attempts to download a version; their pauses add up to four days."""
+PAUSE_FACTOR = 4
+"""Seconds to pause after the first failed download, and the growth of each further pause."""
 NO_VERSIONS = "updateSchedule needs a git repository or an npm package as the source"
 
 
@@ -44,14 +48,34 @@ class Check(msgspec.Struct, frozen=True, kw_only=True):
     error: str = ""
 
 
+class _FailedDownloads(msgspec.Struct, frozen=True):
+    label: str
+    count: int
+    retry: datetime
+
+
 class _Record(msgspec.Struct, frozen=True, kw_only=True):
     check: Check = Check()
     tried: tuple[str, ...] = ()
     announced: tuple[str, ...] = ()
+    downloads: _FailedDownloads | None = None
 
 
 def _subject(origin: App | DeployOrder) -> str:
     return sha256(repr((origin.source, origin.ref)).encode()).hexdigest()
+
+
+def _with_first_seen(check: Check, earlier: Check) -> Check:
+    """Date the releases that have no time of publication. A tag that has moved begins anew."""
+    if check.resolved is None:
+        return check
+    known = earlier.resolved.candidates if earlier.resolved else ()
+    seen, replace = {(each.version, each.commit): each.since for each in known}, msgspec.structs.replace
+    candidates = tuple(
+        replace(each, since=each.since or seen.get((each.version, each.commit), check.answered))
+        for each in check.resolved.candidates
+    )
+    return replace(check, resolved=replace(check.resolved, candidates=candidates))
 
 
 class KnownVersions:
@@ -72,12 +96,16 @@ class KnownVersions:
         self._files: dict[str, RecordFile[_Record]] = {}
         self._deployed: dict[str, tuple[str, Revision]] = {}
         self._fetches: dict[str, Check] = {}
-        self._apps = {*store.document.apps}
-        store.subscribe(self._forget_deleted)
+        self._apps = store.document.apps
+        store.subscribe(self._converge)
 
-    def _forget_deleted(self, document: Document) -> None:
-        known, self._apps = {*self._apps, *self._files}, {*document.apps}
-        for name in known - self._apps:
+    def _converge(self, document: Document) -> None:
+        before, self._apps = self._apps, document.apps
+        for name in before.keys() & self._apps.keys():
+            for label, state in self._apps[name].rolled_back.items():
+                if state == WITHDRAWN != before[name].rolled_back.get(label):
+                    self._forget_tried(name, label)
+        for name in {*before, *self._files} - self._apps.keys():
             self._file(name).forget()
             del self._files[name]
             self._deployed.pop(name, None)
@@ -106,8 +134,10 @@ class KnownVersions:
     def last_check(self, name: str) -> Check:
         """Return what is known about an app's present source and ref."""
         file, subject = self._file(name), _subject(self._store.document.app(name))
-        if (fetch := self._fetches.get(name)) and fetch.subject == subject:
-            file.change(check=fetch)
+        fetch = self._fetches.get(name)
+        if fetch and fetch.subject == subject and fetch != file.record.check:
+            self._fetches[name] = _with_first_seen(fetch, file.record.check)
+            file.change(check=self._fetches[name])
         check = file.record.check
         return check if check.subject == subject else Check(subject=subject)
 
@@ -130,11 +160,39 @@ class KnownVersions:
         """Count the version that a deployment has just fetched as tried."""
         fetch = self._fetches.get(name, Check())
         is_rebuild = order.repeat or order.security
-        if fetch.resolved and fetch.subject == _subject(order) and not is_rebuild:
+        if isinstance(order, AgedOrder) and order.checked:
+            self.mark_tried(name, order.checked)
+        elif fetch.resolved and fetch.subject == _subject(order) and not is_rebuild:
             self.mark_tried(name, fetch.resolved)
 
+    def cutoff(self, app: App) -> datetime | None:
+        """Return the latest time of publication that an app's schedule accepts, if there is one."""
+        age = timedelta(milliseconds=app.minimum_release_age)
+        return self._wall() - age if age else None
+
     def was_tried(self, name: str, revision: Revision) -> bool:
-        return revision.label in self._file(name).record.tried
+        state = self._store.document.app(name).rolled_back.get(revision.label)
+        return state == SKIPPED or revision.label in self._file(name).record.tried
+
+    def download_failed(self, name: str, revision: Revision) -> None:
+        """Let the schedule try a version again after a pause, unless it has done so too often."""
+        count = self.failed_downloads(name, revision) + 1
+        retry = self._wall() + timedelta(seconds=PAUSE_FACTOR**count)
+        self._file(name).change(downloads=_FailedDownloads(revision.label, count, retry))
+        if count < DOWNLOADS_MAX:
+            self._forget_tried(name, revision.label)
+
+    def failed_downloads(self, name: str, revision: Revision) -> int:
+        failed = self._file(name).record.downloads
+        return failed.count if failed and failed.label == revision.label else 0
+
+    def is_paused(self, name: str, revision: Revision) -> bool:
+        failed = self._file(name).record.downloads
+        return bool(failed and failed.label == revision.label and self._wall() < failed.retry)
+
+    def _forget_tried(self, name: str, label: str) -> None:
+        file = self._file(name)
+        file.change(tried=tuple(other for other in file.record.tried if other != label))
 
     def mark_tried(self, name: str, revision: Revision) -> None:
         file = self._file(name)
@@ -162,10 +220,18 @@ class KnownVersions:
             ref, command = newer, ["ood", "deploy", name, "--ref", newer]
         elif was_tried or app.deploy_paths:  # an update may skip it
             ref, command = resolved.ref, ["ood", "deploy", name]
-        next_update = ""
+        next_update = waiting = until = ""
+        due = resolved
         if app.update_schedule and app.running and not resolved.pinned:
             now = self._wall().astimezone(find_time_zone(app.timezone))
             next_update = next_time(app.update_schedule, now).isoformat()
+            if cutoff := self.cutoff(app):
+                due = resolved.as_of(cutoff)
+                floor = due if due.is_update_of(deployed) else deployed
+                waiting, until = self._waiting(name, app, resolved, floor)
+        is_skipped = due.is_update_of(deployed) and self.was_tried(name, due)
+        major = resolved.major if tags.is_higher(resolved.major, deployed.version) else ""
+        upgrade = ("ood", "deploy", name, "--ref", f"{semver.release_line(major)}.*") if major else ()
         return UpdateStatus(
             ref=resolved.ref,
             pinned=resolved.pinned,
@@ -176,8 +242,26 @@ class KnownVersions:
             checked=to_rfc3339(check.answered) if check.answered else "",
             error=check.error,
             next_update=next_update,
-            skipped=resolved.label if was_tried else "",
+            skipped=due.label if is_skipped else resolved.label if was_tried else "",
+            waiting=waiting,
+            waiting_until=until,
+            major=major,
+            major_command=join(upgrade),
         )
+
+    def _waiting(self, name: str, app: App, resolved: ResolvedRef, floor: Revision) -> tuple[str, str]:
+        """Return the release above ``floor`` that will be old enough first, and that time."""
+        young = {
+            each.version: each.since
+            for each in resolved.candidates
+            if each.since and each.label != floor.label and not self.was_tried(name, each)
+            if not tags.is_higher(floor.version, each.version)
+        }
+        if not young:
+            return "", ""
+        version = min(young, key=young.__getitem__)
+        until = young[version] + timedelta(milliseconds=app.minimum_release_age)
+        return version, until.astimezone(find_time_zone(app.timezone)).isoformat("T", "seconds")
 
 
 def schedule_findings(name: str, app: App, status: UpdateStatus | None) -> Iterator[Finding]:
@@ -215,6 +299,8 @@ def nothing_new_notes(
             yield Remedy(
                 f"it is pinned, but {status.newer} is available; to deploy it", status.command
             )
+        elif status is not None and status.major:
+            yield Remedy(f"to deploy the new major version {status.major}", status.major_command)
 
 
 def with_parents_paths(document: Document, app: App) -> App:

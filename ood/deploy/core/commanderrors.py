@@ -34,6 +34,8 @@ class FailureKind(Enum):
     NO_CONNECTION = auto()
     """A connection has failed, to a host that the output doesn't name."""
     NPM_GAVE_UP = auto()
+    NO_PACKAGE = auto()
+    """A package is missing or too young, which may have changed by the next update."""
 
 
 @dataclass(frozen=True)
@@ -58,7 +60,7 @@ class CommandFailedError(ReleaseError):
         self.kind = explanation.kind
 
 
-def failure_kind(error: ReleaseError) -> FailureKind:
+def failure_kind(error: Exception) -> FailureKind:
     """Return the recognised cause of a failed command; ``OTHER`` for any other error."""
     return error.kind if isinstance(error, CommandFailedError) else FailureKind.OTHER
 
@@ -205,9 +207,11 @@ _REASONS = (
     ),
     _Rule(
         r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
-        r"|Couldn't find (any versions for|package) ",
+        r"|Couldn't find (any versions for|package) |YN0082|YN0035"
+        r"|\.tgz: Request failed \\?\"404|No version matching \"|GET \S+ - 404",
         "a package, or this version of it, is not in the registry",
         Remedy("correct its name or version, then", _AGAIN),
+        FailureKind.NO_PACKAGE,
         detail="its name is in the lines above",
     ),
     _Rule(NO_PROGRAM, "it runs a program that can't be found"),

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from datetime import datetime
+from typing import NamedTuple
 from difflib import get_close_matches
 
 from ood.deploy.core.releases import may_be_short_commit, remote_url
@@ -11,7 +13,7 @@ from ood.errors import ReleaseError
 from ood.model.deployment.pushes import BRANCH
 from ood.model.deployment.source_errors import UnknownRefError
 from ood.model.values import semver, tags
-from ood.model.values.revisions import ResolvedRef
+from ood.model.values.revisions import Candidate, ResolvedRef
 
 COMMIT = re.compile(r"[0-9a-f]{40}(?:[0-9a-f]{24})?")
 _LISTED = re.compile(rf"({COMMIT.pattern})\s+(\S+)")
@@ -20,6 +22,8 @@ _PEELED = "^{}"
 """Marks the commit of an annotated tag."""
 TYPO_SIMILARITY = 0.75
 """That of four letters with two of them swapped."""
+CANDIDATES_MAX = 100
+"""Releases to remember for a minimum age: three months of daily ones."""
 
 
 def listing_command(url: str, ref: str | None) -> tuple[str, ...]:
@@ -66,9 +70,11 @@ def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
         commit = commits.get("HEAD", "")
         return ResolvedRef(ref=default, commit=commit, latest=tags.latest_release(tagged))
     if tags.is_pattern(ref):
-        if not (tag := tags.highest(ref, tagged)):
+        if not (selected := tags.selected(ref, tagged)[:CANDIDATES_MAX]):
             raise _no_match(ref, tags.nearest_release(ref, tagged))
-        return ResolvedRef(ref=ref, version=tag, commit=tagged[tag], latest=tag)
+        tag = selected[0]
+        candidates = tuple(Candidate(version=name, commit=tagged[name]) for name in selected)
+        return ResolvedRef(ref=ref, version=tag, commit=tagged[tag], latest=tag, candidates=candidates)
     if (tag := ref.removeprefix(tags.TAGS)) in tagged and tags.is_release(tag):
         latest = tags.highest(tags.pattern_for(tag), tagged)
         latest = tag if tagged.get(latest) == tagged[tag] else latest  # v2 may be a name for v2.5.4
@@ -84,19 +90,74 @@ def _no_match(pattern: str, nearest: str) -> ReleaseError:
     return error.with_details("* stands for a version or date; write out words, as in 'v*-rc.*'")
 
 
-def resolve_npm(wanted: str, versions: Iterable[str], named: Mapping[str, str]) -> ResolvedRef:
-    """Resolve a version, range or tag as npm does, which prefers ``latest`` within a range.
+class PackageListing(NamedTuple):
+    """What a registry says about a package.
 
-    :param named: the package's dist-tags.
+    :ivar versions: with their times of publication, if it tells them.
+    """
+
+    versions: Mapping[str, datetime | None]
+    dist_tags: Mapping[str, str]
+    deprecated: Collection[str] = ()
+
+
+def resolve_npm(
+    wanted: str, listing: PackageListing, channel: str | None = None, deployed: str = ""
+) -> ResolvedRef:
+    """Resolve a version, range or tag as npm does, but within the app's ``updateChannel``.
+
+    :param deployed: the version of this package that the app runs, if any.
     :raises ReleaseError: nothing matches.
     """
-    stable = [one for one in versions if semver.is_version(one) and semver.is_stable(one)]
-    ref, latest = wanted or "latest", named.get("latest", "")
+    named = {tag: each for tag, each in listing.dist_tags.items() if semver.is_version(each)}
+    ref, latest = wanted or channel or "latest", named.get(channel or "latest", "")
     if semver.is_version(ref):
-        latest = latest if latest in stable else ""
+        latest = latest if latest and semver.is_stable(latest) else ""
         return ResolvedRef(ref=ref, version=ref.removeprefix("v"), pinned=True, latest=latest)
-    allowed = [version for version in stable if semver.allows(ref, version)]
-    best = latest if latest in allowed else max(allowed, key=semver.sort_key, default="")
-    if not semver.is_version(version := named.get(ref, best)):
+    if channel and not latest:
+        raise ReleaseError(
+            f"the package has no dist-tag {channel}", "set updateChannel to one that it has"
+        ).with_details(f"its dist-tags: {', '.join(named)}")
+    versions = sorted(filter(semver.is_version, listing.versions), key=semver.sort_key)[::-1]
+    if top := named.get(ref, latest if channel else ""):
+        lower = (each for each in versions if tags.is_higher(top, each))
+        versions = [top, *(each for each in lower if _suffix(each) in {"", _suffix(top)})]
+    if ref not in named:
+        versions = [each for each in versions if semver.selects(ref, each)]
+    elif channel and deployed and not wanted:
+        line = semver.release_line(deployed)
+        versions = [each for each in versions if semver.release_line(each) == line] or [deployed]
+    if not versions:
         raise ReleaseError(f"the package has no stable version that matches {ref}")
-    return ResolvedRef(ref=ref, version=version, latest=version)
+    usable = [each for each in versions if each not in listing.deprecated] or versions
+    version = latest if ref not in named and latest in usable else usable[0]
+    version = top if versions[0] == named.get(ref) else version  # even if it is deprecated
+    usable = [each for each in usable if not tags.is_higher(each, version)]
+    usable = (_without_betas(usable, deployed) if channel else usable)[:CANDIDATES_MAX]
+    is_left = channel and semver.release_line(latest) != semver.release_line(version)
+    return ResolvedRef(
+        ref=ref,
+        version=version,
+        latest=version,
+        candidates=tuple(Candidate(version=each, since=listing.versions.get(each)) for each in usable),
+        major=latest if is_left and tags.is_higher(latest, version) else "",
+    )
+
+
+def _suffix(version: str) -> str:
+    """Return the kind of a pre-release, such as ``-beta``; empty for a stable version."""
+    found = re.match(r"[^-+]*(-[A-Za-z]*)", version)
+    return found[1] if found else ""
+
+
+def _without_betas(versions: Sequence[str], deployed: str) -> list[str]:
+    """Keep each minor version's highest patch, and all of the deployed minor version.
+
+    The registry has no history of a dist-tag, and a project such as n8n moves it to a minor version
+    only after some patches.
+    """
+    minors = {each: semver.sort_key(each)[0][:2] for each in filter(None, (*versions, deployed))}
+    last = {minors[each]: each for each in reversed(versions)}
+    return [
+        each for each in versions if last[minors[each]] == each or minors[each] == minors.get(deployed)
+    ]

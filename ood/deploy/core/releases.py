@@ -5,6 +5,7 @@ Pure functions; ``ood.deploy.releases`` runs the commands.
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -177,14 +178,15 @@ def without_version(text: str) -> str:
     return text if found is None else _NPM + found[1]
 
 
-def wrapper_manifest(source: NpmSource) -> dict[str, object]:
+def wrapper_manifest(source: NpmSource) -> str:
     """Return the package.json of a release whose app is an npm package."""
-    return {
+    manifest = {
         "name": "ood-app",  # otherwise lock files contain the directory name, and always differ
         "private": True,
         "dependencies": {source.name: source.version or "latest"},
         "ood": {"app": source.name},
     }
+    return json.dumps(manifest, indent=2)
 
 
 def local_paths(source: Source) -> tuple[str, ...]:

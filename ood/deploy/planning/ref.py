@@ -24,6 +24,10 @@ def plan_ref(situation: Situation, resolved: ResolvedRef | None) -> Plan:
         evidence = "pinned by you"
     elif not resolved.version:
         evidence = "your setting ref"
+    elif resolved.version != resolved.latest:
+        evidence = "the highest version that is old enough"
+    elif resolved.major:
+        evidence = "the highest in this major version"
     elif resolved.commit:
         evidence = f"the highest tag that matches {resolved.ref}"
     else:

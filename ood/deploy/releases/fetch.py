@@ -174,8 +174,7 @@ class SourceFetcher:
                 self._steps.begin(f"fetching {shown}")
                 await self._clone(source)
             case core.NpmSource():
-                package = msgspec.json.format(msgspec.json.encode(core.wrapper_manifest(source)))
-                self._steps.write("package.json", package.decode())
+                self._steps.write("package.json", core.wrapper_manifest(source))
             case core.DirectorySource():
                 self._steps.begin(f"copying {source.path}")
                 await self._copy(source)

@@ -26,6 +26,7 @@ from ood.errors import InvalidError, ReleaseError, Remedy, SourcesChangedError, 
 from ood.model.data.engines import SQL
 from ood.model.deployment.build_variables import build_variables_digest
 from ood.model.deployment.release import (
+    AgedOrder,
     Commit,
     DeployOrder,
     NothingNewError,
@@ -36,7 +37,7 @@ from ood.model.deployment.release import (
 from ood.model.document import App, to_plain
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.values import tags
-from ood.model.values.revisions import ResolvedRef, Revision
+from ood.model.values.revisions import SKIPPED, WITHDRAWN, ResolvedRef, Revision
 from ood.system.accounts import SystemUser
 
 _WITH_REF = re.compile(r"(.+) [A-Za-z0-9@][A-Za-z0-9._/@+-]*")
@@ -88,6 +89,17 @@ class InheritedState:
                 return GitSource(url, commit)
         return source
 
+    def checked_release(self, source: Source) -> ResolvedRef | None:
+        """Return the release that a schedule has chosen for its age, if any.
+
+        :raises NothingNewError: the app has got another ref since then.
+        """
+        checked = self.order.checked if isinstance(self.order, AgedOrder) else None
+        ref = source.version if isinstance(source, NpmSource) else self.order.ref
+        if checked and ref not in {"", checked.ref}:
+            raise NothingNewError
+        return checked
+
     def undoes_rollback(self, fetched: Commit | None, releases: Sequence[Release]) -> bool:
         """Whether a webhook would undo a rollback without bringing a new commit.
 
@@ -95,7 +107,11 @@ class InheritedState:
         """
         if not isinstance(self.order, PushOrder) or fetched is None or not releases:
             return False
+        if self._app.rolled_back.get(Revision(commit=fetched.name).label) == SKIPPED:
+            return True
         latest = _last_fetched(releases)
+        if fetched == latest.commit and self._app.rolled_back.get(latest.label) == WITHDRAWN:
+            return False
         current = next((release for release in releases if release.current), None)
         if current is not None and current.name >= latest.name and current.commit == latest.commit:
             return False
@@ -128,13 +144,16 @@ class InheritedState:
         )
         if resolved.commit:
             is_same_ref = tags.matches(resolved.ref, old)
+        elif self._app.update_channel:
+            is_same_ref = without_version(current.source) == without_version(order.source or "")
         else:
             is_same_ref = current.source == "@".join(filter(None, (order.source, order.ref)))
         if not (is_automatic or (order.if_new and is_same_ref)):
             return
         anyway = Remedy("to deploy it anyway", f"ood deploy {quote(self._name)}")
         later = {release.version for release in releases if release.name > current.name}
-        if is_automatic and new in later - {old}:
+        state = self._app.rolled_back.get(new, SKIPPED if new in later - {old} else "")
+        if is_automatic and state == SKIPPED:
             raise NothingNewError(f"{new} was rolled back", anyway)
         if not old:  # it comes from a branch
             old = package_version(self._files.directory(self._name, current.name))
@@ -257,6 +276,14 @@ def _last_fetched(releases: Sequence[Release]) -> Release:
         for at, release in enumerate(releases)
         if not release.fixes or all(older.commit != release.commit for older in releases[at + 1 :])
     )
+
+
+def deployed_version(files: ReleaseFiles, name: str, app: App, package: NpmSource) -> str:
+    """Return the version of an npm package that an app runs; empty if it runs something else."""
+    release = files.read(name, app.release) if app.release else None
+    if release is None or without_version(release.source) != f"npm:{package.name}":
+        return ""
+    return revision_of(files, name, release).version
 
 
 def revision_of(files: ReleaseFiles, app: str, release: Release) -> Revision:

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
+from datetime import datetime
+from typing import TypeVar
 from pathlib import Path
 
 import msgspec
 
 from ood.common import userfiles
 from ood.deploy.archives.unpack import ArchiveLocation, unpack
-from ood.deploy.core.refs import resolve_npm
-from ood.deploy.core.releases import NpmSource
+from ood.deploy.core.refs import PackageListing, resolve_npm
+from ood.deploy.core.releases import NpmSource, wrapper_manifest
+from ood.model.document import App
 from ood.deploy.releases.installation import install
 from ood.deploy.releases.managers import allow_all_sources
 from ood.deploy.releases.steps import StepRunner
@@ -31,29 +35,64 @@ LOCK = "package-lock.json"
 _REVALIDATE = "--prefer-online"
 _ARGUMENTS = ("install", "--package-lock-only", "--ignore-scripts", "--no-audit", "--no-fund")
 
+S = TypeVar("S", bound=msgspec.Struct)
+
 
 class _Listing(msgspec.Struct, rename="kebab"):
     versions: list[str] | str
     dist_tags: dict[str, str]
+    time: dict[str, object] = {}
+
+    def published(self, version: str) -> datetime | None:
+        try:
+            return msgspec.convert(self.time.get(version), datetime).astimezone()
+        except (ValueError, OverflowError, msgspec.MsgspecError):
+            return None
+
+
+class _Version(msgspec.Struct):
+    version: str
+    deprecated: object = None
+
+
+def chooses_version(app: App) -> bool:
+    """Whether ood gives npm an exact version, rather than the app's range or tag."""
+    return bool(app.update_channel or app.minimum_release_age)
 
 
 async def resolve_version(
-    source: NpmSource, steps: StepRunner, runtime: NodeRuntime
+    source: NpmSource, steps: StepRunner, runtime: NodeRuntime, app: App, deployed: str
 ) -> ResolvedRef:
     """Ask the registry which version a source stands for.
 
+    :param deployed: the version of this package that the app runs, if any.
     :raises ReleaseError: it doesn't answer, or has none.
     """
-    view = ("view", QUIET, "--json", "--fetch-retries=0", "--no-update-notifier", "--", source.name)
-    command = (*runtime.npm(), *view, "versions", "dist-tags")
+    answer, *_ = await view(source.name, _Listing, steps, runtime)
+    versions = [answer.versions] if isinstance(answer.versions, str) else answer.versions
+    listing = PackageListing({each: answer.published(each) for each in versions}, answer.dist_tags)
+    resolved = resolve_npm(source.version, listing, app.update_channel, deployed)
+    if resolved.pinned:
+        return resolved
+    may_wait = app.minimum_release_age and deployed not in {"", resolved.version}
+    if may_wait or resolved.version != answer.dist_tags.get(resolved.ref):
+        spec = "||".join((f"{source.name}@>=0", *(each.version for each in resolved.candidates)))
+        details = await view(spec, _Version, steps, runtime)
+        listing = listing._replace(deprecated={each.version for each in details if each.deprecated})
+        resolved = resolve_npm(source.version, listing, app.update_channel, deployed)
+    return resolved
+
+
+async def view(spec: str, kind: type[S], steps: StepRunner, runtime: NodeRuntime) -> list[S]:
+    """Ask the registry for the fields of ``kind`` in each version that ``spec`` selects."""
+    options = (QUIET, "--json", "--fetch-retries=0", "--no-update-notifier")
+    fields = ("name", *kind.__struct_encode_fields__)  # npm prints a single one without its key
+    command = (*runtime.npm(), "view", *options, "--", spec, *fields)
     text = "".join(await steps.ask(command, ASK_SECONDS_MAX, directory=steps.context.cache))
-    try:
-        answer = text[text.find("{") : text.rfind("}") + 1]  # without any warnings around it
-        listing = msgspec.convert(parse_as_node(answer), _Listing)
-    except (ValueError, msgspec.MsgspecError):
-        raise ReleaseError(f"the registry lists no versions of {source.name}") from None
-    versions = [listing.versions] if isinstance(listing.versions, str) else listing.versions
-    return resolve_npm(source.version, versions, listing.dist_tags)
+    with suppress(ValueError, msgspec.MsgspecError):
+        objects = text[text.index("{") : text.rindex("}") + 1]  # without any warnings around them
+        return [msgspec.convert(each, kind) for each in parse_as_node(f"[{objects}]")]
+    raise ReleaseError(f"the registry lists no versions of {spec}")
 
 
 def package_version(release: Path, name: str = "") -> str:
@@ -71,7 +110,6 @@ async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRunt
     :raises ReleaseError: the registry doesn't have it.
     """
     spec = f"{source.name}@{source.version or 'latest'}"
-    steps.begin(f"looking for {spec}")
     npm, cache = runtime.npm(), steps.context.cache
     if await steps.run((*npm, "view", QUIET, spec, "bin"), ASK_SECONDS_MAX, directory=cache):
         return False

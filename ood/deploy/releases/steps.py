@@ -60,7 +60,9 @@ PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
 _HICCUP = re.compile(
     r"not resolve host|EAI_AGAIN|ENOTFOUND|ECONN|TIMEDOUT|Connection (?:refused|reset|timed out)"
     r"|Failed to connect|is unreachable|No route to host|Empty reply|early EOF|RPC failed"
-    r"|(?:returned error: |code E|FETCH_)(?:429|5\d\d)"
+    r"|socket hang up|SOCKET_?TIMEOUT|E(?:NET|HOST)UNREACH|Connection(?:Refused|Closed)"
+    r"|(?:returned error: |code E|FETCH_|Response Code: |Request failed \W+|GET \S+ - )"
+    r"(?:429|5\d\d)"
 )
 """A network's or a remote server's failure, which may pass by itself."""
 

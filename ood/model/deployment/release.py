@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 import msgspec
 
+from ood.model.values.revisions import ResolvedRef, Revision
 from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.verdict import ReleaseVerdict
@@ -125,6 +127,17 @@ class PushOrder(DeployOrder, frozen=True, kw_only=True):
     """
 
     commits: frozenset[str]
+
+
+class AgedOrder(PushOrder, frozen=True, kw_only=True):
+    """A scheduled update of an app with a ``minimumReleaseAge``.
+
+    :ivar checked: the release that is old enough; None for a branch.
+    :ivar cutoff: the latest time of publication for unlocked dependencies.
+    """
+
+    checked: ResolvedRef | None
+    cutoff: datetime
 
 
 class TaskProgress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -256,6 +269,11 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     plan: Plan = Plan()
     build_settings: str = ""
     verdict: ReleaseVerdict | msgspec.UnsetType = msgspec.UNSET
+
+    @property
+    def label(self) -> str:
+        """Its version or abbreviated commit; empty unless it comes from git or npm."""
+        return Revision(version=self.version, commit=self.commit.name if self.commit else "").label
 
     def is_prepared_for(self, engine: str) -> bool:
         """Whether the app had this database when the release was built, and got its tables."""

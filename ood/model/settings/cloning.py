@@ -16,7 +16,7 @@ COPIED = frozenset(
         *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
         *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency", "concurrencyExempt"),
-        *("updateCheck", "deployPaths", "observedPorts"),
+        *("updateCheck", "updateChannel", "minimumReleaseAge", "deployPaths", "observedPorts"),
         *("private", "setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
@@ -35,6 +35,7 @@ DROPPED = frozenset(
             "forgeToken",
             "forgeUrl",
             "updateSchedule",
+            "rolledBack",
         ),
         *("onPush", "securityUpdates", "rehearse", "maintenance", "running", "release"),
     }

@@ -1,5 +1,7 @@
 """The settings that decide when an app is updated. A project's ``ood.json`` can't set them."""
 
+import re
+from collections.abc import Mapping
 from typing import Annotated
 
 from ood.model.apps import program
@@ -7,6 +9,14 @@ from ood.model.apps.types import BUILT
 from ood.model.settings.key import BasicRow, Group, Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
+
+NEW_PACKAGE_AGE_MS = 3 * 86_400_000
+"""``minimumReleaseAge`` of new apps from npm: time for a malicious version to be withdrawn."""
+_DIST_TAG = kinds.checked_text(
+    re.compile(r"(?!v[0-9])[A-Za-z][A-Za-z0-9._-]*|v[0-9]+-[A-Za-z0-9._-]+").fullmatch,
+    "{} is not a valid dist-tag",
+    "a dist-tag of the npm package, such as latest",
+)
 
 
 class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
@@ -37,6 +47,35 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
             group=Group.UPDATES,
         ),
     ] = None
+    update_channel: Annotated[
+        str | None,
+        Key(
+            _DIST_TAG,
+            "The dist-tag that marks an npm package's stable version. Updates never go above it, "
+            "and stay within the deployed major version.",
+            needs=Needs.NOTHING,
+            group=Group.UPDATES,
+        ),
+    ] = None
+    minimum_release_age: Annotated[
+        int,
+        Key(
+            kinds.AGE,
+            "How old an npm version, release tag or unlocked dependency must be before a "
+            "scheduled update installs it. New apps from npm get 3d.",
+            needs=Needs.NOTHING,
+            group=Group.UPDATES,
+        ),
+    ] = 0
+    rolled_back: Annotated[
+        Mapping[str, str],
+        Key(
+            program.TEXTS,
+            "The versions that were rolled back, and whether automatic updates still skip them.",
+            set_by="ood rollback",
+            needs=Needs.NOTHING,
+        ),
+    ] = {}
     deploy_paths: Annotated[
         tuple[str, ...],
         Key(

@@ -28,6 +28,8 @@ SIZE_BYTES_MAX = 1 << 44
 """Largest size, 16 TiB: exact in every JSON reader, and above any machine's memory."""
 DURATION_MS_MAX = 7 * 86_400_000
 """Longest duration, a week in milliseconds; a larger value probably has the wrong unit."""
+AGE_MS_MAX = 90 * 86_400_000
+"""Longest minimum age: a longer wait would hold back too many fixes."""
 STRING = {"type": "string"}
 """JSON schema of a string."""
 
@@ -176,9 +178,9 @@ def _quantity(value: Any, parse: Callable[[str], int], what: str) -> int:
         raise ValueError(f"{show_value(value)} {problem}") from None
 
 
-def _duration(value: Any) -> int:
+def _duration(value: Any, highest: int = DURATION_MS_MAX) -> int:
     milliseconds = _quantity(value, parse_duration_ms, "duration")
-    if not 0 <= milliseconds <= DURATION_MS_MAX:
+    if not 0 <= milliseconds <= highest:
         raise ValueError(f"{show_value(value)} is out of range")
     return milliseconds
 
@@ -283,6 +285,12 @@ INTERVAL = ValueType(
     _interval,
     "a duration such as 6h, hourly, daily, weekly, or off",
     DURATION.json_schema,
+    unit="ms",
+)
+AGE = ValueType(
+    lambda value: 0 if means_off(value) else _duration(value, AGE_MS_MAX),
+    "a duration of up to 90d, such as 3d, or off",
+    {**DURATION.json_schema, "maximum": AGE_MS_MAX},
     unit="ms",
 )
 SIZE = ValueType(

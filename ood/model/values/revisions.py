@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 import msgspec
 
 from ood.model.values import tags
 
 COMMIT_DIGITS = 10
 """Length of an abbreviated commit: unique even in a large repository."""
+SKIPPED, WITHDRAWN = "skipped", "withdrawn"
+"""Values in the setting ``rolledBack``; the latter if the version wasn't to blame."""
 
 
 class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -24,6 +28,10 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar error: why the last check failed; empty if it didn't.
     :ivar next_update: the next time of ``updateSchedule``, RFC 3339; empty without one.
     :ivar skipped: a version that was tried, so that the schedule leaves it out.
+    :ivar waiting: the next version that the schedule holds back for ``minimumReleaseAge``.
+    :ivar waiting_until: when that is old enough, RFC 3339.
+    :ivar major: a new major version in ``updateChannel``, which updates leave out.
+    :ivar major_command: deploys ``major``.
     """
 
     ref: str = ""
@@ -36,6 +44,10 @@ class UpdateStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     error: str = ""
     next_update: str = ""
     skipped: str = ""
+    waiting: str = ""
+    waiting_until: str = ""
+    major: str = ""
+    major_command: str = ""
 
 
 class Revision(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,16 +65,40 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
         return self.version or self.commit[:COMMIT_DIGITS]
 
 
+class Candidate(Revision, frozen=True, kw_only=True):
+    """A release that an update may choose.
+
+    :ivar since: when the registry published it, or else when ood first saw it. A git tag's own date
+        proves nothing, because its author chooses it.
+    """
+
+    since: datetime | None = None
+
+
 class ResolvedRef(Revision, frozen=True, kw_only=True):
     """The revision that a ref stands for, according to the repository or registry.
 
     :ivar ref: as in :class:`UpdateStatus`, like ``pinned``.
     :ivar latest: the highest release; for a pattern or range, the highest that it selects.
+    :ivar candidates: the releases that it selects up to ``version``, highest first.
+    :ivar major: as in :class:`UpdateStatus`.
     """
 
     ref: str = ""
     pinned: bool = False
     latest: str = ""
+    candidates: tuple[Candidate, ...] = ()
+    major: str = ""
+
+    def as_of(self, time: datetime) -> ResolvedRef:
+        """Return the ref at its highest release that existed at ``time``, or with no revision."""
+        if self.pinned or not self.version:
+            return self
+        aged = tuple(each for each in self.candidates if each.since and each.since <= time)
+        best = aged[0] if aged else Revision()
+        return msgspec.structs.replace(
+            self, version=best.version, commit=best.commit, candidates=aged
+        )
 
     def is_update_of(self, deployed: Revision) -> bool:
         """Whether the ref has moved on from the deployed revision."""

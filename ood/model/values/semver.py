@@ -80,6 +80,13 @@ def allows(allowed: str, version: str) -> bool:
         return False
 
 
+def selects(allowed: str, version: str) -> bool:
+    """Like :func:`allows`, but as npm installs: a pre-release needs a bound with its numbers."""
+    numbers = re.escape(version.partition("-")[0])
+    is_eligible = is_stable(version) or re.search(rf"(?<![0-9]){numbers}-", allowed)
+    return bool(is_eligible) and allows(allowed, version)
+
+
 @lru_cache(PARSED_KEPT)
 def _alternatives(allowed: str) -> tuple[tuple[tuple[str, str], ...], ...]:
     if len(allowed) > TEXT_CHARACTERS_MAX:

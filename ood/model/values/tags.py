@@ -18,6 +18,7 @@ _RELEASE = re.compile(r"(|.*?[^0-9])([0-9]{1,16}(?:\.[0-9]{1,16})*)(?:\+[0-9A-Za
 _HAS_VERSION = re.compile(r"[0-9]\.[0-9]|^v?[0-9]+[.-]")
 """Matches what precedes the last number of a prerelease, as in ``v2.0.0-rc.1``."""
 _DATE = re.compile(r"[0-9]{4}[-_][0-9]{2}[-_][0-9]{2}")
+_DATE_AS_VERSION = re.compile(r"20[0-9]{6}")
 
 
 def is_pattern(ref: str | None) -> bool:
@@ -61,16 +62,25 @@ def matches(pattern: str, tag: str) -> bool:
 
 
 def highest(pattern: str, tags: Iterable[str]) -> str:
-    """Return the highest tag that a pattern selects; empty if there is none.
+    """Return the highest tag that a pattern selects; empty if there is none."""
+    return next(iter(selected(pattern, tags)), "")
 
-    Releases whose prefix it spells out go first, so that ``*.*`` stays with 2.5.4 beside v3.0.0.
+
+def selected(pattern: str, tags: Iterable[str]) -> list[str]:
+    """Return the tags that a pattern selects, highest first.
+
+    Releases whose prefix it spells out win, so that ``*.*`` stays with 2.5.4 beside v3.0.0.
+    Dates like v20190101 would beat every version, so they count only if they are the majority.
     """
+    found = [tag for tag in tags if matches(pattern, tag)]
+    found = [tag for tag in found if _has_prefix_of(pattern, tag)] or found
+    versions = [tag for tag in found if not _DATE_AS_VERSION.match(tag, len(_split(tag)[0]))]
+    found = versions if 2 * len(versions) >= len(found) else found
 
-    def rank(tag: str) -> tuple[bool, tuple[int, ...], str]:
-        is_exact = _has_prefix_of(pattern, tag)
-        return is_exact, _split(tag)[1] if is_exact else _numbers(tag), tag
+    def rank(tag: str) -> tuple[tuple[int, ...], str]:
+        return _split(tag)[1] if _has_prefix_of(pattern, tag) else _numbers(tag), tag
 
-    return max((tag for tag in tags if matches(pattern, tag)), key=rank, default="")
+    return sorted(found, key=rank, reverse=True)
 
 
 def nearest_release(pattern: str, tags: Collection[str]) -> str:

@@ -60,7 +60,7 @@ SOURCES = "sources"
 SHAPE = fields_where(App, lambda key: key.shape)
 """Settings that say what an app is, and where its files are."""
 INCIDENTAL = frozenset(
-    {"running", "maintenance", "port", "user", "group", "machines", "observedPorts"}
+    {"running", "maintenance", "port", "user", "group", "machines", "observedPorts", "rolledBack"}
     | {"release", "origins", "shared", "nodeChoice", "accessId", "formerNames", "clonedSource"}
 )
 """Keys that ood maintains, or adapts to the machine; nobody misses their saved values."""
