@@ -10,6 +10,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.audit.service import VulnerabilityScanner
 from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE, UPDATES_DIRECTORY
+from ood.common.speed import monitoring_clock
 from ood.composition.app_state import AppStateSubsystem
 from ood.composition.foundation import SharedResources
 from ood.composition.network import NetworkSubsystem
@@ -135,7 +136,7 @@ class ControlSubsystem:
         self.updater = Updater(
             UpdaterDependencies(
                 store=store,
-                clock=base.clock,
+                clock=monitoring_clock(base.clock),
                 events=base.events,
                 versions=versions,
                 failures=records.failures,

@@ -10,6 +10,7 @@ from collections.abc import (
 )
 from contextlib import suppress
 from dataclasses import replace
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -17,11 +18,6 @@ from typing import Any
 from msgspec import structs
 from zope.interface import implementer
 
-from ood.model.values.tags import TAGS
-from ood.system.command import NodeRuntime
-from ood.model.deployment.release import AgedOrder
-from ood.deploy.releases.npm import chooses_version
-from ood.deploy.releases.inherited_state import deployed_version
 from ood.common import userfiles
 from ood.common.background import wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
@@ -36,9 +32,14 @@ from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.fetch import SourceFetcher
 from ood.deploy.releases.fixes import SecurityFixer
-from ood.deploy.releases.inherited_state import InheritedState, build_settings_digest
+from ood.deploy.releases.inherited_state import (
+    InheritedState,
+    build_settings_digest,
+    deployed_version,
+)
 from ood.deploy.releases.npm import (
     LOCK,
+    chooses_version,
     lacks_lock_file,
     package_version,
     resolve_version,
@@ -65,6 +66,7 @@ from ood.model.deployment.build_variables import build_variables_digest
 from ood.model.deployment.release import (
     HELD_BACK,
     PLANNING,
+    AgedOrder,
     Commit,
     DeployOrder,
     NothingNewError,
@@ -76,6 +78,8 @@ from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
 from ood.model.values.revisions import ResolvedRef
+from ood.model.values.tags import TAGS
+from ood.system.command import NodeRuntime
 from ood.system.machine import free_bytes
 from ood.system.redaction import (
     blank_env_file,
@@ -134,6 +138,8 @@ class Draft:
     async def fetch(self) -> None:
         situation, steps, inherited = self._situation, self._steps, self._inherited
         name, app, databases = situation.name, situation.app, self._deps.databases
+        if isinstance(inherited.order, AgedOrder):
+            steps.context = replace(steps.context, cutoff=inherited.order.cutoff)
         source, checked = self._source, inherited.checked_release(self._source)
         if checked and isinstance(source, releases.GitSource):
             source = replace(source, ref=TAGS + checked.version)
@@ -326,6 +332,9 @@ class Draft:
         self._runtime = await self._node.provision(place.directory)
         if self._node.choice is not None:
             steps.progress(f"using {self._node.choice}", "")
+        if self._inherited.order.security and app.minimum_release_age:
+            cutoff = wall_time() - timedelta(milliseconds=app.minimum_release_age)
+            steps.context = replace(steps.context, cutoff=cutoff)
         fixer = SecurityFixer(
             steps, self._runtime, place.base, self._deps.in_thread, own_lock=bool(self._added)
         )
@@ -384,6 +393,7 @@ class Draft:
             config=project.config,
             config_file=project.name,
             notes=(
+                *sorted(self._steps.notes),
                 *self._build.notes,
                 *self._databases.notes,
                 *self._migration.notes,

@@ -27,7 +27,6 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
-from ood.deploy.releases.inherited_state import deployed_version
 from ood.common.background import InThread, TaskService, run_shielded
 from ood.common.clock import PeriodicCall, wall_time
 from ood.deploy.core import releases
@@ -40,7 +39,7 @@ from ood.deploy.releases.deploykeys import KEYS_DIRECTORY, TokenRefusedError
 from ood.deploy.releases.failed_build_cache import FailedBuildCache
 from ood.deploy.releases.fetch import SourceFetcher, resolve_source
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
-from ood.deploy.releases.inherited_state import InheritedState, revision_of
+from ood.deploy.releases.inherited_state import InheritedState, deployed_version, revision_of
 from ood.deploy.releases.installation import use_node
 from ood.deploy.releases.manager_links import repair_manager_links
 from ood.deploy.releases.managers import fetch_manager

@@ -12,13 +12,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.control.dependencies import with_app_values
 from ood.control.records.failures import DEPLOY, FailureRecords
 from ood.control.updates.service import ATTEMPTS_MAX, Updater, UpdaterDependencies
-from ood.control.updates.versions import KnownVersions
+from ood.control.updates.versions import DOWNLOADS_MAX, KnownVersions
 from ood.deploy.core.refs import resolve_git
 from ood.errors import ConflictError, ReleaseError, Remedy
 from ood.events.bus import EventBus
-from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.release import AgedOrder, DeployOrder
 from ood.model.document import App, Document
-from ood.model.values.revisions import Revision
+from ood.model.values.revisions import SKIPPED, WITHDRAWN, Revision
 from tests.control.test_controller import ControllerCase
 
 APP = App(source="/srv/a.git", ref="v*", release="v2.0", running=True, timezone="UTC")
@@ -27,8 +27,8 @@ APP = App(source="/srv/a.git", ref="v*", release="v2.0", running=True, timezone=
 class Store:
     document = Document().with_app("a", APP)
 
-    def subscribe(self, _):
-        pass
+    def subscribe(self, subscriber):
+        self.notify = subscriber
 
 
 class CheckLockTests(ControllerCase):
@@ -55,6 +55,7 @@ class UpdaterTests(SynchronousTestCase):
         self.clock, self.store, self.events = Clock(), Store(), EventBus()
         self.tag, self.checks, self.deployed, self.published = "v2.1", 0, [], []
         self.leads, self.is_busy, self.refusals = True, False, []
+        self.commit, self.earlier, self.is_transient = "a" * 40, [], False
         self.events.subscribe(self.published.append)
         self.start()
 
@@ -96,15 +97,19 @@ class UpdaterTests(SynchronousTestCase):
         self.checks += 1
         if not self.tag:
             raise ReleaseError("unreachable")
-        return resolve_git(app.ref, [f"{'a' * 40} refs/tags/{self.tag}"])
+        return resolve_git(
+            app.ref, [f"{self.commit} refs/tags/{tag}" for tag in (*self.earlier, self.tag)]
+        )
 
     async def deploy(self, name, order, on_step):
         if self.refusals:
             raise self.refusals.pop()
         on_step()
-        self.deployed.append(self.tag)
+        self.deployed.append(order.checked.version if isinstance(order, AgedOrder) else self.tag)
         with self.failures.deploying(name, order):
-            raise ReleaseError("the build failed", Remedy("", "ood deploy APP"))
+            error = ReleaseError("the build failed", Remedy("", "ood deploy APP"))
+            error.is_transient = self.is_transient
+            raise error
 
     def listed(self, severity="problem"):
         return [
@@ -113,6 +118,7 @@ class UpdaterTests(SynchronousTestCase):
 
     def change(self, **values):
         self.store.document = with_app_values(self.store.document, "a", **values)
+        self.store.notify(self.store.document)
 
     def hours(self, count):
         self.clock.pump([3600] * count)
@@ -199,6 +205,40 @@ class UpdaterTests(SynchronousTestCase):
         self.change(update_schedule="0 * * * *")
         self.hours(1)
         self.assertEqual((self.deployed, self.versions.status("a").skipped), ([], "v2.1"))
+
+    def test_tag_ages_from_when_it_was_first_seen_at_its_commit(self):
+        self.change(update_schedule="0 * * * *", minimum_release_age=3 * 3_600_000)
+        self.hours(2)
+        self.restart()
+        self.earlier, self.tag = ["v1.9", "v2.1"], "v2.2"
+        self.hours(1)
+        status = self.versions.status("a")
+        self.assertEqual((status.waiting, status.waiting_until[11:16]), ("v2.1", "04:00"))
+        self.hours(1)
+        self.commit = "b" * 40
+        self.hours(3)
+        self.assertEqual(self.deployed, ["v2.1"])
+        self.hours(1)
+        self.assertEqual(self.deployed, ["v2.1", "v2.2"])
+
+    def test_failed_download_is_tried_again_for_days_but_not_forever(self):
+        self.is_transient = True
+        self.change(update_schedule="0 * * * *")
+        self.hours(24)
+        self.assertEqual(self.versions.status("a").skipped, "")
+        self.restart()
+        self.clock.pump([86_400] * 30)
+        self.assertEqual(self.deployed, ["v2.1"] * DOWNLOADS_MAX)
+        self.assertEqual(self.versions.status("a").skipped, "v2.1")
+
+    def test_withdrawn_rollback_gives_a_version_one_more_try(self):
+        self.change(update_schedule="0 * * * *", rolled_back={"v2.1": SKIPPED})
+        self.hours(1)
+        self.assertEqual(self.deployed, [])
+        self.versions.mark_tried("a", Revision(version="v2.1"))
+        self.change(rolled_back={"v2.1": WITHDRAWN})
+        self.hours(3)
+        self.assertEqual(self.deployed, ["v2.1"])
 
     def test_update_follows_another_command(self):
         self.change(update_schedule="0 1 * * *")

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.deploy.core.refs import resolve_git, resolve_npm
+from ood.deploy.core.refs import PackageListing, resolve_git, resolve_npm
 from ood.errors import ReleaseError
 from ood.model.deployment.pushes import Push, PushedRef
 from ood.model.values import tags
@@ -41,6 +41,10 @@ class GitTests(SynchronousTestCase):
             self.assertEqual(tags.highest(pattern, (old, new, other)), new)
             self.assertEqual((tags.is_higher(new, old), tags.is_higher(old, new)), (True, False))
 
+    def test_stray_date_does_not_beat_versions(self):
+        self.assertEqual(tags.highest("v*", ("v20190101", "v2.6.0")), "v2.6.0")
+        self.assertEqual(tags.highest("v*", ("v20190101", "v20190202", "v0.1")), "v20190202")
+
     def test_hint_names_the_tags_nearest_to_the_pattern(self):
         self.assertIn(
             "'n8n@*'", self.assertRaises(ReleaseError, resolve_git, "n8n-*", LISTING).hint
@@ -71,12 +75,30 @@ class GitTests(SynchronousTestCase):
 class NpmTests(SynchronousTestCase):
     def test_versions_ranges_and_tags_resolve_as_in_npm(self):
         versions = ("1.9.0", "1.10.0", "1.11.0-rc.1", "2.0.0", "2.1.0")
+        named = {"latest": "2.0.0", "next": "2.1.0"}
+        listing = PackageListing(dict.fromkeys(versions), named)
         for wanted, expected in {
+            "^1.11.0-rc.0": ("1.11.0-rc.1", "1.11.0-rc.1"),
             "": ("2.0.0", "2.0.0"),
             "^1": ("1.10.0", "1.10.0"),
             "2.*": ("2.0.0", "2.0.0"),
             "next": ("2.1.0", "2.1.0"),
             "1.9.0": ("1.9.0", "2.0.0"),
         }.items():
-            resolved = resolve_npm(wanted, versions, {"latest": "2.0.0", "next": "2.1.0"})
+            resolved = resolve_npm(wanted, listing)
             self.assertEqual((resolved.version, resolved.latest), expected)
+
+    def test_channel_stays_in_its_major_version_and_offers_no_beta(self):
+        versions = ("1.8.0", "1.8.1", "1.9.0", "1.9.1", "2.0.0", "2.0.1", "2.1.0", "3.0.0")
+        listing = PackageListing(dict.fromkeys(versions), {"latest": "3.0.0", "stable": "2.0.1"})
+        for wanted, deployed, candidates, major in (
+            ("", "", "2.0.1 1.9.1 1.8.1", ""),
+            ("", "1.8.0", "1.9.1 1.8.1 1.8.0", "2.0.1"),
+            ("2.*", "1.8.0", "2.0.1", ""),
+            ("", "3.0.0", "3.0.0", ""),
+        ):
+            resolved = resolve_npm(wanted, listing, "stable", deployed)
+            self.assertEqual([each.version for each in resolved.candidates], candidates.split())
+            self.assertEqual((resolved.version, resolved.major), (candidates[:5], major))
+        self.assertRaises(ReleaseError, resolve_npm, "3.*", listing, "stable")
+        self.assertRaises(ReleaseError, resolve_npm, "", listing, "stabel")

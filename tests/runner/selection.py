@@ -42,6 +42,7 @@ GROUPS = {
     "package": Group("integration.package test_packaging.BuildTests", jobs=2),
     "projects": Group(
         """integration.projects integration.security.test_audit.*ManagerTests
+        integration.deployments.test_minimum_age.ManagerTests
         deploy.test_releases.PackageTests""",
         jobs=3,
     ),

@@ -156,6 +156,10 @@ if TYPE_CHECKING:
         error: str
         nextUpdate: str
         skipped: str
+        waiting: NotRequired[str]
+        waitingUntil: NotRequired[str]
+        major: NotRequired[str]
+        majorCommand: NotRequired[str]
 
     class Replaced(TypedDict):
         copy: str
@@ -364,6 +368,9 @@ if TYPE_CHECKING:
         backupInterval: NotRequired[int | None]
         updateCheck: NotRequired[int]
         updateSchedule: NotRequired[str | None]
+        updateChannel: NotRequired[str | None]
+        minimumReleaseAge: NotRequired[int]
+        rolledBack: NotRequired[dict[str, str]]
         deployPaths: NotRequired[list[str]]
         systemPackages: NotRequired[list[str]]
         postgresExtensions: NotRequired[list[str]]

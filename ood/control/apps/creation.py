@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.common.background import run_shielded
 from ood.common.reporting import append_error_to, warn_on_error
 from ood.control.apps.configuration import ConfigCommands
@@ -36,6 +35,7 @@ from ood.model.document import App, to_plain
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.plan import Plan
 from ood.model.schema import check_app, check_settable
+from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 
 SHARED_WITH_API = (
     *("env", "user", "node", "confine", "allowRead", "allowWrite", "installEnv"),

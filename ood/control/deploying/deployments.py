@@ -12,7 +12,6 @@ from typing import Any
 import msgspec
 from twisted.internet.task import deferLater
 
-from ood.control.updates.rollbacks import skip_later_releases
 from ood.common.background import run_shielded
 from ood.common.reporting import warn_on_error
 from ood.common.waiting import Waiters
@@ -38,6 +37,7 @@ from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
 from ood.control.settings.provenance import complete_order, configure_for_release, without_release
+from ood.control.updates.rollbacks import skip_later_releases
 from ood.control.updates.versions import nothing_new_notes, with_parents_paths
 from ood.errors import (
     ConflictError,
@@ -390,7 +390,13 @@ class Deployments:
         await self._store.update(lambda document: with_app_values(document, name, user=user))
 
     async def roll_back_locked(
-        self, name: str, release: str | None, *, overwrite: bool, automatic: bool = False, skips: bool = True
+        self,
+        name: str,
+        release: str | None,
+        *,
+        overwrite: bool,
+        automatic: bool = False,
+        skips: bool = True,
     ) -> list[str]:
         """Activate an earlier release of one app, whose lock the caller holds; return remarks.
 

@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from twisted.internet.defer import CancelledError
 from twisted.internet.task import deferLater
 
-from ood.model.values.revisions import SKIPPED
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
 from ood.errors import OodError, Remedy
 from ood.model.deployment.release import WATCHING, DeployOrder, NothingNewError, Release
 from ood.model.document import App, Document
+from ood.model.values.revisions import SKIPPED
 from ood.snapshots.loss_detection.detector import LossWatch
 
 POLL_SECONDS = 1.0

@@ -15,12 +15,12 @@ from ood.common.background import Background
 from ood.common.clock import PeriodicCall, wall_time
 from ood.control.records.failures import DEPLOY, SOURCE, FailureRecords
 from ood.control.updates.versions import KnownVersions, follows_parent
+from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.deploy.releases.deploykeys import RepositoryAccessError, TokenRefusedError
 from ood.errors import ConflictError, OodError, Remedy
 from ood.events.bus import EventBus
 from ood.interfaces import IStore
 from ood.model.deployment.release import AgedOrder, PushOrder
-from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.model.document import App
 from ood.model.values.revisions import ResolvedRef, UpdateStatus
 from ood.procmon.jobs.timetable import find_time_zone, is_due_between
@@ -183,7 +183,9 @@ class Updater(Service):
             return
         # A command or a webhook may have failed to download it.
         is_owed = failure and failure.is_transient and not versions.failed_downloads(name, resolved)
-        if (versions.was_tried(name, resolved) and not is_owed) or versions.is_paused(name, resolved):
+        if (versions.was_tried(name, resolved) and not is_owed) or versions.is_paused(
+            name, resolved
+        ):
             self._failures.confirm(name, DEPLOY)
             return
 
@@ -194,13 +196,17 @@ class Updater(Service):
         try:
             await self._deps.deploy(name, order, mark_tried)
         except OodError as error:
-            if error.is_transient or failure_kind(error) is FailureKind.NO_PACKAGE:
+            may_appear = failure_kind(error) in {FailureKind.NO_PACKAGE, FailureKind.TOO_YOUNG}
+            if error.is_transient or may_appear:
                 versions.download_failed(name, resolved)
             raise
 
     def _announce(self, name: str) -> None:
         status = self._versions.status(name) or UpdateStatus()
-        for newer, command in ((status.newer, status.command), (status.major, status.major_command)):
+        for newer, command in (
+            (status.newer, status.command),
+            (status.major, status.major_command),
+        ):
             if newer and self._versions.mark_announced(name, newer):
                 self._deps.events.publish(
                     "version",

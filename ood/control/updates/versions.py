@@ -20,7 +20,14 @@ from ood.model.deployment.release import AgedOrder, DeployOrder, NothingNewError
 from ood.model.document import App, Document
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.values import semver, tags
-from ood.model.values.revisions import SKIPPED, WITHDRAWN, COMMIT_DIGITS, ResolvedRef, Revision, UpdateStatus
+from ood.model.values.revisions import (
+    COMMIT_DIGITS,
+    SKIPPED,
+    WITHDRAWN,
+    ResolvedRef,
+    Revision,
+    UpdateStatus,
+)
 from ood.procmon.jobs.timetable import find_time_zone, next_time
 
 VERSIONS_KEPT = 20
@@ -70,7 +77,10 @@ def _with_first_seen(check: Check, earlier: Check) -> Check:
     if check.resolved is None:
         return check
     known = earlier.resolved.candidates if earlier.resolved else ()
-    seen, replace = {(each.version, each.commit): each.since for each in known}, msgspec.structs.replace
+    seen, replace = (
+        {(each.version, each.commit): each.since for each in known},
+        msgspec.structs.replace,
+    )
     candidates = tuple(
         replace(each, since=each.since or seen.get((each.version, each.commit), check.answered))
         for each in check.resolved.candidates
@@ -231,7 +241,9 @@ class KnownVersions:
                 waiting, until = self._waiting(name, app, resolved, floor)
         is_skipped = due.is_update_of(deployed) and self.was_tried(name, due)
         major = resolved.major if tags.is_higher(resolved.major, deployed.version) else ""
-        upgrade = ("ood", "deploy", name, "--ref", f"{semver.release_line(major)}.*") if major else ()
+        upgrade = (
+            ("ood", "deploy", name, "--ref", f"{semver.release_line(major)}.*") if major else ()
+        )
         return UpdateStatus(
             ref=resolved.ref,
             pinned=resolved.pinned,
@@ -249,7 +261,9 @@ class KnownVersions:
             major_command=join(upgrade),
         )
 
-    def _waiting(self, name: str, app: App, resolved: ResolvedRef, floor: Revision) -> tuple[str, str]:
+    def _waiting(
+        self, name: str, app: App, resolved: ResolvedRef, floor: Revision
+    ) -> tuple[str, str]:
         """Return the release above ``floor`` that will be old enough first, and that time."""
         young = {
             each.version: each.since

@@ -35,7 +35,7 @@ class FailureKind(Enum):
     """A connection has failed, to a host that the output doesn't name."""
     NPM_GAVE_UP = auto()
     NO_PACKAGE = auto()
-    """A package is missing or too young, which may have changed by the next update."""
+    TOO_YOUNG = auto()
 
 
 @dataclass(frozen=True)
@@ -206,8 +206,16 @@ _REASONS = (
         CHECK_SOURCE,
     ),
     _Rule(
+        r"with a date before|code ENOVERSIONS|NO_MATURE_MATCHING_VERSION|RELEASE_AGE_VIOLATION"
+        r"|YN0016.*quarantined|blocked by minimum-release-age|minimumReleaseAge constraint",
+        "a package has no suitable version that has reached the minimum release age",
+        Remedy("wait, or to deploy with only the package manager's own limit", _AGAIN),
+        FailureKind.TOO_YOUNG,
+        "its name is in the lines above",
+    ),
+    _Rule(
         r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
-        r"|Couldn't find (any versions for|package) |YN0082|YN0035"
+        r"|Couldn't find (any versions for|package) |YN0082|Response Code: 404"
         r"|\.tgz: Request failed \\?\"404|No version matching \"|GET \S+ - 404",
         "a package, or this version of it, is not in the registry",
         Remedy("correct its name or version, then", _AGAIN),

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import NamedTuple
 from difflib import get_close_matches
+from typing import NamedTuple
 
 from ood.deploy.core.releases import may_be_short_commit, remote_url
 from ood.errors import ReleaseError
@@ -74,7 +74,9 @@ def resolve_git(ref: str | None, listing: Iterable[str]) -> ResolvedRef:
             raise _no_match(ref, tags.nearest_release(ref, tagged))
         tag = selected[0]
         candidates = tuple(Candidate(version=name, commit=tagged[name]) for name in selected)
-        return ResolvedRef(ref=ref, version=tag, commit=tagged[tag], latest=tag, candidates=candidates)
+        return ResolvedRef(
+            ref=ref, version=tag, commit=tagged[tag], latest=tag, candidates=candidates
+        )
     if (tag := ref.removeprefix(tags.TAGS)) in tagged and tags.is_release(tag):
         latest = tags.highest(tags.pattern_for(tag), tagged)
         latest = tag if tagged.get(latest) == tagged[tag] else latest  # v2 may be a name for v2.5.4
@@ -139,7 +141,9 @@ def resolve_npm(
         ref=ref,
         version=version,
         latest=version,
-        candidates=tuple(Candidate(version=each, since=listing.versions.get(each)) for each in usable),
+        candidates=tuple(
+            Candidate(version=each, since=listing.versions.get(each)) for each in usable
+        ),
         major=latest if is_left and tags.is_higher(latest, version) else "",
     )
 
@@ -159,5 +163,7 @@ def _without_betas(versions: Sequence[str], deployed: str) -> list[str]:
     minors = {each: semver.sort_key(each)[0][:2] for each in filter(None, (*versions, deployed))}
     last = {minors[each]: each for each in reversed(versions)}
     return [
-        each for each in versions if last[minors[each]] == each or minors[each] == minors.get(deployed)
+        each
+        for each in versions
+        if last[minors[each]] == each or minors[each] == minors.get(deployed)
     ]

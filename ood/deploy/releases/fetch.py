@@ -10,8 +10,6 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import NamedTuple
 
-import msgspec
-
 from ood.common import userfiles
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.archives.unpack import ArchiveLocation, unpack

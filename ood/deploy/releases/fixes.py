@@ -6,9 +6,9 @@ The installation then sees an ordinary project whose developer has made the chan
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 from shlex import quote
 
@@ -17,10 +17,13 @@ import msgspec
 from ood.common import userfiles
 from ood.common.background import InThread
 from ood.deploy.core import pinning
+from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.deploy.core.pinning import LockedVersions, ManifestChange, Pin
 from ood.deploy.releases.installation import install, use_node
 from ood.deploy.releases.managers import installed_managers, manager_command
+from ood.deploy.releases.minimum_age import MinimumAge
 from ood.deploy.releases.mirrors import RegistryMirrors
+from ood.deploy.releases.npm import pinned_dependencies
 from ood.deploy.releases.steps import StepRunner
 from ood.detect.building import workspaces
 from ood.detect.building.managers import LOCK_FILES, manager_of
@@ -47,16 +50,6 @@ _LOCK_ONLY = {
     "yarn 1": ("install", "--ignore-scripts", "--ignore-engines", "--production=false"),
 }
 """Arguments that only update the lock file, as far as a manager can, and run no package's code."""
-_TOO_YOUNG = re.compile(r"quarantined|NO_MATURE_MATCHING_VERSION|minimumReleaseAge")
-_AGE_POLICY = re.compile(r"npmMinimalAgeGate|minimumReleaseAge|minimum-release-age")
-_ANY_AGE = {
-    "yarn": {"YARN_NPM_MINIMAL_AGE_GATE": "0"},
-    "pnpm": {"pnpm_config_minimum_release_age": "0"},
-}
-"""New versions of these managers wait a day for a new package, which is when a fix matters most.
-
-Older versions of Yarn refuse the variable.
-"""
 _NEW_LOCKS = {
     "npm": "package-lock.json",
     "pnpm": "pnpm-lock.yaml",
@@ -102,6 +95,7 @@ class SecurityFixer:
         self._root = Path(steps.context.target, base)
         self._files = DiskFiles(self._root, inside_only=True)
         self._changes: list[str] = []
+        self._patched: list[str] = []
         self._lock = ""
         self._locked: LockedVersions = {}
 
@@ -136,10 +130,13 @@ class SecurityFixer:
             path = os.path.join(self._base, _NEW_LOCKS[manager.name])
             if text := await self._in_thread(earlier, path):
                 await self._steps.replace(path, text)
+            elif self._steps.context.cutoff:  # it may have been resolved without that
+                await self._steps.run(("rm", "-f", "--", path))
             await self._resolve(manager, "resolving dependencies")
             own_files.append(path)
         present, wanted = self._locked, pinning.pins_for(fixes, self._locked)
         if wanted:
+            self._patched = [f"{pin.package}@{pin.after}" for pin in wanted]
             await self._pin(manager, fixes)
         left = {(pin.package, pin.before) for pin in pinning.pins_for(fixes, self._locked)}
         pins = tuple(pin for pin in wanted if (pin.package, pin.before) not in left)
@@ -216,23 +213,33 @@ class SecurityFixer:
         if manager.name == "yarn":  # it downloads packages, and has a registry of its own
             await RegistryMirrors(self._steps, self._runtime, self._base, manager).bypass(command)
         arguments = arguments or _LOCK_ONLY.get(kind, _LOCK_ONLY[manager.name])
+        age = MinimumAge(self._steps, manager.name, command, self._base)
         try:
-            await install(self._steps, (*command, *arguments), step, directory=self._base)
+            await install(self._steps, (*command, *arguments), step, age, directory=self._base)
         except ReleaseError as error:
-            if manager.name not in _ANY_AGE or not self._is_held_back(error):
+            if failure_kind(error) is not FailureKind.TOO_YOUNG or not self._patched:
                 raise
-            self._steps.context = self._steps.context.with_variables(_ANY_AGE[manager.name])
-            await install(self._steps, (*command, *arguments), step, directory=self._base)
+            await self._lift_age(age)
+            await install(self._steps, (*command, *arguments), step, age, directory=self._base)
         if kind in _LOCK_ONLY:  # it has unpacked packages, without running their scripts
             remove = ("rm", "-rf", "--", "node_modules")
             await self._steps.run(remove, REMOVE_SECONDS_MAX, directory=self._base)
         await self._read_lock()
 
-    def _is_held_back(self, error: ReleaseError) -> bool:
-        """Whether a fix is refused as too young, by a default and not by the project's policy."""
-        files = (self._files.text(name) or "" for name in (".npmrc", ".yarnrc.yml", PNPM_SETTINGS))
-        has_policy = any(map(_AGE_POLICY.search, files))
-        return bool(self._changes) and not has_policy and any(map(_TOO_YOUNG.search, error.log))
+    async def _lift_age(self, age: MinimumAge) -> None:
+        """Exempt the fixes from ood's minimum age and the manager's default, not the project's."""
+        steps, exempt = self._steps, {*self._patched}
+        if await age.can_exempt():
+            for spec in self._patched:
+                with suppress(ReleaseError):  # npm may not know Yarn's registry
+                    exempt.update(await pinned_dependencies(spec, steps, self._runtime, self._base))
+            steps.context = replace(steps.context, exempt=tuple(sorted(exempt)))
+        elif steps.context.cutoff:
+            steps.context = replace(steps.context, cutoff=None)
+            steps.notes.add(
+                "warning: the security fix couldn't be exempted from minimumReleaseAge alone, so "
+                "any dependencies that it adds or updates may be newer, too"
+            )
 
     async def _read_lock(self) -> None:
         name = self._manager().because

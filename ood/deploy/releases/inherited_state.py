@@ -96,7 +96,7 @@ class InheritedState:
         """
         checked = self.order.checked if isinstance(self.order, AgedOrder) else None
         ref = source.version if isinstance(source, NpmSource) else self.order.ref
-        if checked and ref not in {"", checked.ref}:
+        if checked and ref not in {"", checked.ref} and not self._app.clone_of:
             raise NothingNewError
         return checked
 

@@ -25,6 +25,7 @@ from ood.deploy.releases.managers import (
     manager_command,
     use_shrinkwrap,
 )
+from ood.deploy.releases.minimum_age import MinimumAge
 from ood.deploy.releases.mirrors import RegistryMirrors
 from ood.deploy.releases.package_cache import PackageCache
 from ood.deploy.releases.steps import StepRunner
@@ -65,7 +66,7 @@ LENIENT = {"npm_config_legacy_peer_deps": "true"}
 
 
 async def install(
-    steps: StepRunner, argv: tuple[str, ...], step: str, *, directory: str = ""
+    steps: StepRunner, argv: tuple[str, ...], step: str, age: MinimumAge, *, directory: str = ""
 ) -> None:
     """Run an install command; if it fails on a dependency conflict, retry without that check.
 
@@ -73,15 +74,17 @@ async def install(
     :raises ReleaseError: it failed for another reason.
     """
     steps.begin(step)
+    env, options = await age.options(argv)
+    run = partial(steps.run, (*argv, *options), directory=directory, env=env, installing=True)
     try:
-        await steps.run(argv, directory=directory, installing=True)
+        await run()
     except ReleaseError as error:
         if not any(CONFLICT in line for line in error.log):
             raise
         # Later commands would refuse them, too.
         steps.context = steps.context.with_variables(LENIENT)
         steps.begin(f"{step}, ignoring conflicts between packages")
-        await steps.run(argv, directory=directory, installing=True)
+        await run()
 
 
 def use_node(steps: StepRunner, runtime: NodeRuntime) -> None:
@@ -177,8 +180,15 @@ class Installation:
             self._steps.begin("installing dependencies (installCommand)")
             # In production, managers would leave out the tools that the build needs.
             env = {} if "NODE_ENV" in self._situation.app.env else {"NODE_ENV": ""}
+            if self.job.recipe.manager is not None:
+                env |= (await self._age().options()).env
             await self._shell(task, env, installing=True)
         return True
+
+    def _age(self) -> MinimumAge:
+        recipe = self.job.recipe
+        assert recipe.manager is not None
+        return MinimumAge(self._steps, recipe.manager.name, self._manager, recipe.base)
 
     async def _provide_programs(self) -> None:
         steps, recipe = self._steps, self.job.recipe
@@ -303,7 +313,7 @@ class Installation:
 
     async def _install_packages(self, command: tuple[str, ...], step: str, directory: str) -> None:
         try:
-            await install(self._steps, command, step, directory=directory)
+            await install(self._steps, command, step, self._age(), directory=directory)
         except ReleaseError as error:
             if lacks_old_python(error):
                 await compile_with_python_3(self._steps, self._runtime)
@@ -314,7 +324,7 @@ class Installation:
                 await self._steps.run(forget, directory=directory)
             else:
                 raise
-            await install(self._steps, command, step, directory=directory)
+            await install(self._steps, command, step, self._age(), directory=directory)
 
     async def _build(self, build: BuildCommand, env: Mapping[str, str]) -> None:
         """Run a build command; type errors alone don't fail it."""

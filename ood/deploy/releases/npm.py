@@ -5,21 +5,22 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from datetime import datetime
-from typing import TypeVar
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 
 from ood.common import userfiles
 from ood.deploy.archives.unpack import ArchiveLocation, unpack
 from ood.deploy.core.refs import PackageListing, resolve_npm
-from ood.deploy.core.releases import NpmSource, wrapper_manifest
-from ood.model.document import App
+from ood.deploy.core.releases import NpmSource
 from ood.deploy.releases.installation import install
 from ood.deploy.releases.managers import allow_all_sources
+from ood.deploy.releases.minimum_age import MinimumAge
 from ood.deploy.releases.steps import StepRunner
 from ood.detect.building.managers import LOCK_FILES
 from ood.errors import ReleaseError
+from ood.model.document import App
 from ood.model.values import semver
 from ood.model.values.revisions import ResolvedRef
 from ood.system.command import NodeRuntime, read_manifest
@@ -55,6 +56,12 @@ class _Version(msgspec.Struct):
     deprecated: object = None
 
 
+class _Dependencies(msgspec.Struct, rename="camel"):
+    version: str
+    dependencies: dict[str, str] = {}
+    optional_dependencies: dict[str, str] = {}
+
+
 def chooses_version(app: App) -> bool:
     """Whether ood gives npm an exact version, rather than the app's range or tag."""
     return bool(app.update_channel or app.minimum_release_age)
@@ -68,7 +75,7 @@ async def resolve_version(
     :param deployed: the version of this package that the app runs, if any.
     :raises ReleaseError: it doesn't answer, or has none.
     """
-    answer, *_ = await view(source.name, _Listing, steps, runtime)
+    answer, *_ = await _view(source.name, _Listing, steps, runtime, steps.context.cache)
     versions = [answer.versions] if isinstance(answer.versions, str) else answer.versions
     listing = PackageListing({each: answer.published(each) for each in versions}, answer.dist_tags)
     resolved = resolve_npm(source.version, listing, app.update_channel, deployed)
@@ -77,18 +84,33 @@ async def resolve_version(
     may_wait = app.minimum_release_age and deployed not in {"", resolved.version}
     if may_wait or resolved.version != answer.dist_tags.get(resolved.ref):
         spec = "||".join((f"{source.name}@>=0", *(each.version for each in resolved.candidates)))
-        details = await view(spec, _Version, steps, runtime)
+        details = await _view(spec, _Version, steps, runtime, steps.context.cache)
         listing = listing._replace(deprecated={each.version for each in details if each.deprecated})
         resolved = resolve_npm(source.version, listing, app.update_channel, deployed)
+    if chooses_version(app) and resolved.version != deployed:
+        own = await MinimumAge(steps, "npm", runtime.npm(), steps.context.cache).npm_settings()
+        if own.cutoffs() and (aged := resolved.as_of(min(own.cutoffs()))).version:
+            return msgspec.structs.replace(aged, latest=aged.version)  # npm would refuse others
     return resolved
 
 
-async def view(spec: str, kind: type[S], steps: StepRunner, runtime: NodeRuntime) -> list[S]:
+async def pinned_dependencies(
+    spec: str, steps: StepRunner, runtime: NodeRuntime, base: str
+) -> list[str]:
+    """Return the exact versions that a package requires, as ``next`` does of ``@next/env``."""
+    found, *_ = await _view(spec, _Dependencies, steps, runtime, base)
+    required = found.dependencies | found.optional_dependencies
+    return [f"{name}@{version}" for name, version in required.items() if semver.is_version(version)]
+
+
+async def _view(
+    spec: str, kind: type[S], steps: StepRunner, runtime: NodeRuntime, directory: str
+) -> list[S]:
     """Ask the registry for the fields of ``kind`` in each version that ``spec`` selects."""
     options = (QUIET, "--json", "--fetch-retries=0", "--no-update-notifier")
     fields = ("name", *kind.__struct_encode_fields__)  # npm prints a single one without its key
     command = (*runtime.npm(), "view", *options, "--", spec, *fields)
-    text = "".join(await steps.ask(command, ASK_SECONDS_MAX, directory=steps.context.cache))
+    text = "".join(await steps.ask(command, ASK_SECONDS_MAX, directory=directory))
     with suppress(ValueError, msgspec.MsgspecError):
         objects = text[text.index("{") : text.rindex("}") + 1]  # without any warnings around them
         return [msgspec.convert(each, kind) for each in parse_as_node(f"[{objects}]")]
@@ -147,4 +169,5 @@ async def write_lock_file(
     allow_all_sources(steps, runtime, directory)
     options = (_REVALIDATE,) if revalidate else ()
     command, step = (*runtime.npm(), *_ARGUMENTS, *options), "resolving dependencies"
-    await install(steps, command, step, directory=directory)
+    age = MinimumAge(steps, "npm", runtime.npm(), directory)
+    await install(steps, command, step, age, directory=directory)

@@ -10,6 +10,7 @@ import signal
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from datetime import datetime
 from io import StringIO
 from pathlib import Path
 from shlex import quote
@@ -83,6 +84,8 @@ class BuildContext:
     :ivar install_names: further variables that package managers get.
     :ivar is_first: whether the app exists only once this build has succeeded.
     :ivar stand_in_names: variables that package managers get with a useless value.
+    :ivar cutoff: the latest time of publication for unlocked dependencies.
+    :ivar exempt: security fixes, as ``NAME@VERSION``, that may be younger.
     """
 
     target: str
@@ -95,6 +98,8 @@ class BuildContext:
     install_names: frozenset[str] = frozenset()
     is_first: bool = False
     stand_in_names: frozenset[str] = frozenset()
+    cutoff: datetime | None = None
+    exempt: tuple[str, ...] = ()
 
     @property
     def install_env(self) -> Mapping[str, str]:
@@ -121,6 +126,7 @@ class StepRunner:
     :ivar context: may be replaced between steps.
     :ivar reuse: what is taken over from earlier builds.
     :ivar has_migrated: whether a command that may change the app's data has begun.
+    :ivar notes: for the release's record.
     """
 
     def __init__(
@@ -137,6 +143,7 @@ class StepRunner:
         self.progress = progress
         self.reuse = reuse
         self.has_migrated = False
+        self.notes: set[str] = set()
         self._step = ""
         self._manager_settings: list[str] = []
         self._fetching = False
@@ -213,6 +220,7 @@ class StepRunner:
         directory: str = "",
         env: Mapping[str, str] | None = None,
         account: SystemUser | None = None,
+        installing: bool = False,
     ) -> list[str]:
         """Like :meth:`run`, but return all of the output instead of reporting it."""
         answer = StringIO()
@@ -222,7 +230,14 @@ class StepRunner:
                 answer.write(f"{line}\n")
 
         await self.run(
-            argv, seconds, directory=directory, env=env, account=account, watch=keep, quiet=True
+            argv,
+            seconds,
+            directory=directory,
+            env=env,
+            account=account,
+            installing=installing,
+            watch=keep,
+            quiet=True,
         )
         if answer.tell() > ANSWER_CHARACTERS_MAX:
             raise ReleaseError(f"{self._step} failed: the answer is too long")

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ood.model.values.revisions import ResolvedRef, Revision
 from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.verdict import ReleaseVerdict
@@ -18,6 +17,7 @@ from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.security.vulnerabilities import PackageFix
 from ood.model.values.node_versions import NodeChoice
 from ood.model.values.placeholders import DATA, HOSTS, PORT, URL, fill_placeholders, unescape
+from ood.model.values.revisions import ResolvedRef, Revision
 
 if TYPE_CHECKING:  # commands that only show releases start faster without the settings
     from ood.model.document import App

@@ -7,6 +7,8 @@ from tests.support.ood import wait_until
 
 
 class FollowingTests(RepositoryCase):
+    speed = 20
+
     def ood(self, *arguments):
         done = self.service.run(*arguments)
         text = done.stdout + done.stderr
@@ -37,11 +39,19 @@ class FollowingTests(RepositoryCase):
         self.release("v1.0.0")
         self.init("v*")
         self.release("v1.1.0")
-        self.ood("config", "-a", NAME, "-s", "updateSchedule", "* * * * *")
+        self.ood("config", "-a", NAME, "-s", "minimumReleaseAge", "1s")
+        self.ood("config", "-a", NAME, "-s", "updateSchedule", "* * * * * *")
         self.ood("start", NAME)
         wait_until(lambda: self.page() == "v1.1.0", "the update", seconds=150)
         wait_until(lambda: self.service.run("rollback", NAME).returncode == 0, "the rollback")
         self.assertIn("it skips v1.1.0", self.ood("status", NAME))
+        (key := self.source.parent / "key").write_text("a key that is long enough")
+        self.ood("backup", "--to", str(key.parent / "backups"), "--key-file", str(key))
+        self.ood("delete", NAME, "--purge", "--yes")
+        self.ood("restore", NAME, "--yes")
+        self.ood("plan", NAME)
+        self.assertIn("it skips v1.1.0", self.ood("status", NAME))
+        self.assertEqual(self.page(), "v1.0.0")
 
     def test_only_changes_to_the_paths_since_the_deployed_commit_are_deployed(self):
         (self.source / "web").mkdir()

@@ -13,6 +13,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.common.speed import SPEED
 from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
@@ -37,8 +38,11 @@ class RepositoryCase(SynchronousTestCase):
     if not nodes():
         skip = "there is no node"
 
+    speed = 1
+
     def setUp(self) -> None:
         self.service = RunningOod(next(iter(nodes().values())))
+        self.service.environment.setdefault(SPEED, str(self.speed))
         self.addCleanup(self.service.close)
         self.service.start()
         self.addCleanup(self.service.run, "delete", NAME, "--purge")

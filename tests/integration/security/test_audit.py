@@ -373,6 +373,19 @@ class UpdateTests(AuditTestCase):
         self.assertIn("web 15.1.0 has a critical vulnerability", events.read_text())
 
 
+def manager_programs(spec: str) -> tuple[str, Path]:
+    """Download a package manager once; return its name and its directory for PATH."""
+    prefix = Path(f"/tmp/ood-test-managers-{os.geteuid()}", re.sub(r"\W", "-", spec))
+    name = "yarn" if "yarn" in spec else spec.partition("@")[0]
+    programs = prefix / "node_modules" / ".bin"
+    if name != "npm" and not (programs / name).exists():
+        fetch = ("npm", "install", "--no-audit", "--prefix", str(prefix), spec)
+        env = {**os.environ, **FOR_REGISTRY, "npm_config_dangerously_allow_all_scripts": "true"}
+        done = subprocess.run(fetch, env=env, check=False, capture_output=True, text=True)
+        assert done.returncode == 0, done.stderr
+    return name, programs
+
+
 class ManagerCase(AuditTestCase):
     """The smallest update of a direct and an indirect dependency leaves other versions alone."""
 
@@ -384,14 +397,7 @@ class ManagerCase(AuditTestCase):
 
     def use_manager(self, spec: str) -> str:
         """Lock the site's packages with a manager, which stays in PATH; return its name."""
-        prefix = Path(f"/tmp/ood-test-managers-{os.geteuid()}", re.sub(r"\W", "-", spec))
-        name = "yarn" if "yarn" in spec else spec.partition("@")[0]
-        programs = prefix / "node_modules" / ".bin"
-        if not (programs / name).exists():
-            fetch = ("npm", "install", "--no-audit", "--prefix", str(prefix), spec)
-            env = {**os.environ, **FOR_REGISTRY, "npm_config_dangerously_allow_all_scripts": "true"}
-            done = subprocess.run(fetch, env=env, check=False, capture_output=True, text=True)
-            self.assertEqual(done.returncode, 0, done.stderr)
+        name, programs = manager_programs(spec)
         self.programs.symlink_to(programs)
         version = self.run_in_source(name, "--version").strip()
         write_site(self.source, self.registry, packageManager=f"{name}@{version}")
