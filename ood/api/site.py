@@ -38,6 +38,7 @@ from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
 from ood.api.operations.plans import PlanHandlers
+from ood.api.operations.privacy import PrivacyHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.profiles import ProfileHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
@@ -66,6 +67,7 @@ from ood.interfaces.clones import IClones
 from ood.interfaces.data import IDatabaseAdmin
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.interfaces.incidents import IIncidentCommands
+from ood.interfaces.privacy import IPrivacy
 from ood.interfaces.problems import IProblems
 from ood.interfaces.profiles import IProfiles
 from ood.interfaces.renames import IRenames
@@ -142,6 +144,7 @@ class Api:
         backups: IBackups | None = None,
         clones: IClones | None = None,
         profiles: IProfiles | None = None,
+        privacy: IPrivacy | None = None,
         renames: IRenames | None = None,
         snapshots: ISnapshotCommands | None = None,
         storage: IStorageReports | None = None,
@@ -200,6 +203,7 @@ class Api:
             CatalogHandlers(),
             CloneHandlers(controller, clones),
             ProfileHandlers(controller, profiles),
+            PrivacyHandlers(controller, privacy),
             RenameHandlers(controller, renames),
             build_handlers,
             ServiceHandlers(controller, store, openapi_document),

@@ -59,6 +59,8 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
     "Traffic and security": {
         "maintenance": ("apps.visitors", "Show a maintenance page instead of an app"),
         "password": ("apps.visitors", "Protect an app with a password"),
+        "private": ("apps.privacy", "Close an app to visitors without its link"),
+        "publish": ("apps.privacy", "Open a private app to everyone"),
         "rotate-secrets": ("security.incidents", "Rotate an app's generated secrets"),
         "cert": ("certs.commands", "Manage HTTPS certificates"),
         "cache": ("apps.visitors", "Clear cached responses"),

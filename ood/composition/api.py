@@ -74,6 +74,7 @@ def make_api(
         moves=subsystems.moves,
         clones=subsystems.cloning.clones,
         profiles=diagnostics.profiles,
+        privacy=controller.make_privacy(subsystems.public_url),
         renames=subsystems.renames,
         problems=subsystems.records.problems,
         diagnostics=diagnostics.service,

@@ -17,6 +17,7 @@ from ood.problems.sources.databases import DatabaseProbe
 from ood.problems.sources.disks import DiskProbe
 from ood.problems.sources.errors import HttpErrorProbe
 from ood.problems.sources.example_values import UnsafeVariableSource
+from ood.problems.sources.exposed_apps import ExposedAppProbe
 from ood.problems.sources.fatal_requests import FatalRequestCounter
 from ood.problems.sources.health import HealthPathProbe
 from ood.problems.sources.interpreter import interpreter_probe
@@ -26,6 +27,7 @@ from ood.problems.sources.requester import AppRequester
 from ood.problems.sources.set_aside import set_aside_probe
 from ood.problems.sources.stuck_workers import stuck_worker_troubles
 from ood.procmon.app import NodeApp
+from ood.procmon.verification.visitor import PageVisitor
 from ood.system import machine
 from ood.system.runner import Runner
 
@@ -105,6 +107,9 @@ class MonitoringSubsystem:
                 store, subsystems.runtime.analyzer.of, subsystems.controller.machines.leads
             ),
             "the sites' health": HealthPathProbe(clock, store, asker, problems),
+            "the apps' logins": ExposedAppProbe(
+                clock, store, asker, problems, partial(PageVisitor, reactor, clock)
+            ),
             "the workers' event loops": partial(
                 stuck_worker_troubles, programs, diagnostics.is_busy_with_requests
             ),

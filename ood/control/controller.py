@@ -16,6 +16,7 @@ from ood.control.apps.configuration import ConfigCommands
 from ood.control.apps.creation import AppCreator
 from ood.control.apps.deletion import AppDeleter
 from ood.control.apps.lifecycle import AppLifecycle
+from ood.control.apps.privacy import PrivacyCommands
 from ood.control.apps.proxy_commands import ProxyCommands
 from ood.control.apps.releases import ReleaseCommands
 from ood.control.apps.statuses import AppStatuses
@@ -37,6 +38,7 @@ from ood.events.action_log import ActionLog
 from ood.interfaces import IController
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model.data.backups import BackupStatus
+from ood.model.deployment.public_url import PublicUrl
 from ood.system.runner import Runner
 
 
@@ -146,6 +148,9 @@ class Controller:
 
     def make_auto_rollback(self, actions: ActionLog) -> AutoRollback:
         return AutoRollback(self._deps, self.deployments, self.readiness, actions)
+
+    def make_privacy(self, url_of: PublicUrl) -> PrivacyCommands:
+        return PrivacyCommands(self._deps, self.settings, self._statuses, url_of)
 
     def make_cloner(
         self, home: StateDirectory, archives: IAppArchives, databases: IDatabases

@@ -174,7 +174,12 @@ class App(AppSettings, frozen=True, dict=True):
     def restricts_access(self) -> bool:
         """Whether the app may refuse a client."""
         limits = (self.basic_auth, self.allow, self.deny, self.client_ca, self.rate_limit)
-        return any(limits) or self.maintenance is not None or self.restricts_paths
+        return any(limits) or self.private or self.maintenance is not None or self.restricts_paths
+
+    @property
+    def has_private_clones(self) -> bool:
+        """Whether its clones get a private link instead of a password."""
+        return self.private or bool(self.setup_path)
 
     def stickiness(self) -> str:
         if self.type == PROXY and self.sticky == "off":
@@ -262,6 +267,11 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         while (parent := self.apps.get(names[-1], CLOSED).part_of) and parent not in names:
             names.append(parent)
         return names[1:]
+
+    def private_over(self, name: str) -> tuple[str, ...]:
+        """Return the private apps among the app ``name`` and its ancestors."""
+        family = (name, *self._above(name))
+        return tuple(member for member in family if self.apps.get(member, CLOSED).private)
 
     def inherits_access_rules(self, name: str) -> bool:
         """Whether the app ``name`` is a component of an app that may refuse a client."""

@@ -22,7 +22,7 @@ EXPOSED = "exposed"
 SEVERAL_PORTS = "several_ports"
 """Advice code for an app with several servers that could be meant for visitors."""
 NO_PASSWORD = "no_password"  # noqa: S105
-"""Advice code for an administration tool that anybody can use."""
+"""Kind of the problem that anybody can administer an app; advice in earlier versions."""
 NOT_READY = "not_ready"
 """Trouble code of an app whose database or home page fails, which makes a command incomplete."""
 HOME_PAGE_FAILS = "home_page_fails"

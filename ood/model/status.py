@@ -263,6 +263,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar upstreams: its servers, if it is of type proxy.
     :ivar certificate: its HTTPS state; ``None`` if HTTPS is off.
     :ivar maintenance: set during maintenance.
+    :ivar private: whether visitors need its private link.
     :ivar advice: recommendations.
     :ivar parts: its components.
     :ivar node: the version of Node that it gets, or ``system`` if unknown; only for programs.
@@ -306,6 +307,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     type: str = "node"
     upstreams: tuple[UpstreamStatus, ...] = ()
     maintenance: bool = False
+    private: bool = False
     job: JobStatus | None = None
     tasks: tuple[TaskStatus, ...] = ()
     cache: CacheStatus | None = None

@@ -13,6 +13,8 @@ from functools import lru_cache
 
 import msgspec
 
+from ood.model.access.privacy import without_link_key
+
 CLIENT_LEFT = 499
 """Status of a request whose client left before an answer began, as in nginx."""
 OFF = "off"
@@ -83,7 +85,7 @@ def format_common(record: RequestRecord) -> bytes:
 
 
 def _common(record: RequestRecord) -> str:
-    line = f"{record.method} {record.target} HTTP/{record.version}"
+    line = f"{record.method} {without_link_key(record.target)} HTTP/{record.version}"
     client, user = (
         escape(text).replace(" ", r"\x20") or "-" for text in (record.client, record.user)
     )
@@ -107,7 +109,7 @@ def format_json(record: RequestRecord) -> bytes:
         "client": record.client,
         "user": record.user,
         "method": record.method,
-        "target": record.target,
+        "target": without_link_key(record.target),
         "protocol": f"HTTP/{record.version}",
         "status": record.status,
         "bytes": record.size,

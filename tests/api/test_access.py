@@ -49,7 +49,7 @@ FOR_VIEWERS = {
 }
 FOR_DEVELOPERS = {
     "record_profile",
-    *("deploy_app", "rollback_app", "restart_app", "change_app", "get_effect"),
+    *("deploy_app", "rollback_app", "restart_app", "change_app", "get_effect", "private_link"),
     *("get_app_config", "get_plan", "follow_build", "run_job"),
     *("begin_upload", "add_to_upload", "remove_upload"),
 }

@@ -42,6 +42,14 @@ class CodecTests(SynchronousTestCase):
         self.assertIs(decoded(two, one.encode(Document(apps={"new": y}))).apps["new"], y)
         self.assertIs(decoded(one, one.encode(Document(apps={"x": x}))).apps["x"], x)
 
+    def test_private_app_is_closed_on_a_member_that_cannot_read_the_setting(self) -> None:
+        public = Document(apps={"x": App(cwd="/srv", port=1)})
+        private = public.with_app("x", replace(public.apps["x"], private=True))
+        content = DocumentCodec().encode(private)
+        self.assertEqual(decoded(DocumentCodec(), content), private)
+        unknown = zlib.compress(zlib.decompress(content).replace(b"private", b"novelty"))
+        self.assertIsNotNone(DocumentCodec().decode(unknown, public)[0].apps["x"].maintenance)
+
     def test_document_too_large_for_etcd_is_rejected(self) -> None:
         """A document too large for etcd is rejected with a clear error."""
         env = {f"N{one}": os.urandom(50_000).hex() for one in range(30)}

@@ -13,6 +13,7 @@ from ood.api.operations.tokens import Token
 from ood.api.public.accounts import User
 from ood.api.sessions import Caller
 from ood.events.bus import KINDS, Event
+from ood.model.access.privacy import PrivateLink
 from ood.model.apps.recipes import CatalogApp
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
@@ -114,6 +115,7 @@ def struct_schemas() -> Schema:
             MachineUsage,
             ProblemList,
             LatestProfile,
+            PrivateLink,
             RecordedProfile,
             RehearsalResult,
             Release,

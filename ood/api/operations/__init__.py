@@ -14,6 +14,7 @@ from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
 from ood.api.operations.plans import PlanHandlers
+from ood.api.operations.privacy import PrivacyHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.profiles import ProfileHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
@@ -36,6 +37,7 @@ GROUPS = (
     CatalogHandlers,
     CloneHandlers,
     ProfileHandlers,
+    PrivacyHandlers,
     RenameHandlers,
     ServiceHandlers,
     WebInterfaceHandlers,

@@ -9,6 +9,7 @@ from shlex import quote
 import click
 
 from ood.cli.apps.last_app import warn_of_last_web_app
+from ood.cli.apps.privacy import show_private_status
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
@@ -85,7 +86,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: AppAction)
     """
     names = await _select_apps(session, apps, action)
     if len(names) == 1 and apps != (ALL,):
-        _show(session, await action(session, names[0]))
+        await _show(session, await action(session, names[0]), with_link=action is _start)
         return
     done, failed = [], []
     for name in names:
@@ -97,7 +98,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: AppAction)
         else:
             done.append(status)
             if not session.output.json:
-                _show(session, status)
+                await _show(session, status, with_link=action is _start)
     if session.output.json:
         session.output.value({"apps": done, "failed": failed})
     if failed:
@@ -148,11 +149,16 @@ async def _restart(session: CommandContext, app: str, *, verify: bool) -> respon
     return status
 
 
-def _show(session: CommandContext, status: responses.AppStatus) -> None:
+async def _show(
+    session: CommandContext, status: responses.AppStatus, *, with_link: bool = False
+) -> None:
     if session.output.json:
         session.output.value(status)
     else:
-        session.output.sentence(one_line_status(status))
+        if with_link and status.get("private"):
+            await show_private_status(session, status)
+        else:
+            session.output.sentence(one_line_status(status))
         show_app_trouble(session, status)
         name = status["name"]
         if status["running"] and status["pendingRestart"]:
@@ -200,7 +206,7 @@ async def scale_command(session: CommandContext, app: str, instances: str) -> No
     with session.waiting(f"scaling {app} to {instances}"):
         body = {"instances": instances}
         status = await session.client.ask(routes.scale_app(app), body)
-    _show(session, status)
+    await _show(session, status)
     if not session.output.json:
         for advice in status.get("advice", ()):
             if not _is_about_access(advice):
@@ -273,7 +279,9 @@ async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: 
         settings = await session.client.ask(routes.get_app_config(app))
         served_http = settings["type"] in HTTP_TYPES
         access_rules = [
-            key for key in ("basicAuth", "allow", "deny", "clientCa", "rules") if settings.get(key)
+            key
+            for key in ("private", "basicAuth", "allow", "deny", "clientCa", "rules")
+            if settings.get(key)
         ]
         with session.waiting(f"stopping {app}"):
             await session.client.ask(routes.delete_app(app).with_query(query))

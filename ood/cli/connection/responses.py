@@ -42,6 +42,7 @@ if TYPE_CHECKING:
         type: str
         upstreams: list[UpstreamStatus]
         maintenance: bool
+        private: NotRequired[bool]
         job: NotRequired[JobStatus | None]
         tasks: NotRequired[list[TaskStatus]]
         cache: NotRequired[CacheStatus | None]
@@ -377,6 +378,7 @@ if TYPE_CHECKING:
         releaseWatch: NotRequired[int]
         autoRollback: NotRequired[bool]
         private: NotRequired[bool]
+        linkKey: NotRequired[str]
         setupPath: NotRequired[str]
         ownLogin: NotRequired[bool]
         adminProbe: NotRequired[str]
@@ -895,6 +897,12 @@ if TYPE_CHECKING:
     class RecordedProfile(TypedDict):
         profile: CpuProfile
         cpuprofile: str
+
+    class PrivateLink(TypedDict):
+        link: str
+        cookie: str
+        needsAccount: bool
+        ownLogin: bool
 
     class Renamed(TypedDict):
         app: AppStatus

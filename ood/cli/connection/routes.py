@@ -207,6 +207,18 @@ def record_profile(app: str) -> Request[responses.RecordedProfile]:
     return Request("POST", app_path(app, "profile"))
 
 
+def make_private(app: str) -> Request[responses.ChangedStatus]:
+    return Request("POST", app_path(app, "private"))
+
+
+def private_link(app: str) -> Request[responses.PrivateLink]:
+    return Request("POST", app_path(app, "link"))
+
+
+def publish_app(app: str) -> Request[responses.ChangedStatus]:
+    return Request("POST", app_path(app, "publish"))
+
+
 def rename_app(app: str) -> Request[responses.Renamed]:
     return Request("POST", app_path(app, "rename"))
 

@@ -42,8 +42,8 @@ from ood.cli.session import CommandContext
 async def clone_command(session: CommandContext, app: str, name: str, **options: Any) -> None:
     """Create an isolated clone of an app, with its own user, files and databases.
 
-    The clone is password-protected, runs no cron jobs or background workers, isn't backed up, and
-    can't connect to other servers. APP keeps running. See: ood help staging
+    The clone has a password or a private link, runs no cron jobs or background workers, isn't
+    backed up, and can't connect to other servers. APP keeps running. See: ood help staging
     """
     order = {key: options[key] for key in ("ref", "refresh", "unisolated") if options[key]}
     order |= {key: not options[f"no_{key}"] for key in ("data", "secrets", "start")}
@@ -54,6 +54,8 @@ async def clone_command(session: CommandContext, app: str, name: str, **options:
         output.value({**cloned, "notes": steps.notes})
         return
     show_release(session, cloned["app"])
+    if cloned["app"].get("private"):
+        output.say(f"  Link      {(await session.client.ask(routes.private_link(name)))['link']}")
     if cloned["password"]:
         output.say(f"  User      {cloned['user']}")
         output.say(f"  Password  {cloned['password']}")

@@ -62,6 +62,9 @@ def _login(config: responses.App) -> dict[str, str | None]:
 
 
 def _show_login(session: CommandContext, config: responses.App) -> None:
+    if not config.get("previewFrom") and (config.get("private") or config.get("setupPath")):
+        session.output.advise("Each preview is private. To get its link", "ood private PREVIEW")
+        return
     session.output.say(f"  User      {USER}")
     session.output.say(f"  Password  {config['previewPassword']}")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
+from shlex import quote
 
 import click
 
@@ -63,6 +64,8 @@ def show_app_details(
     usage = storage_details(storage, wall_time(), app.get("standby")) if storage else ()
     for label, text in (*app_details(app), *usage):
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)
+    if app.get("private"):
+        output.advise(f"  {'private':<11} to get its link", f"ood private {quote(app['name'])}")
     if app["workers"]:
         output.say()
         output.table(*worker_rows(app), NUMBERS)

@@ -138,6 +138,8 @@ def one_line_status(app: responses.AppStatus) -> str:
     if app["type"] == "job":
         return f"{name}: {job_sentence(app)}."
     where = f": {app['urls'][0]}" if app["urls"] else "."
+    if app.get("private"):
+        where = f", private{where}"
     if app["state"] == "asleep":
         return f"{name} is asleep until the next request{where}"
     if app["type"] == "static":
@@ -151,9 +153,13 @@ def one_line_status(app: responses.AppStatus) -> str:
     workers = (
         pluralize(online, noun) if online == wanted else f"{online} of {pluralize(wanted, noun)}"
     )
-    if app["state"] == "online" and trouble_with(app, *NOT_SERVING):
-        return f"{name} is running, {workers}{where}"
-    return f"{name} is {app['state']}, {workers}{where}"
+    return f"{name} is {shown_state(app)}, {workers}{where}"
+
+
+def shown_state(app: responses.AppStatus) -> str:
+    """Return an app's state; one that isn't ready is only "running"."""
+    is_unready = app["state"] == "online" and trouble_with(app, *NOT_SERVING)
+    return "running" if is_unready else app["state"]
 
 
 def worker_lines(app: responses.AppStatus, *, spares: bool = False) -> Iterable[str]:

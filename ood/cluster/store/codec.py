@@ -22,6 +22,8 @@ from ood.model.services import Service
 DOCUMENT_BYTES_MAX = 1_400_000
 """Largest compressed document: etcd accepts 1.5 MiB. That is about ten thousand apps."""
 UPDATE_HINT = "upgrade ood on this server, or run the command on one with a newer version"
+CLOSED_IF_UNREAD = {"private": True}
+"""The stored ``maintenance`` of a private app, which closes it on members that can't read it."""
 
 
 class _RawDocument(msgspec.Struct):
@@ -101,7 +103,7 @@ class DocumentCodec:
         for name, app in document.apps.items():
             before = known.get(name)
             if before is None or before[1] is not app:
-                before = (msgspec.json.encode(app), app)
+                before = (_encode_app(app), app)
             self._known[name] = before
 
     def encode(self, document: Document, unread: UnreadableSettings = ALL_READ) -> bytes:
@@ -167,7 +169,7 @@ class DocumentCodec:
             else:
                 plain = msgspec.json.decode(content)  # noqa: TID251 - a member's
                 try:
-                    (apps[name],) = parse_document({"apps": {name: plain}}).apps.values()
+                    (apps[name],) = parse_document({"apps": {name: _unmarked(plain)}}).apps.values()
                 except InvalidError as error:
                     unread[name] = plain
                     keys[name] = tuple(
@@ -178,6 +180,16 @@ class DocumentCodec:
                     continue
             self._known[name] = (content, apps[name])
         return apps, unread, keys
+
+
+def _encode_app(app: App) -> bytes:
+    if app.private:
+        return msgspec.json.encode({"maintenance": CLOSED_IF_UNREAD, **to_plain(app)})
+    return msgspec.json.encode(app)
+
+
+def _unmarked(plain: Mapping[str, Any]) -> dict[str, Any]:
+    return dict(item for item in plain.items() if item != ("maintenance", CLOSED_IF_UNREAD))
 
 
 def _held(last: App, plain: Mapping[str, Any]) -> App:

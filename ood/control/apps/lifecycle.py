@@ -7,6 +7,7 @@ from contextlib import nullcontext, suppress
 from functools import partial
 
 from ood.common.background import deferred
+from ood.control.apps.privacy import exposure_findings
 from ood.control.apps.statuses import AppStatuses
 from ood.control.cluster import RemoteRequest
 from ood.control.databases.readiness import ReadinessChecker
@@ -57,7 +58,8 @@ class AppLifecycle:
             _explain(error, await self._readiness.check_with_components(name))
             error.with_details(*map(str, warnings))
             raise
-        return await self._readiness.after_start(status, *warnings)
+        status = await self._readiness.after_start(status, *warnings)
+        return status.with_findings(*await exposure_findings(self._deps, name))
 
     async def _start(self, name: str, warnings: list[Finding], *, now: bool = True) -> None:
         """Start an app without its components, and check that it works.

@@ -1,10 +1,9 @@
-"""Assembles app statuses from all subsystems, with advice about unprotected admin tools."""
+"""Assembles app statuses from all subsystems."""
 
 from __future__ import annotations
 
 import os
-import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from itertools import chain
 from shlex import quote
 
@@ -21,7 +20,7 @@ from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
-from ood.model.remarks import NO_PASSWORD, NOT_READY
+from ood.model.remarks import NOT_READY
 from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
@@ -32,20 +31,6 @@ UNSAVED = (
     "restarts"
 )
 """Message for an app that was stopped while the disk was full."""
-UNPROTECTED_TOOLS: Mapping[str, str] = {
-    "node-red": "Node-RED",
-    "tiddlywiki": "TiddlyWiki",
-    "tiddlywiki5": "TiddlyWiki",
-    "mongo-express": "mongo-express",
-    "redis-commander": "Redis Commander",
-    "cloudcmd": "Cloud Commander",
-    "json-server": "JSON Server",
-}
-"""Tools without a password by default, by their package or repository."""
-
-_NAME = re.compile(
-    rf"(?:^npm:|/)({'|'.join(UNPROTECTED_TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", re.IGNORECASE
-)
 
 
 class AppStatuses:
@@ -76,6 +61,7 @@ class AppStatuses:
             certificate=certificate,
             standby=self._machines.standby(name),
             maintenance=app.maintenance is not None,
+            private=app.private,
             cache=self._deps.caches.status(name) if app.cache else None,
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.components(name),
@@ -98,7 +84,6 @@ class AppStatuses:
             *self._deps.trouble(name),
             *self._deps.snapshots.trouble(name),
             *([f"it runs on {node}"] if node is not None and node.lacking else []),
-            *unprotected_tool_advice(name, app),
             *schedule_findings(name, app, update),
             *nextjs_cache_advice(name, placed),
         )
@@ -165,18 +150,6 @@ def _missing_parent_warning(document: Document, name: str) -> Iterator[str]:
             f"it refuses visitors because it is a component of {parent}, which doesn't exist; "
             "restore or create that app, or unset partOf"
         )
-
-
-def unprotected_tool_advice(name: str, app: App) -> tuple[Finding, ...]:
-    """Advise setting a password if the app is a known admin tool that is open to anyone."""
-    if not app.running or not app.serves_http or app.basic_auth or app.allow:
-        return ()
-    found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")
-    if found is None:
-        return ()
-    risk = f"anyone who finds this app can use {UNPROTECTED_TOOLS[found[1].lower()]}"
-    remedy = Remedy("to protect it", f"ood password {quote(name)} NAME")
-    return (app_advice(risk, remedy, kind=NO_PASSWORD),)
 
 
 def nextjs_cache_advice(name: str, app: App) -> tuple[Finding, ...]:

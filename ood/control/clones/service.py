@@ -115,15 +115,17 @@ class CloneService(TaskService):
     async def _clone(self, original: str, order: CloneOrder, report: OnStep) -> CloneResult:
         check_settable(order.config)
         progress, password = DeploymentProgress(report, self._clock), ""
-        serves_http = self._store.document.app(original).serves_http
+        app = self._store.document.app(original)
         if order.refresh:
             await self._lifecycle.refresh(original, order, progress)
         else:
-            password = new_password() if serves_http and "basicAuth" not in order.config else ""
+            is_private = app.has_private_clones and "private" not in order.config
+            if app.serves_http and not is_private and "basicAuth" not in order.config:
+                password = new_password()
             async with self._lifecycle.created(
                 original, order, progress, password=password, keep=True
             ):
-                if serves_http and order.start:
+                if app.serves_http and order.start:
                     await self._start(order.name, progress)
         (status,) = self._controller.status(order.name)
         return CloneResult(app=status, user=password and USER, password=password)

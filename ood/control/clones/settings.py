@@ -238,6 +238,7 @@ class CloneBlueprint:
             "basic_auth": {**self.app.basic_auth, **self.password_hashes}
             if self._is_locked
             else {},
+            "private": self.app.has_private_clones if self.name == self.order.name else own.private,
             "rules": {path: rule for path, rule in rules.items() if to_plain(rule)},
             "headers": headers_with(self.rewriter.rewrite_json(own.headers), NOINDEX),
             "request_headers": own.request_headers if self.order.secrets else {},

@@ -139,13 +139,16 @@ class PreviewLifecycle:
             )
         if app.preview_data:
             await self._check_size(name, original, ("data", "databases"))
+        login: dict[str, object] = {f"basicAuth.{USER}": await self._hash(name, preview)}
+        if self._document.app(original).has_private_clones:
+            login = {}
         order = PreviewOrder(
             name=preview,
             ref=BRANCH + branch,
             data=app.preview_data,
             secrets=app.preview_secrets,
             unisolated=app.preview_unisolated,
-            config={"snapshots": NEVER, f"basicAuth.{USER}": await self._hash(name, preview)},
+            config={"snapshots": NEVER, **login},
             record={"preview_of": name, "preview_branch": branch, "preview_pushed": now},
         )
         try:

@@ -13,6 +13,8 @@ from ood.model.settings.key import names_by_key
 
 STARTED = {True: "was started", False: "was stopped"}
 IN_MAINTENANCE = {True: "is in maintenance", False: "is no longer in maintenance"}
+UNANNOUNCED_KEYS = frozenset({"observedPorts", "rolledBack", "linkKey"})
+"""Keys that ood records by itself."""
 
 
 def changed_keys(before: msgspec.Struct, now: msgspec.Struct) -> tuple[str, ...]:
@@ -49,7 +51,7 @@ class ConfigChangePublisher:
             if old is None or new is None:
                 what = "added" if old is None else "removed"
                 self._publish(f"{name} was {what}", name, what=what)
-            elif (keys := changed_keys(old, new)) and {*keys} - {"observedPorts", "rolledBack"}:
+            elif (keys := changed_keys(old, new)) and {*keys} - UNANNOUNCED_KEYS:
                 self._publish(f"{name} {_what_happened(new, keys)}", name, keys)
         if keys := changed_keys(before.settings, document.settings):
             self._publish(f"settings were changed: {', '.join(keys)}", "", keys)

@@ -32,6 +32,8 @@ def opened_access_warnings(before: Document, after: Document) -> list[str]:
         if old is None or old == app or not app.serves_http:
             continue
         found += opened_path_warnings(name, old, app)
+        if old.private and not app.private:
+            found.append(f"{name} is now open without its private link.")
         if old.part_of != app.part_of and before.inherits_access_rules(name):
             found.append(f"The access rules of {old.part_of} no longer cover {name}.")
     found += (

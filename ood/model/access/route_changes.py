@@ -25,7 +25,7 @@ def route_access_warnings(before: Document, after: Document) -> list[str]:
             continue
         found += _new_routes(name, old, app)
         for component in after.components(name):
-            if component in before.components(name) and _has_public_name(
+            if component in before.components(name) and has_public_name(
                 component, after.apps[component]
             ):
                 found += _uncovered_component(name, old, app, component)
@@ -36,11 +36,11 @@ def _only_web_app(before: Document, after: Document) -> Iterator[str]:
     left = [(name, app) for name, app in after.apps.items() if not app.clone_of]
     if sum(not app.clone_of for app in before.apps.values()) > 1 and len(left) == 1:
         ((name, app),) = left
-        if not (app.default or _has_public_name(name, app)):
+        if not (app.default or has_public_name(name, app)):
             yield f"{name} is now the only web app, so anyone can reach it under any host name."
 
 
-def _has_public_name(name: str, app: App) -> bool:
+def has_public_name(name: str, app: App) -> bool:
     return app.default or app.hosts(name) not in ((), (f"{name}.localhost",))
 
 
@@ -50,7 +50,7 @@ def _new_routes(name: str, before: App, after: App) -> Iterator[str]:
         if before.routes.get(prefix) == route:
             continue
         for protected, inner in _routed_paths(before, route.app):
-            path = _base(prefix, route) + inner
+            path = stripped_prefix(prefix, route) + inner
             if is_within(path, prefix) and _admits_more(
                 access_at(after, path), access_at(before, protected)
             ):
@@ -67,7 +67,7 @@ def _uncovered_component(name: str, before: App, after: App, component: str) -> 
     On its own domains, a component has the parent's rules for each path that is routed to it.
     """
     routes = ((prefix, route) for prefix, route in after.routes.items() if route.app == component)
-    bases = {_base(prefix, route) for prefix, route in routes} or {""}
+    bases = {stripped_prefix(prefix, route) for prefix, route in routes} or {""}
     for protected, inner in _routed_paths(before, component):
         strict = access_at(before, protected)
         if all(_admits_more(access_at(after, base + inner), strict) for base in bases):
@@ -84,10 +84,10 @@ def _routed_paths(parent: App, app: str) -> Iterator[tuple[str, str]]:
         if route.app == app:
             below = {path for path in access_rule_paths(parent) if is_within(path, prefix)}
             for path in sorted({prefix.rstrip("/"), *below}):
-                yield path, path.removeprefix(_base(prefix, route))
+                yield path, path.removeprefix(stripped_prefix(prefix, route))
 
 
-def _base(prefix: str, route: Route) -> str:
+def stripped_prefix(prefix: str, route: Route) -> str:
     """Return the prefix that a route removes from paths."""
     return prefix.rstrip("/") if route.strip else ""
 

@@ -63,7 +63,7 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
 def _hides_content(admin: App) -> bool:
     """Whether the app, or possibly its parent, hides some content from some clients."""
     by_path = any(rule.allow or rule.deny or rule.basic_auth for rule in admin.rules.values())
-    passwords = admin.basic_auth or admin.basic_auth_paths
+    passwords = admin.basic_auth or admin.basic_auth_paths or admin.private
     return any((passwords, admin.allow, admin.deny, admin.client_ca, admin.part_of, by_path))
 
 

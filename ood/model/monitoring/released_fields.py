@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ood.model.monitoring.findings import ADVICE, Finding
-from ood.model.remarks import DOUBT, EXPOSED, MISSED, NO_PASSWORD, NOT_SERVING, SEVERAL_PORTS
+from ood.model.remarks import DOUBT, EXPOSED, MISSED, NOT_SERVING, SEVERAL_PORTS
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -52,7 +52,7 @@ def released_fields(findings: Sequence[Finding]) -> dict[str, tuple[object, ...]
 
 
 def _advice(finding: Finding) -> Advice:
-    code = finding.kind if finding.kind in (EXPOSED, NO_PASSWORD, SEVERAL_PORTS) else ""
+    code = finding.kind if finding.kind in (EXPOSED, SEVERAL_PORTS) else ""
     for remedy in finding.remedies[:1]:
         match shlex.split(remedy.command):
             case ["ood", "config", "-a", _, "-s", key, value, *_]:

@@ -23,7 +23,9 @@ def changed_app(name: str, app: App, changes: Mapping[str, Any]) -> App:
         with objects. ``None`` restores the default.
     :raises InvalidError: with all errors.
     """
-    return check_app(name, _changed(to_plain(app), APP_KEYS, changes))
+    changed = check_app(name, _changed(to_plain(app), APP_KEYS, changes))
+    # A public app gets requests for its former link, so that must never work again.
+    return changed if changed.private else msgspec.structs.replace(changed, link_key="")
 
 
 def with_entries_nested(values: Mapping[str, Any]) -> dict[str, Any]:

@@ -17,14 +17,14 @@ COPIED = frozenset(
         *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
         *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency", "concurrencyExempt"),
         *("updateCheck", "updateChannel", "minimumReleaseAge", "deployPaths", "observedPorts"),
-        *("private", "setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
+        *("setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )
 
 DROPPED = frozenset(
     {
-        *("domains", "default", "openPorts", "hsts", "upstreams", "basicAuthPaths"),
+        *("domains", "default", "openPorts", "hsts", "upstreams", "basicAuthPaths", "linkKey"),
         *("cwd", "user", "group", "machines", "instances", "spare", "backupInterval"),
         *("previewBranches", "previewFrom", "previewData", "previewSecrets", "previewUnisolated"),
         *("previewDomain", "previewPassword", "previewsMax", "previewDays", "previewSize"),
@@ -58,7 +58,7 @@ CHANGED = frozenset(
         *("cloneOf", "port", "source", "answers", "origins", "env", "backups", "runTasks"),
         *("accessId", "formerNames", "confine", "allowOutgoing", "allowRead", "allowWrite"),
         *("partOf", "dependsOn", "allowConnect", "routes", "redirects"),
-        *("basicAuth", "rules", "headers", "requestHeaders"),
+        *("basicAuth", "private", "rules", "headers", "requestHeaders"),
         *("ref", "clonedSource", "clonedSecrets"),
     }
 )

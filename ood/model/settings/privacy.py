@@ -6,7 +6,7 @@ from typing import Annotated
 from ood.model.apps.types import HTTP_TYPES
 from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.release_watch import ReleaseWatchSettings
-from ood.model.values.kinds import BOOLEAN, ValueType, checked_text
+from ood.model.values.kinds import BOOLEAN, TEXT, ValueType, checked_text
 
 _PATH = checked_text(
     re.compile(r"/(?![/\\])[!-~]*").fullmatch, "{} is not a path", "a path such as /setup"
@@ -45,6 +45,18 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
             group=Group.ACCESS,
         ),
     ] = False
+    link_key: Annotated[
+        str,
+        Key(
+            TEXT,
+            "The secret in the link to a private app.",
+            set_by="ood private",
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            restricts_visitors=True,
+            secret=True,
+        ),
+    ] = ""
     setup_path: Annotated[
         str,
         _option(

@@ -238,6 +238,7 @@ class ProgramSettings(
             "new creates a user for the app. Only root can change this.",
             types=BUILT,
             needs=Needs.RESTART,
+            for_proxy=True,
             chooses_owner=True,
             group=Group.SANDBOX,
         ),

@@ -46,8 +46,8 @@ class Idle {
 
   /** Count a request if it is a health check, as `is_check` in health.py does for a sleeping app. */
   record({ method, url, headers }) {
-    if (method !== 'GET' && method !== 'HEAD') return;
     const agent = headers['user-agent'] || '';
+    if (method !== 'GET' && method !== 'HEAD' && agent !== 'ood') return; // adminProbe may be a POST
     const isHealthPath = this.health !== '' && (url === this.health || String(url).split('?', 1)[0] === this.health);
     if ((isHealthPath && !isVisitor(agent, headers)) || (this.agents !== null && this.agents.test(agent))) this.checks++;
   }

@@ -116,7 +116,7 @@ def _fingerprint(name: str, app: App) -> bytes:
     It is the same in all processes.
     """
     by_path = {path: rule.headers for path, rule in app.rules.items() if rule.headers}
-    headers = (app.headers, by_path, app.request_headers, app.hsts)
+    headers = (app.headers, by_path, app.request_headers, app.hsts, app.private)
     has_files = app.type == STATIC or (bool(app.frontend) and not app.cache)
     # A front end's fallback is stored under URLs that its own access rules don't cover.
     file_rules = (app.rules, app.basic_auth_paths) if app.frontend else ()

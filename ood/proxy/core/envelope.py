@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
+from collections.abc import Container
 from dataclasses import replace
 
 import msgspec
 
-from ood.proxy.core import forward
+from ood.proxy.core import forward, localreply
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
@@ -41,6 +42,7 @@ class _Envelope(msgspec.Struct, frozen=True, omit_defaults=True):
     host: str = ""
     prefix: str = ""
     local: bool = False
+    checks_private: bool = False
 
 
 def head_with_envelope(routed: RoutedRequest) -> bytes:
@@ -59,13 +61,17 @@ def head_with_envelope(routed: RoutedRequest) -> bytes:
         host=peer.host.decode("latin-1"),
         prefix=peer.prefix.decode("latin-1"),
         local=peer.local,
+        checks_private=True,
     )
     value = urlsafe_b64encode(msgspec.msgpack.encode(envelope))
     return forward.unchanged_head(routed.request, b"X-Ood-Passed-On: %b\r\n" % value)
 
 
-def read_envelope(request: Request) -> RoutedRequest | None:
-    """Decode the route and client of a request from another cluster member; None if invalid."""
+def read_envelope(request: Request, private: Container[str]) -> RoutedRequest | LocalReply:
+    """Decode the route and client of a request from another cluster member, or refuse it.
+
+    :param private: the private apps. An older member doesn't know them, but follows routes to them.
+    """
     found = _FIELD.findall(b"\n" + request.fields)
     try:
         envelope = msgspec.msgpack.decode(urlsafe_b64decode(found[-1]), type=_Envelope)
@@ -80,7 +86,9 @@ def read_envelope(request: Request) -> RoutedRequest | None:
             local=envelope.local,
         )
     except (IndexError, ValueError):
-        return None
+        return localreply.malformed(400, "the client's address is missing")
+    if not envelope.checks_private and envelope.app in private:
+        return localreply.private()
     if envelope.grpc:  # it came over HTTP/2
         request = replace(request, grpc=True)
     return RoutedRequest(

@@ -149,6 +149,11 @@ def forbidden() -> LocalReply:
     return LocalReply(403, "Access from your address is not allowed.")
 
 
+def private() -> LocalReply:
+    """Return the 403 response for a visitor who hasn't opened a private app's link."""
+    return LocalReply(403, "This site is private. Its administrator can give you a link to it.")
+
+
 def crawler_blocked() -> LocalReply:
     """Return the 403 response for a crawler in ``blockCrawlers``."""
     return LocalReply(403, "This crawler is not allowed here.")

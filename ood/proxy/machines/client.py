@@ -44,10 +44,9 @@ class MachineConnection(ClientConnection):
     def _start(self, request: Request) -> None:
         if request.upgrade or self._last:  # what follows an upgrade may be the visitor's
             request = replace(request, keep_alive=False)
-        routed = read_envelope(request)
-        if routed is None:
-            page = localreply.malformed(400, "the client's address is missing")
-            self._send_page(page, request, close=True)
+        routed = read_envelope(request, self._context.rules.private.gates)
+        if isinstance(routed, localreply.LocalReply):
+            self._send_page(routed, request, close=True)
             return
         self._open(routed.request)
         self._body_requested = not request.length

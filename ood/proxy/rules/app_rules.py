@@ -159,6 +159,7 @@ class AppRules:
             or self.by_address
             or self._basic_auth
             or self._request_change
+            or app.private
             or app.client_ca
             or app.maintenance
             or app.request_id

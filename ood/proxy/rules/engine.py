@@ -18,6 +18,7 @@ from ood.common.background import Background, InThread
 from ood.common.clock import Throttle
 from ood.model.document import CLOSED, Document
 from ood.proxy import limits
+from ood.proxy.core import localreply
 from ood.proxy.core.forward import Peer, client_key
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
@@ -29,6 +30,7 @@ from ood.proxy.core.static.paths import FileName
 from ood.proxy.ipc.state import COMMON, NO_FILES, RuleFiles
 from ood.proxy.rules.app_rules import AppRules, RuleContext, Verdict, apply_rules
 from ood.proxy.rules.content_access import check_component_access, check_file_access
+from ood.proxy.rules.private_apps import PrivateApps
 
 _PEM_CONTENT = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----([^-]+)")
 
@@ -53,6 +55,7 @@ class RuleEngine:
         self._in_thread = in_thread
         self._by_app: Mapping[str, AppRules] = {}
         self._components: frozenset[str] = frozenset()
+        self.private = PrivateApps(Document())
         self.renamed: dict[str, str] = {}
         self._verdicts = PasswordCache(secrets.token_bytes(32))
         self._trusted = network_matcher(())
@@ -80,6 +83,7 @@ class RuleEngine:
         missing = {rules.parent for rules in by_app.values() if rules.parent} - set(by_app)
         self._by_app = by_app | {name: AppRules(name, CLOSED) for name in missing}
         self._components = frozenset(name for name, rules in self._by_app.items() if rules.parent)
+        self.private = PrivateApps(document)
         self.renamed = document.former_names()
         for name in list(self._holding):
             app = document.apps.get(name)
@@ -168,6 +172,16 @@ class RuleEngine:
         )
         if uniform is not None:
             return uniform
+        if app not in self.private.concerned:
+            return self._apply(app, request, peer, again)
+        link = self.private.answer_link(app, request, peer)
+        verdict: Verdict = link or self._apply(app, request, peer, again)
+        if isinstance(verdict, RoutedRequest):
+            admitted = self.private.admit(app, verdict, request)
+            return admitted or self.customize_page(localreply.private(), app)
+        return verdict
+
+    def _apply(self, app: str, request: Request, peer: Peer, again: bool) -> Verdict:
         context = self._context(again)
         verdict = apply_rules(self._by_app, app, request, peer, context)
         components = self._components

@@ -62,6 +62,7 @@ SHAPE = fields_where(App, lambda key: key.shape)
 INCIDENTAL = frozenset(
     {"running", "maintenance", "port", "user", "group", "machines", "observedPorts", "rolledBack"}
     | {"release", "origins", "shared", "nodeChoice", "accessId", "formerNames", "clonedSource"}
+    | {"linkKey"}
 )
 """Keys that ood maintains, or adapts to the machine; nobody misses their saved values."""
 

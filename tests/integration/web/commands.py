@@ -62,6 +62,8 @@ PLACES = {
     "report": (DIAGNOSTICS, "Download report"),
     "monit": (APP, "Requests per second"),
     "maintenance": (APP, "Start maintenance"),
+    "private": (APP, "Make private"),
+    "publish": ("#/apps/asleep", "Publish"),
     "password": ("#/apps/shop/settings", "Add a login"),
     "database list": (APP, "shop_db in PostgreSQL"),
     "database add": (DATABASES, "Add a database"),
@@ -234,6 +236,7 @@ class Commands(WebPageCase):
         self.assertEqual(sorted(_commands()), sorted([*PLACES, *ELSEWHERE]))
         self.service.ood("init", "asleep", "--cwd", str(self.shop), "--script", "server.js")
         self.addCleanup(self.service.ood, "delete", "asleep")
+        self.service.ood("private", "asleep")
         tasks = {
             "cronJobs": {"invoices": {"schedule": "0 4 * * *", "command": "true"}},
             "backgroundWorkers": {"mailer": "sleep 600"},

@@ -69,6 +69,28 @@ class WebPageTests(
         self.said("shop restarted")
         self.assertNotEqual(self.status()["workers"][0]["pid"], before)
 
+    def test_private_link_lets_the_owner_in_until_the_app_is_published(self) -> None:
+        """The link is on another site than the app, which has no certificate."""
+        self.addCleanup(self.service.ood, "publish", "shop")
+        self.show("#/apps/shop")
+        self.choose("Make private")
+        self.button("Make private", self.dialog()).click()
+        with self.page.context.expect_page() as opened:
+            self.page.get_by_role("link", name="Open the private link").click()
+        site = opened.value
+        self.addCleanup(site.close)
+        site.wait_for_url(re.compile(r"shop\.localhost:\d+/$"))
+        self.assertNotIn("This site is private", site.content())
+        self.assertEqual(site.evaluate("document.referrer + document.cookie"), "")
+        for action, said, status in (
+            ("Replace link", "has a new link", 403),
+            ("Publish", "is published", 200),
+        ):
+            self.button(action).click()
+            self.button(action, self.dialog()).click()
+            self.said(f"shop {said}")
+            self.assertEqual(site.evaluate("fetch('/').then(({ status }) => status)"), status)
+
     def test_workers_can_be_added_and_removed_except_the_last(self) -> None:
         """Workers can be added and removed one at a time, except for the last one."""
         self.show("#/apps/shop/workers")
@@ -468,7 +490,7 @@ class WebPageTests(
         (tool / "server.js").rename(tool / "node_modules/node-red/red.js")
         self.service.add("tool", tool, "--script", "node_modules/node-red/red.js")
         self.show("#/")
-        offer = self.page.locator(".alerts li", has_text="anyone who finds this app")
+        offer = self.page.locator(".problems li", has_text="anyone who finds this app")
         offer.get_by_role("link", name="Set a password").click()
         self.button("Add a login").wait_for()
         self.service.ood("delete", "tool")

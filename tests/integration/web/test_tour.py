@@ -82,6 +82,7 @@ class TourTests(TeamCase):
         self.api("/settings", "PATCH", settings)
         self.add_app("blog")
         ood("clone", "blog", "staging")
+        ood("private", "staging")
         changes = {
             "domains": ["www.blog.localhost"],
             "env.GREETING": "hello",

@@ -8,6 +8,7 @@ import { appLink } from './format.js';
 import { advice, apps, isSite, originalOf, problems } from './live.js';
 import { menu } from './menu.js';
 import { canRestart, shownState, siteLink } from './overview.js';
+import { makePrivate } from './privacy.js';
 import { rename } from './rename.js';
 import { ariaDisable, badge, button, hostName } from './ui.js';
 
@@ -51,6 +52,11 @@ function actionsOn(app) {
       label: 'Dismiss intrusion alerts',
       when: isAdmin && hasAlerts,
       run: () => actions.dismissSigns(name),
+    },
+    {
+      label: 'Make private',
+      when: isAdmin && isSite(app) && !app.private,
+      run: () => makePrivate(name),
     },
     { label: 'Rename', when: isAdmin, run: () => rename(name) },
     { label: 'Stop', when: isAdmin && running, danger: true, run: () => actions.confirmStop(name) },

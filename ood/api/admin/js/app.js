@@ -2,6 +2,7 @@
 
 import * as actions from "./actions.js";
 import { rights } from "./api.js";
+import { privateNotice } from "./privacy.js";
 import { appHeader } from "./app-header.js";
 import { appNavigation, findPage } from "./app-pages.js";
 import { pendingAppView } from "./builds.js";
@@ -37,12 +38,13 @@ function progress(name) {
 export function appView(root, name, key = "", moment = "") {
   const current = findPage(key);
   const header = appHeader(name);
+  const privacy = privateNotice();
   const navigation = appNavigation(name, current);
   const restartProgress = progress(name);
   const unapplied = h("p.offer", h("span.grow", "Changed settings take effect with the next restart."),
     button("Restart now", () => actions.restart(name), { class: "btn small" }));
   const body = h("div.tab");
-  const page = h("div", { hidden: true }, header.node, navigation.nodes, restartProgress.node, unapplied, body);
+  const page = h("div", { hidden: true }, header.node, navigation.nodes, privacy.node, restartProgress.node, unapplied, body);
   const notFound = h("div", { hidden: true }, h("h1", { tabindex: "-1" }, name),
     empty("There is no app with this name. ", h("a", { href: "#/" }, "See all apps")));
   let pending = null;
@@ -85,6 +87,7 @@ export function appView(root, name, key = "", moment = "") {
     } else pending?.node.remove();
     if (!app) return;
     header.draw(app);
+    privacy.draw(app);
     navigation.draw(app);
     if (!started) {
       navigation.reveal();

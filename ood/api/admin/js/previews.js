@@ -63,7 +63,7 @@ export async function previewList(name) {
     ["Preview", "name", nameCell], ["Branch", "source", (app) => app.previewBranch], stateColumn, ["Expires", "", (app) => dateTime(app.previewExpires)],
   ], (app) => app.name);
   const none = empty(), summary = h("p.summary.source"), password = h("code"), hook = h("div.setting.plain");
-  const details = h("div.card.group", h("div.setting.plain", h("div.what", h("span.label", "Login"), h("p.doc", "For the visitors of all previews.")),
+  const details = h("div.card.group", h("div.setting.plain", h("div.what", h("span.label", "Login"), h("p.doc", "For the visitors of all previews, except private ones: those have a link on their page.")),
     h("dl.value.facts", factRows({ User: h("code", "preview"), Password: veiled("the previews' password", password).node }))), rights.isAdmin && hook);
   const enable = button("", () => configure(name, config));
   const disable = button("Disable previews", () => confirmDisabling(name, config), { class: "btn danger" });

@@ -8,6 +8,7 @@ import { h } from './dom.js';
 import { beginAction, tryAction } from './failures.js';
 import { appLink } from './format.js';
 import { apps } from './live.js';
+import { makePrivate, publish } from './privacy.js';
 import { deploymentOrder, matchForm, settingsChange, splitCommands } from './remedy-commands.js';
 import { settingsRemedy } from './remedy-settings.js';
 import { rollbackDialog } from './rollback-dialog.js';
@@ -134,6 +135,11 @@ const FOR_ADMINISTRATORS = {
       takeSnapshot(APP)
     ),
   'database add APP ENGINE': link('Add a database', 'database'),
+  'private APP': ({ APP }) =>
+    apps.get(APP).private
+      ? link('See its private link', '')({ APP })
+      : { label: `Make ${APP} private`, open: () => makePrivate(APP) },
+  'publish APP': ({ APP }) => ({ label: `Publish ${APP}`, open: () => publish(APP) }),
   'password APP *': link('Set a password', 'settings'),
   'config -a APP --git-token': link('Change the source', 'settings'),
   'notify --test': link('Test notifications', 'notifications'),

@@ -18,7 +18,7 @@ function clone(original) {
   const secrets = checkField("secrets", "Copy its environment variables and secrets", true, "Replace production's keys before you give somebody access to the clone.");
   dialog({
     title: `Clone ${original}`, ok: "Clone", fields: [name, ref, data, secrets],
-    body: h("p", `The clone has a password, runs no jobs, gets no backups, and can't connect to other servers. ${original} keeps serving.`),
+    body: h("p", `The clone has a password or a private link, runs no jobs, gets no backups, and can't connect to other servers. ${original} keeps serving.`),
     submit: () => {
       const order = { name: name.control.value.trim(), ref: ref.control.value.trim() || undefined, data: data.control.checked, secrets: secrets.control.checked };
       return startCloning(original, "clones", order, { title: `Cloning to ${order.name}`, verb: "Clone" });
@@ -36,7 +36,8 @@ function refresh(original, name) {
 
 const login = ({ app, user, password }) => (password ? h("div.stack",
   h("dl.facts", factRows({ User: h("code", user), Password: veiled("the clone's password", h("code", password)).node })),
-  h("p.doc", "The password is shown only now. You can change it in ", h("a", { href: appLink(app.name, "settings") }, "the clone's settings"), ".")) : "");
+  h("p.doc", "The password is shown only now. You can change it in ", h("a", { href: appLink(app.name, "settings") }, "the clone's settings"), "."))
+  : app.private ? h("p.doc", "The clone is private. Its link is on ", h("a", { href: appLink(app.name) }, "its page"), ".") : "");
 
 export async function clonesTab(root, original) {
   const previews = await previewList(original);
