@@ -50,7 +50,7 @@ class SettingsTests(SynchronousTestCase):
     def test_every_listed_recipe_is_complete_and_gives_a_private_app(self) -> None:
         for name, recipe in catalog().items():
             app = created(f"app:{name}", None).app
-            self.assertTrue(app.private and app.node, name)
+            self.assertTrue(app.private and app.update_channel and app.node, name)
             self.assertTrue(app.admin_probe and app.health_path, name)
             self.assertTrue(recipe.memory and recipe.website, name)
 

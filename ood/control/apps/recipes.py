@@ -24,7 +24,7 @@ from ood.recipes.checks import check_recipe
 from ood.recipes.format import PREFIX, Recipe, is_path, split_source, to_recipe
 from ood.recipes.shipped import catalog
 
-DEFAULTS = {"private": True, "setupPath": "/", "sourceAnalysis": False}
+DEFAULTS = {"private": True, "setupPath": "/", "updateChannel": "latest", "sourceAnalysis": False}
 """The settings of every recipe. It says what the app needs, so nothing has to be inferred."""
 
 
