@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from ood.audit.service import VulnerabilityScanner
-from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE, UPDATES_DIRECTORY
+from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE, PAGE_FILES_FILE, UPDATES_DIRECTORY
 from ood.common.speed import monitoring_clock
 from ood.composition.app_state import AppStateSubsystem
 from ood.composition.foundation import SharedResources
@@ -18,17 +18,21 @@ from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
 from ood.control.dependencies import Dependencies as ControlDependencies
+from ood.control.deploying.rebuilds import PendingRebuilds
 from ood.control.incidents.secret_rotation import interrupted_rotation_findings
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.updates.service import Updater, UpdaterDependencies
 from ood.control.updates.versions import KnownVersions
 from ood.control.verification.first_start import FirstStartCheck
+from ood.deploy.releases.files import ReleaseFiles
 from ood.interfaces import IStore
 from ood.model.monitoring.actions import OOD, Actor
 from ood.net.listen import port_is_free
 from ood.notify.service import Notifier
 from ood.procmon.sandbox_status import collect_sandbox_status
+from ood.procmon.verification.page_files import PageFileCheck
 from ood.procmon.verification.visitor import PageVisitor
+from ood.proxysupervisor.preview import LocalProxyPreview
 from ood.snapshots.loss_detection.detector import LossDetector
 from ood.system.runner import Runner
 
@@ -68,6 +72,9 @@ class ControlSubsystem:
         )
         versions = KnownVersions(store, home / UPDATES_DIRECTORY, runtime.releases.revision)
         runtime.releases.on_resolved = versions.answered
+        preview = LocalProxyPreview(store, network.proxies.assets, base.ports)
+        runtime.context.page_files = page_files = PageFileCheck(preview, home / PAGE_FILES_FILE)
+        store.subscribe(page_files.converge)
         self.controller = Controller(
             ControlDependencies(
                 store=store,
@@ -94,6 +101,7 @@ class ControlSubsystem:
                     records.home_pages,
                     logins=runtime.databases.placeholders,
                     latest_facts=runtime.analyzer.latest,
+                    page_files=page_files,
                 ),
                 builds=state.builds,
                 databases=runtime.databases,
@@ -109,6 +117,9 @@ class ControlSubsystem:
                 snapshots=state.archives,
                 audits=self.audits,
                 update_status=versions.status,
+                pending_rebuild=PendingRebuilds(
+                    store, ReleaseFiles(base.home.apps), runtime.public_url
+                ).of,
                 deploying=versions.deploying,
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,

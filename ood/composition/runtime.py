@@ -107,6 +107,7 @@ class RuntimeSubsystem:
             url=public_url,
         )
         self.effective = EffectiveDocument(base.overrides, self.releases.placed)
+        self.public_url = public_url
         self.context = context = MonitorContext(
             base.reactor,
             base.clock,

@@ -32,6 +32,7 @@ from ood.interfaces import (
     IStore,
 )
 from ood.interfaces.data import IAppSnapshots, IDatabases
+from ood.model.deployment.build_variables import PendingRebuild
 from ood.model.deployment.pushes import PushSecret
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document
@@ -76,6 +77,7 @@ class Dependencies:
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar audits: scans apps for vulnerable packages.
     :ivar update_status: returns what an app follows, and any newer version.
+    :ivar pending_rebuild: tells whether an app's variables have changed since its build.
     :ivar deploying: called when a deployment has fetched something to build.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar secrets: returns the strings to mask in an app's output.
@@ -120,6 +122,7 @@ class Dependencies:
     overlap_objection: Callable[[str, App], str]
     audits: IAudits
     update_status: Callable[[str], UpdateStatus | None]
+    pending_rebuild: Callable[[str], PendingRebuild | None]
     deploying: Callable[[str, DeployOrder], None]
     findings: Sequence[Callable[[str], Iterable[SecurityFinding]]]
     secrets: Callable[[str], set[str]]

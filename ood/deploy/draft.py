@@ -21,6 +21,7 @@ from zope.interface import implementer
 from ood.common import userfiles
 from ood.common.background import wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
+from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.core import releases
 from ood.deploy.planning.advice import explain_unmet_requirement
 from ood.deploy.planning.known_apps import with_known_database
@@ -62,7 +63,7 @@ from ood.detect.request import StartScript
 from ood.errors import ReleaseError, mask_credentials
 from ood.interfaces import IReleaseDraft
 from ood.model.apps.types import STATIC
-from ood.model.deployment.build_variables import build_variables_digest
+from ood.model.deployment.build_variables import build_variables_digest, with_variables
 from ood.model.deployment.release import (
     HELD_BACK,
     PLANNING,
@@ -371,11 +372,21 @@ class Draft:
             await wait_shielded(
                 deps.in_thread(make_read_only, name, self._target.name, steps.context.account)
             )
+        await self._keep_upload()
         await self._fetch.sync_to_disk()
         record, facts = self._record(), self._build.facts
         deps.analyzer.store(name, record.name, facts.serving.start or StartScript(), facts)
         deps.files.write(name, record)
         return record
+
+    async def _keep_upload(self) -> None:
+        record, source, deps = self._record(), self._source, self._deps
+        is_needed = record.build_variables and UPLOADS_DIRECTORY in record.source
+        if is_needed and isinstance(source, releases.ArchiveSource):
+            name = self._situation.name
+            await wait_shielded(
+                deps.in_thread(deps.files.keep_upload, name, record.name, source.path)
+            )
 
     def _record(self) -> Release:
         app, project, provided = (
@@ -409,6 +420,8 @@ class Draft:
             plan=self._plan(),
             build_settings=build_settings_digest(app),
         )
+        if record.is_built or self._steps.reuse.has_scripts:  # postinstall may be the build
+            record = with_variables(record, app, self._inherited.url)
         return self._inherited.recorded(record)
 
 

@@ -307,7 +307,7 @@ class ReleaseStore(TaskService):
         self, name: str, app: App, order: DeployOrder, progress: Progress
     ) -> AsyncIterator[Draft]:
         account, records = find_account(app.user, app.group), self.listed(name, app.release)
-        inherited = InheritedState(name, app, order, self._files)
+        inherited = InheritedState(name, app, order, self._files, self._deps.url(name, app))
         source = inherited.source(account)
         names = {*self._local(name), *(record.name for record in records)}
         release = releases.release_id(wall_time(), names)

@@ -37,6 +37,8 @@ UNUSABLE_DATABASE = "database"
 """Kind of the problem that a database is down, or refuses an app's login."""
 MISSED = "members_missed"
 """Trouble code for cluster members that a command on an app didn't reach."""
+PENDING_REBUILD = "pending_rebuild"
+"""Kind of the advice that variables have changed since the release was built."""
 UNREADY = "unready"
 """Kind of the problem of an app that is not ready."""
 

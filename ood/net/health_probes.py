@@ -49,13 +49,21 @@ SECURE_PROXY = "\r\nX-Forwarded-Proto: https"
 
 
 def health_request(
-    path: str, host: str, *, piped: bool = False, secure: bool = False, cookie: str = ""
+    path: str,
+    host: str,
+    *,
+    piped: bool = False,
+    secure: bool = False,
+    cookie: str = "",
+    accept: str = "",
 ) -> bytes:
     """Encode the HTTP GET request for a health check.
 
     :param secure: whether the app should take it for a request over HTTPS.
+    :param accept: the header fields that say which responses are welcome; by default any type.
     """
-    fields = f"Host: {host}\r\nUser-Agent: ood\r\nAccept: */*\r\nConnection: close"
+    accept = accept or "Accept: */*"
+    fields = f"Host: {host}\r\nUser-Agent: ood\r\n{accept}\r\nConnection: close"
     if cookie:
         fields += f"\r\nCookie: {cookie}"
     if secure:

@@ -26,6 +26,7 @@ from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
 from ood.procmon.upgrade import InheritedWorkers
+from ood.procmon.verification.page_files import PageFileCheck
 from ood.system.command import NodeRuntime
 from ood.system.machine import FreeResources, KernelOomCounter, free_resources
 from ood.system.oomkiller import OomKiller
@@ -54,6 +55,7 @@ class MonitorContext:
     :ivar preload_path: path of the preload module's entry file, once it is installed.
     :ivar watch_output: called with an app, a worker's settings, and lines that it has written.
     :ivar proxy: the proxy, once it is set.
+    :ivar page_files: verifies what a browser loads, once there is a proxy.
     :ivar permits: None on a standalone machine.
     :ivar public_ports: ports for clients' connections.
     :ivar taken_ports: ports that workers listen on.
@@ -85,6 +87,7 @@ class MonitorContext:
     preload_path: str = ""
     watch_output: Callable[[str, App, list[str]], None] | None = None
     proxy: IProxy | None = None
+    page_files: PageFileCheck | None = None
     permits: StartPermits | None = None
     public_ports: frozenset[int] = frozenset()
     taken_ports: set[int] = field(default_factory=set)

@@ -13,7 +13,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.clock import to_rfc3339, wall_time
 from ood.control.verification.first_start import SETTLING_SECONDS, FirstStartCheck
 from ood.control.verification.history import HomePageHistory
-from ood.control.verification.page_files import find_page_assets
 from ood.detect.building.facts import BuildFacts
 from ood.detect.facts import Facts
 from ood.errors import WorkerError
@@ -22,6 +21,7 @@ from ood.model.death import DeathList, DeathReport
 from ood.model.document import App
 from ood.model.status import LogLine
 from ood.procmon.verification.home_page import READY_SECONDS, RETRY_SECONDS
+from ood.procmon.verification.page_files import PageFileCheck
 from ood.procmon.verification.visitor import PageResponse, PageVisit
 from tests.support.visitors import visitors
 
@@ -99,6 +99,8 @@ class FirstStartTests(SynchronousTestCase):
         self.assertIn("a front end in client", self.successResultOf(found)[0].cause)
 
     def test_missing_style_sheet_is_reported_behind_a_redirect(self) -> None:
+        proxy = SimpleNamespace(rules=lambda *_: lambda address: address)
+        self.first.page_files = PageFileCheck(proxy, Path(self.mktemp()))
         html = '<link rel="icon" href="/a.ico"><link href="out.css" rel="stylesheet">'
         page = PageResponse(200, body=html, is_html=True)
         self.pages = {
@@ -168,18 +170,3 @@ class FirstStartTests(SynchronousTestCase):
         error = self.failureResultOf(watched, WorkerError).value
         self.assertIn("refuses connections: 127.0.0.1:5432", error.message)
         self.assertIn(f"ood database add {NAME} postgres", error.hint)
-
-
-class ScriptTests(SynchronousTestCase):
-    def test_only_scripts_of_the_site_itself_are_listed(self) -> None:
-        """Only the site's own scripts are listed, resolved as a browser would."""
-        for html, wanted in (
-            (
-                '<script src="app/a.js?v=1"></script><SCRIPT defer src=/b.js>',
-                ["/app/a.js", "/b.js"],
-            ),
-            ("<base href='/ui/'><script type=module src='./a.js'>", ["/ui/a.js"]),
-            ('<script src="//cdn.example/a.js"><script src="https://cdn.example/a.js">', []),
-            ('<!-- <script src="old.js"> --><script data-src="lazy.js"><script src="\x1b[">', []),
-        ):
-            self.assertEqual(find_page_assets(html, "/"), wanted, html)

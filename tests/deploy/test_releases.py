@@ -32,7 +32,7 @@ from ood.deploy.store import CLEANING_UP, ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
 from ood.model.data.persistent_files import DOWNLOADS
-from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.release import DeployOrder, NothingNewError, PushOrder
 from ood.model.document import App, Settings
 from ood.persistent_files.service import rescue_written_files
 from ood.system.accounts import find_account
@@ -773,6 +773,17 @@ class MakingTests(ReleasesCase):
         self.assertEqual(await self.build(if_new=True), first)
         self.assertNotEqual(await self.build(), first)
         self.write("site/server.js", "// another")
+        self.assertNotEqual(await self.build(if_new=True), first)
+
+    @run
+    async def test_changed_variable_is_new_for_an_update_but_not_for_a_schedule(self) -> None:
+        self.app = structs.replace(self.app, build_command="true")
+        first = await self.build()
+        self.app = structs.replace(self.app, release=first, env={"TITLE": "new"})
+        scheduled = PushOrder(if_new=True, commits=frozenset({""}))
+        await self.assertFailure(
+            self.releases.build("app", self.app, scheduled, lambda *_: None), NothingNewError
+        )
         self.assertNotEqual(await self.build(if_new=True), first)
 
     @run

@@ -106,6 +106,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         inspect_storage=lambda _: succeed(None),
         overlap_objection=lambda *_: "",
         audits=Unused(),
+        pending_rebuild=lambda _: None,
         update_status=lambda _: None,
         deploying=lambda *_: None,
         findings=(),

@@ -11,7 +11,7 @@ def visitors(clock, answer):
     """Return a factory of visitors; ``answer(address, cookies, seconds)`` may return a Deferred."""
 
     class Scripted(PageVisitor):
-        async def _ask(self, address, cookies, deadline, with_html):
+        async def _ask(self, address, cookies, deadline, accept):
             return await maybeDeferred(answer, address, cookies, deadline - clock.seconds())
 
     return lambda name, app, connect=None: Scripted(None, clock, name, app, connect)

@@ -168,7 +168,10 @@ class ReleaseHandlers(AppChangeHandlers):
     )
     async def list_releases(self, request: WebRequest, app: str) -> object:
         """An app's releases, newest first."""
-        releases = self._controller.releases(app)
+        releases = [
+            msgspec.structs.replace(one, build_variables=None)
+            for one in self._controller.releases(app)
+        ]
         if caller_of(request).read_only:  # a configuration may contain passwords
             releases = [
                 msgspec.structs.replace(one, found={}, config={}, plan=Plan(), build_settings="")

@@ -299,6 +299,7 @@ if TYPE_CHECKING:
         sourceAnalysis: NotRequired[bool | None]
         skipDetected: NotRequired[list[str]]
         diagnostics: NotRequired[bool]
+        verifyPaths: NotRequired[list[str]]
         upstreams: list[AppUpstream]
         balance: str
         healthInterval: int
@@ -662,6 +663,7 @@ if TYPE_CHECKING:
         plan: NotRequired[Plan]
         buildSettings: NotRequired[str]
         verdict: NotRequired[ReleaseVerdict]
+        buildVariables: NotRequired[BuildVariables | None]
 
     class NodeChoice(TypedDict):
         version: str
@@ -711,6 +713,11 @@ if TYPE_CHECKING:
         state: str
         summary: str
         rollback: str
+
+    class BuildVariables(TypedDict):
+        key: str
+        digests: dict[str, str]
+        url: str
 
     class Deployed(TypedDict):
         app: AppStatus

@@ -362,8 +362,9 @@ def show_webhook(session: CommandContext, hook: responses.PushHook, events: str)
 async def update_command(session: CommandContext, app: str, **options: bool) -> None:
     """Deploy the latest version of an app's source, if anything has changed.
 
-    Creates a release only if the source code, a build setting or a build-time variable has changed.
-    To deploy a different source, branch or tag, use ood deploy.
+    Creates a release only if the source code or a build setting has changed, or an environment
+    variable of an app that has a build. To deploy a different source, branch or tag, use
+    ood deploy.
     """
     rehearses, unisolated = options.pop("rehearse"), options.pop("unisolated")
     if any(options.values()) if rehearses else unisolated:

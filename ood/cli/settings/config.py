@@ -27,9 +27,15 @@ from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apps.types import STATIC
-from ood.model.deployment.build_variables import is_build_time_variable
 from ood.model.plan import PLAN_SETTINGS
-from ood.model.remarks import MISSED, NOT_READY, about_app, restart_remedy, trouble_with
+from ood.model.remarks import (
+    MISSED,
+    NOT_READY,
+    PENDING_REBUILD,
+    about_app,
+    restart_remedy,
+    trouble_with,
+)
 from ood.model.values.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
@@ -322,8 +328,16 @@ async def _show_app_effects(
         show_app_trouble(session, status)
     if "cache" in changes:
         _show_new_advice(session.output, before, status)
-    if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
-        session.output.remark(rebuild)
+    rebuilds = [each for each in status.get("remarks", ()) if each["kind"] == PENDING_REBUILD]
+    own_build = "" if rebuilds or values.get("source") else _own_build_line(app, values, changes)
+    if line := _redeploy_line(app, values, changes) or own_build:
+        session.output.remark(line)
+    elif rebuilds and any(key.partition(".")[0] == "env" for key in changes):
+        remedy = rebuilds[0]["remedies"][0]
+        session.output.remark(f"{rebuilds[0]['cause']}; {remedy['text']}", remedy["command"])
+        if status["pendingRestart"]:
+            text = "For variables that the build doesn't read, a restart is enough"
+            session.output.remark(text, restart_remedy(app).command)
     elif status["pendingRestart"] and not before["pendingRestart"]:
         session.output.remark(str(restart_remedy(app)))  # else it may be due to another change
     if "upstreams" in changes:
@@ -358,8 +372,10 @@ def _redeploy_line(app: str, values: responses.App, changes: Collection[str]) ->
     return f"{', '.join(keys)} {takes} effect with the next deployment: ood {verb} {quote(app)}"
 
 
-def _rebuild_line(app: str, values: responses.App, changes: Collection[str]) -> str:
-    """Return the advice to build again, if ``changes`` has variables that a restart can't apply."""
+def _own_build_line(app: str, values: responses.App, changes: Collection[str]) -> str:
+    """Return the advice to build again for an app that was built by hand, and so has no record."""
+    from ood.model.deployment.build_variables import is_build_time_variable
+
     names = [key.removeprefix("env.") for key in changes if key.startswith("env.")]
     build_time = ", ".join(
         filter(is_build_time_variable, (*names, *(values["env"] if "env" in changes else ())))
@@ -367,8 +383,6 @@ def _rebuild_line(app: str, values: responses.App, changes: Collection[str]) -> 
     if not build_time or not values.get("changed", True):
         return ""
     text, quoted = f"{build_time} must be set at build time; to rebuild the app", quote(app)
-    if values.get("source"):
-        return f"{text}: ood update {quoted}"
     if values["release"] or values["type"] == STATIC:
         return f"{text}: ood deploy {quoted} --build"
     return f"{text}: ood run {quoted} -- npm run build && ood restart {quoted}"

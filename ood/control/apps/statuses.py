@@ -54,6 +54,7 @@ class AppStatuses:
         certificate, node = self._deps.certificate(name), app.node_choice
         placed = self._deps.releases.placed(name, app) if app.cache else app
         update = self._deps.update_status(name)
+        rebuild = self._deps.pending_rebuild(name)
         is_package = (app.source or "").startswith("npm:")
         unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
         return msgspec.structs.replace(
@@ -85,6 +86,7 @@ class AppStatuses:
             *self._deps.snapshots.trouble(name),
             *([f"it runs on {node}"] if node is not None and node.lacking else []),
             *schedule_findings(name, app, update),
+            *([rebuild.advice] if rebuild else []),
             *nextjs_cache_advice(name, placed),
         )
 

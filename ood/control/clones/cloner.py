@@ -27,11 +27,10 @@ from ood.control.deploying.progress import DeploymentProgress
 from ood.control.machines import Machines
 from ood.control.settings.provenance import complete_order
 from ood.databases.core.env_references import SYSTEM_DIRECTORIES
-from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
-from ood.model import logins, plan
+from ood.model import logins
 from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.clones import CloneOrder
@@ -165,11 +164,7 @@ class Cloner:
                 "passwords are overwritten in the clone's copy of "
                 f"{abbreviate_names(found.redacted)}"
             )
-        is_built = record.build or any(
-            entry.kind == plan.BUILD and entry.value != plan.NONE
-            for entry in recorded_plan(record).entries
-        )
-        return is_built and (found.has_traces or not blueprint.order.secrets)
+        return record.is_built and (found.has_traces or not blueprint.order.secrets)
 
     async def _load(
         self, blueprint: CloneBlueprint, saved: SavedAppDirectory, progress: DeploymentProgress

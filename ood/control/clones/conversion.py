@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import os
 import shutil
 from collections.abc import Collection
@@ -15,7 +16,8 @@ from msgspec.structs import replace
 
 from ood.control.clones.rewriting import AddressRewriter
 from ood.control.clones.settings import CloneBlueprint
-from ood.control.settings.provenance import configure_for_release
+from ood.control.settings.provenance import configure_for_release, without_release
+from ood.model.deployment.build_variables import changed_variables, with_variables
 from ood.model.deployment.release import Release
 from ood.persistent_files import offloading
 from ood.snapshots import app_secrets, referenced_files
@@ -57,7 +59,7 @@ def convert_to_clone(
     for name in (CERTIFICATES, app_secrets.DIRECTORY, referenced_files.DIRECTORY):
         with suppress(FileNotFoundError):
             shutil.rmtree(saved.path / name)
-    record = blueprint.release(replace(record, current=False))
+    record = _cloned_record(blueprint, record)
     (saved.path / RECORDS / "release.json").write_bytes(msgspec.json.encode(record))
     manifest = saved.read_info()
     # Without its login, an external database is restored into a new local one.
@@ -72,6 +74,16 @@ def convert_to_clone(
     traces = [*map(os.fsencode, blueprint.traces)]
     work = partial(_edit_trees, saved, blueprint.rewriter, traces, variables)
     return offloading.run_in_child_if_large(work, [saved.path])
+
+
+def _cloned_record(blueprint: CloneBlueprint, original: Release) -> Release:
+    """Count the variables that cloning rewrites as built in: traces of them cause a rebuild."""
+    record = blueprint.release(replace(original, current=False))
+    is_outdated = changed_variables(original, without_release(blueprint.app), "")
+    if is_outdated or not (original.build_variables and blueprint.order.secrets):
+        return record
+    unchanged = dataclasses.replace(blueprint, order=replace(blueprint.order, config={}))
+    return with_variables(record, unchanged.settings(), "")
 
 
 def _edit_trees(

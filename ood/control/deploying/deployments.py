@@ -59,6 +59,7 @@ from ood.model.deployment.release import (
     NothingNewError,
     OnStep,
     PushOrder,
+    RebuildOrder,
     Release,
     SecurityFixOrder,
 )
@@ -117,10 +118,31 @@ class Deployments:
     # -- an app with the components that come from its source
 
     async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> Sequence[float]:
-        """Deploy an app's components and then the app; roll the components back on failure.
+        """Deploy an app with its components.
+
+        An update applies changed variables even if it skips the newest version, or can't fetch one.
 
         :return: the duration in seconds of each stage that may have run a migration.
         """
+        if not order.is_manual_update or order.source or order.ref:
+            return await self._deploy_together(name, order, report)
+        before, pending = self._store.document, self._deps.pending_rebuild
+        seconds: list[float] = []
+        if not ((own := pending(name)) and own.is_upload):
+            seconds += await self._deploy_together(name, order, report)
+        rebuild = RebuildOrder(**{**msgspec.structs.asdict(order), "repeat": True, "if_new": False})
+        for app in (*same_source_components(before, name), name):
+            if self._app(app).release == before.app(app).release and pending(app):
+                reporter = report if app == name else component_reporter(app, report)
+                note = DeploymentProgress(reporter, self._clock).note
+                note("rebuilding the deployed version, because its variables have changed")
+                seconds += await self._deploy_together(app, rebuild, reporter)
+        return seconds
+
+    async def _deploy_together(
+        self, name: str, order: DeployOrder, report: OnStep
+    ) -> Sequence[float]:
+        """Deploy an app's components and then the app; roll the components back on failure."""
         before: dict[str, str | None] = {}
         retry = deployment_command(name, self._app(name), order)
         if self._interruptions.has_migrated(name):

@@ -12,6 +12,8 @@ from contextlib import (
 from dataclasses import dataclass
 from functools import partial
 
+from msgspec.structs import replace
+
 from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
@@ -28,6 +30,7 @@ from ood.errors import (
     WorkerError,
 )
 from ood.events.bus import Event
+from ood.model.apps.types import STATIC
 from ood.model.deployment.release import (
     REMOVING,
     REPLACING,
@@ -167,9 +170,16 @@ class ExistingAppTarget:
 
     async def verify_and_switch(self, release: Release, verification: Verification) -> None:
         name, switcher, note = self.name, self.switcher, self.progress.note
-        _, overruled = configure_for_release(name, self._now(), release, self.order)
+        new, overruled = configure_for_release(name, self._now(), release, self.order)
         for text in describe_release_settings(name, release, overruled):
             note(text)
+        if (
+            new.type == STATIC
+            and new.verify
+            and new.running
+            and verification is not Verification.SKIP
+        ):
+            await self._verify_site(new)
         async with switcher.handing_over(name, note):
             await switcher.share_changing(name, release.name, note)
             await switcher.share_data(name, release, self.order, note)
@@ -182,6 +192,16 @@ class ExistingAppTarget:
             self.progress.step(step)
             with self._restart_progress(step):
                 await self._start(release, verification)
+
+    async def _verify_site(self, new: App) -> None:
+        name, deps, checks = self.name, self.deps, self.deps.first_start
+        old = replace(self._now(), verify_paths=new.verify_paths)
+        before, after = (
+            checks.visitor(name, deps.releases.placed(name, app), deps.apps.find(name).connect)
+            for app in (old, new)
+        )
+        if checks.page_files:
+            await checks.page_files.verify_site(before, after)
 
     async def _start(self, release: Release, verification: Verification) -> None:
         try:

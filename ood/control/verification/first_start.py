@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from datetime import timedelta
-from http import HTTPStatus
 from shlex import quote
 
 from twisted.internet.defer import Deferred
@@ -15,11 +14,11 @@ from ood.common.background import Background
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.speed import scaled_wait_seconds
 from ood.control.verification.history import HomePageHistory
-from ood.control.verification.page_files import find_page_assets
 from ood.detect.facts import Facts
 from ood.errors import LossyRemedy, Remedy, WorkerError
 from ood.events.bus import Event, EventBus
 from ood.interfaces import IApp, ILogs
+from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.verification import VerificationError
 from ood.model.document import App
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
@@ -37,6 +36,7 @@ from ood.procmon.verification.home_page import (
     visit_home_page,
     warm_up_seconds,
 )
+from ood.procmon.verification.page_files import PageFileCheck, Survey, may_have_files
 from ood.procmon.verification.visitor import (
     LIMITED,
     UNAVAILABLE,
@@ -44,7 +44,6 @@ from ood.procmon.verification.visitor import (
     NewVisitor,
     PageResponse,
     PageVisit,
-    PageVisitor,
 )
 
 WATCHED_SECONDS_MIN = 1.0
@@ -108,6 +107,19 @@ def _missing_frontend(directory: str) -> list[Finding]:
     return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if directory else []
 
 
+def _missing_files(app: App, files: Survey) -> list[Finding]:
+    missing = [
+        path
+        for path, (_, visit) in files.items()
+        if visit and visit.status == NOT_FOUND and path not in app.verify_paths
+    ]
+    cause = (
+        f"its home page loads {abbreviate_names(missing)}, which the app doesn't have (404). If "
+        "the page is blank or has no styles, a front end wasn't built"
+    )
+    return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if missing else []
+
+
 class FirstStartCheck:
     """Checks that a newly started app stays up and that its home page works.
 
@@ -129,7 +141,9 @@ class FirstStartCheck:
         *,
         logins: Callable[[str], Mapping[str, str]],
         latest_facts: Callable[[str, App], Facts | None],
+        page_files: PageFileCheck | None = None,
     ) -> None:
+        self.page_files = page_files
         self._clock = clock
         self._events = events
         self._logs = logs
@@ -230,6 +244,10 @@ class FirstStartCheck:
         found = [_not_rendered(name, placed)] if any(map(DISTRUSTS.search, log)) else []
         if page.loops:
             return [*found, _redirect_loop(name, placed)]
+        files: Survey = {}
+        if self.page_files and page.works and may_have_files(placed, page):
+            files = await self.page_files.survey(self.visitor(name, placed, app.connect))
+            self.page_files.remember(name, placed, files)
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found
         if page.status == UNAVAILABLE:
@@ -238,9 +256,7 @@ class FirstStartCheck:
         if page.status == NOT_FOUND:
             facts = self._latest_facts(name, placed) or Facts()
             found += _missing_frontend(facts.build.unshown_frontend)
-        if page.status == HTTPStatus.OK and page.answers[-1].is_html:
-            found += await self._missing_files(self.visitor(name, placed, app.connect))
-        return found
+        return found + _missing_files(placed, files)
 
     async def workers_log(
         self, name: str, app: IApp, since: str = "", *, not_before: str = ""
@@ -262,20 +278,6 @@ class FirstStartCheck:
     def _app_facts(self, name: str, placed: App, log: Sequence[str]) -> AppFacts:
         source = self._latest_facts(name, placed) or Facts()
         return collect_app_facts(placed, log, source, logins=self._logins(name))
-
-    async def _missing_files(self, visitor: PageVisitor) -> list[Finding]:
-        """Return a warning if the first page loads scripts or style sheets that the app lacks."""
-        page = await visitor.visit("/", PAGE_SECONDS, with_html=True)
-        missing = [
-            path
-            for path in find_page_assets(page.answers[-1].body, page.path)
-            if (await visitor.visit(path, PAGE_SECONDS)).status == NOT_FOUND
-        ]
-        cause = (
-            f"its home page loads {', '.join(missing)}, which the app doesn't have (404). If the "
-            "page is blank or has no styles, a front end wasn't built"
-        )
-        return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if missing else []
 
     async def _home_page(self, name: str, app: IApp, placed: App) -> PageVisit:
         def patience(visit: PageVisit) -> float:

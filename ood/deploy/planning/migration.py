@@ -107,7 +107,7 @@ class _Policy:
         self._is_managed = bool(provided.engines or provided.file)
         self._is_new = (
             current is None
-            or situation.order.repeat
+            or situation.order.may_add_database
             or (database.engine in SQL and not current.is_prepared_for(database.engine))
         )
         self._earlier = self._history()
@@ -210,7 +210,7 @@ class _Policy:
 
     def _objection(self, step: SchemaStep, *, is_empty: bool) -> str:
         """Return the reason not to run a step; empty if there is none."""
-        earlier, is_added = self._earlier, self._situation.order.repeat
+        earlier, is_added = self._earlier, self._situation.order.may_add_database
         if self._is_routine(step) and not is_added:
             return ""
         if step.is_declared:

@@ -4,6 +4,7 @@
 ``apps/APP/releases/NAME/``                 a release: the app's user's, or read-only
 ``apps/APP/releases/NAME.json``             written when it is complete: where it is from
 ``apps/APP/releases/NAME.facts``            a cache of its source analysis
+``apps/APP/releases/NAME.upload``           its source code, if that was uploaded and built
 ``apps/APP/releases/NAME.tar.gz``           in a cluster: what other machines get
 ==========================================  =============================================
 
@@ -13,6 +14,7 @@ A release without ``.json`` is unfinished or half removed, and is never run.
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import Path
@@ -20,6 +22,7 @@ from shlex import quote
 
 import msgspec
 
+from ood.common import userfiles
 from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.layout import PACKAGES_CACHE, layout_of, package_directories
@@ -66,6 +69,20 @@ class ReleaseFiles:
     def archive(self, name: str, release: str) -> Path:
         """Return the path of a release's archive, if it has one."""
         return self.apps / name / "releases" / f"{release}{PACKED}"
+
+    def upload(self, name: str, release: str) -> Path:
+        """Return the path of the uploaded archive that a release can be rebuilt from."""
+        return self.apps / name / "releases" / f"{release}.upload"
+
+    def keep_upload(self, name: str, release: str, archive: str) -> None:
+        """Keep a copy of a release's uploaded source code, if there is room. This blocks."""
+        kept = self.upload(name, release)
+        try:
+            kept.touch(mode=0o600)
+            with open(userfiles.open_file(archive), "rb") as source, kept.open("wb") as target:
+                shutil.copyfileobj(source, target)
+        except OSError:
+            kept.unlink(missing_ok=True)
 
     def entries(self, name: str) -> list[str]:
         """Return the names of everything in an app's releases directory."""
@@ -199,6 +216,7 @@ class ReleaseFiles:
                 self._record(name, release),
                 archive,
                 partial,
+                self.upload(name, release),
                 archive.with_name(release + FACTS),
             ):
                 path.unlink(missing_ok=True)

@@ -24,7 +24,7 @@ from ood.deploy.releases.fixes import AppliedFixes, SecurityFixer
 from ood.deploy.releases.npm import package_version
 from ood.errors import InvalidError, ReleaseError, Remedy, SourcesChangedError, mask_credentials
 from ood.model.data.engines import SQL
-from ood.model.deployment.build_variables import build_variables_digest
+from ood.model.deployment.build_variables import changed_variables, predates_record
 from ood.model.deployment.release import (
     AgedOrder,
     Commit,
@@ -55,9 +55,13 @@ class InheritedState:
 
     :ivar order: the order, with the current release's options if it repeats its sources.
     :ivar current: the record of the current release, if any.
+    :ivar url: the value of ``{url}`` when the build began.
     """
 
-    def __init__(self, name: str, app: App, order: DeployOrder, files: ReleaseFiles) -> None:
+    def __init__(
+        self, name: str, app: App, order: DeployOrder, files: ReleaseFiles, url: str = ""
+    ) -> None:
+        self.url = url
         self._name, self._app, self._files = name, app, files
         self.current = files.read(name, app.release) if app.release else None
         self._repeated = self.current if order.security or order.repeat else None
@@ -65,12 +69,25 @@ class InheritedState:
         self._fixed = AppliedFixes()
         self._notes: tuple[str, ...] = ()
         self.order = structs.replace(order, build=self._repeated.build) if self._repeated else order
+        if self.current and self.current.build and not app.source and self._has_new_variables():
+            self.order = structs.replace(order, build=True)  # or its old output would be copied
+
+    def _has_new_variables(self) -> bool:
+        """Whether this update is to apply variables that the current release may lack."""
+        current, app = self.current, self._app
+        if current is None or not self.order.is_manual_update:
+            return False
+        is_unknown = current.is_built and predates_record(current) and app.env
+        return bool(is_unknown or changed_variables(current, app, self.url))
 
     def source(self, account: SystemUser) -> Source:
         """Return the source; if it is repeated, at the current commit or version."""
         own, current = self.order.source or self._app.cwd, self._repeated
         if current is None:
             return resolve_source(own, self.order.ref, account)
+        for owner in filter(None, (self._name, self._app.clone_of)):
+            if (upload := self._files.upload(owner, current.name)).exists():
+                return ArchiveSource(str(upload))
         commit = current.commit.name if current.commit else None
         with_ref = commit and not userfiles.exists(current.source)
         found = _WITH_REF.fullmatch(current.source) if with_ref else None
@@ -185,7 +202,7 @@ class InheritedState:
             is_new_tag = tags.is_pattern(self.order.ref) and version not in {"", current.version}
             is_identical = current.digest == digest and not is_new_tag
             is_same = is_identical or has_same_paths
-            is_same = is_same and current.built_in == build_variables_digest(self._app.env)
+            is_same = is_same and not self._has_new_variables()
             is_same = is_same and current.build_settings == build_settings_digest(self._app)
             used = {*engines} & {*SQL} - {*current.unused_databases}
             is_prepared = all(map(current.is_prepared_for, used))

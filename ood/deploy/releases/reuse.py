@@ -102,6 +102,11 @@ class BuildReuse:
         return base not in self._packages or self._packages[base].inputs.has_tools
 
     @property
+    def has_scripts(self) -> bool:
+        """Whether the project has install scripts of its own."""
+        return any(kept.inputs.has_scripts for kept in self._packages.values())
+
+    @property
     def package_trees(self) -> list[Path]:
         """The kept packages that are those of this build."""
         return [kept.tree for kept in self._packages.values() if kept.record is not None]

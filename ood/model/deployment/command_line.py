@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.errors import OodError, Remedy, mask_credentials
-from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.release import DeployOrder, RebuildOrder
 from ood.model.deployment.source_errors import CHECK_SOURCE, UnknownRefError
 from ood.model.document import App
 
@@ -37,6 +37,8 @@ def deployment_command(name: str, app: App, order: DeployOrder) -> str:
     """Return the command that repeats a deployment; ``SOURCE`` is an upload or a secret URL."""
     if order.security:
         return join(("ood", "update", name, "--security"))
+    if isinstance(order, RebuildOrder):
+        return join(("ood", "update", name))
     if order.fresh and not (order.source or order.ref):
         return join(("ood", "update", name, "--fresh"))
     words = []

@@ -12,7 +12,7 @@ from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.monitoring.actions import Actor
-from ood.model.plan import Plan, PlanChanges
+from ood.model.plan import BUILD, NONE, Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.security.vulnerabilities import PackageFix
 from ood.model.values.node_versions import NodeChoice
@@ -101,6 +101,15 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     verify: bool = True
     wait: bool = False
 
+    @property
+    def is_manual_update(self) -> bool:
+        """Whether changed variables count as new. A schedule might find them half edited."""
+        return self.if_new and not (self.security or self.repeat or isinstance(self, PushOrder))
+
+    @property
+    def may_add_database(self) -> bool:
+        return self.repeat and not isinstance(self, RebuildOrder)
+
 
 class AttributedOrder(DeployOrder, frozen=True, kw_only=True):
     """A deployment request with its sender, whom clients of the API can't specify.
@@ -118,6 +127,10 @@ class SecurityFixOrder(AttributedOrder, frozen=True, kw_only=True):
     """
 
     fixes: tuple[PackageFix, ...]
+
+
+class RebuildOrder(AttributedOrder, frozen=True, kw_only=True):
+    """A request to ``repeat`` the active release only because variables have changed."""
 
 
 class PushOrder(DeployOrder, frozen=True, kw_only=True):
@@ -219,6 +232,19 @@ class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     origin: str = ""
 
 
+class BuildVariables(msgspec.Struct, frozen=True, kw_only=True):
+    """The environment variables of a build, without their values.
+
+    :ivar key: of the HMACs. It is the release's own, so that it moves with it to other servers.
+    :ivar digests: an HMAC of each variable, with its placeholders, by name.
+    :ivar url: the value of ``{url}``; empty if the build's output doesn't depend on it.
+    """
+
+    key: str
+    digests: Mapping[str, str]
+    url: str
+
+
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The record of a release: one built version of an app.
 
@@ -244,6 +270,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar unused_databases: engines of the app's databases that its sources don't lead to.
     :ivar plan: what its deployment has done; empty in releases of older versions.
     :ivar build_settings: identifies the administrator's settings for its plan; empty without any.
+    :ivar build_variables: what its build was given; always null for clients.
     :ivar verdict: that of its build; absent if it wasn't watched.
     """
 
@@ -269,6 +296,14 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     plan: Plan = Plan()
     build_settings: str = ""
     verdict: ReleaseVerdict | msgspec.UnsetType = msgspec.UNSET
+    build_variables: BuildVariables | None = None
+
+    @property
+    def is_built(self) -> bool:
+        """Whether its deployment is known to have run a build command."""
+        return self.build or any(
+            entry.kind == BUILD and entry.value != NONE for entry in self.plan.entries
+        )
 
     @property
     def label(self) -> str:

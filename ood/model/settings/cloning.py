@@ -9,7 +9,7 @@ COPIED = frozenset(
         *("maxMemoryRestart", "memoryLimit", "cpuLimit", "processLimit", "cronRestart"),
         *("schedule", "timezone", "watch", "ignoreWatch", "accessLog", "acknowledged", "allowRun"),
         *("installEnv", "extraPackages", "sourceAnalysis", "skipDetected"),
-        *("systemPackages", "postgresExtensions", "recipe"),
+        *("systemPackages", "postgresExtensions", "recipe", "verifyPaths"),
         *("balance", "healthInterval", "maxFails", "failTimeout", "sticky", "https", "tls"),
         *("root", "index", "fallback", "precompressed", "cacheControl", "compress", "cache"),
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),

@@ -340,9 +340,9 @@ class ProgramSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether ood requests the home page from new workers, and keeps the old ones if only "
-            "they serve it. With healthPath, that path decides instead.",
-            types=(NODE,),
+            "Whether ood requests a new version's home page with its scripts and style sheets, and "
+            "keeps the old version if only that serves them.",
+            types=(NODE, STATIC),
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.HEALTH,
@@ -903,3 +903,14 @@ class ProgramSettings(
             group=Group.WORKERS,
         ),
     ] = True
+    verify_paths: Annotated[
+        tuple[str, ...],
+        Key(
+            kinds.list_of(URL_PATH.parse, "paths such as /login"),
+            "Further paths that a new version must serve if the old one does; the first 30 count.",
+            types=(NODE, STATIC),
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = ()

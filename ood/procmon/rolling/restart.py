@@ -28,7 +28,7 @@ from ood.procmon.datafiles import FileUseReport
 from ood.procmon.rolling import overlap
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.rolling.replacement import ReplacementWorker
-from ood.procmon.verification.candidates import WorkerVerifier
+from ood.procmon.rolling.verifier import WorkerVerifier
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
@@ -383,6 +383,7 @@ class RollingRestart:
         app, before = self._app, slot.proven or target
         ending = self._settings_of(slot) if slot.worker is None else slot.worker.settings
         await self._until(lambda: self._verifier.has_baseline)
+        await self._verifier.survey_old_files()
         seconds = self._stop_seconds() + start_timeout_seconds(target) + self._verifier.seconds_max
         with app.pool.queue_timeout(seconds):
             self._report_progress(f"stopping the old worker {slot.instance}")

@@ -10,7 +10,7 @@ from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.net.health_probes import NoAnswerError, Probe
-from ood.procmon.endpoints.base import Endpoint
+from ood.procmon.verification.visitor import Connect
 from ood.proxy.core import forward
 from ood.proxy.core.assets.releases import AssetSurvey, HashedFiles, url_paths
 from ood.proxy.core.assets.sharing import ANONYMOUS_ADDRESS, ANONYMOUS_FIELDS, is_personal
@@ -38,11 +38,11 @@ class AssetSurveyor:
     """
 
     def __init__(
-        self, reactor: IReactorFDSet, clock: IReactorTime, endpoint: Endpoint, host: str
+        self, reactor: IReactorFDSet, clock: IReactorTime, connect: Connect, host: str
     ) -> None:
         self._reactor = reactor
         self._clock = clock
-        self._endpoint = endpoint
+        self._connect = connect
         self._host = host.encode("ascii")
 
     async def survey(self, trees: Sequence[AssetTree]) -> AssetSurvey:
@@ -62,7 +62,7 @@ class AssetSurveyor:
 
     async def _ask(self, path: str) -> Response | None:
         """Return the head of the worker's response; None if there is none."""
-        upstream = self._endpoint.connect() if self._endpoint.backend.accepting else None
+        upstream = self._connect()
         if upstream is None:
             return None
         target = quote(path, safe="/@+$()").encode("ascii")

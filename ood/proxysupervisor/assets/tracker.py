@@ -21,11 +21,13 @@ from ood.model.document import App, Document
 from ood.model.monitoring.notify import Event
 from ood.procmon.endpoints.base import Endpoint
 from ood.procmon.endpoints.pool import EndpointPool
+from ood.procmon.verification.visitor import Connect
 from ood.proxy.core.assets.releases import (
     AppAssets,
     AssetSurvey,
     program_assets,
     static_site_assets,
+    url_paths,
 )
 from ood.proxysupervisor.assets.hashed_files import find_program_assets, find_static_assets
 from ood.proxysupervisor.assets.survey import AssetSurveyor
@@ -110,6 +112,20 @@ class AssetTracker:
     def of(self, name: str) -> AppAssets:
         state = self._states.get(name)
         return NO_ASSETS if state is None else state.assets
+
+    async def kept_for(self, name: str, app: App, connect: Connect) -> set[str]:
+        """Return the paths that earlier releases would supply if ``app`` went live.
+
+        :param connect: reaches a worker with these settings.
+        """
+        state, release = self._states.get(name), _release(app)
+        if state is None or not any(survey.public for survey in state.surveys.values()):
+            return set()
+        digest = self._rules_digest(state, release)
+        if app.type == STATIC or app.frontend:
+            return url_paths(static_site_assets(state.surveys, release, digest).kept)
+        surveys = {**state.surveys, release: await self._ask_worker(state, connect, app)}
+        return url_paths(program_assets(surveys, [release], digest, has_workers=True).kept)
 
     def roots(self) -> set[str]:
         """Return the directories from which proxy processes may send kept files."""
@@ -212,9 +228,14 @@ class AssetTracker:
             top = str(self._releases.directory(state.name, _release(app)))
             trees = await deferToThread(find_static_assets, state.served, top)
             return AssetSurvey(tuple(found.files for found in trees))
+        return await self._ask_worker(
+            state, lambda: endpoint.connect() if _accepts(endpoint) else None, app
+        )
+
+    async def _ask_worker(self, state: _AppState, connect: Connect, app: App) -> AssetSurvey:
         trees = await deferToThread(find_program_assets, app.cwd)
         return await AssetSurveyor(
-            self._reactor, self._clock, endpoint, state.app.main_host(state.name)
+            self._reactor, self._clock, connect, state.app.main_host(state.name)
         ).survey(trees)
 
     def _store(self, state: _AppState, release: str, survey: AssetSurvey) -> None:

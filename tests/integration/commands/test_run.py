@@ -219,13 +219,3 @@ class VariableTests(CommandCase):
         self.assertEqual(self.service.ood("env", self.name, "A"), "b=c d\n")
         for words, status in ((("B",), 1), (("--unset", "B"), 1), (("B", "1"), 2), (("B C=1",), 1)):
             self.assertEqual(self.service.run("env", self.name, *words).returncode, status, words)
-
-    def test_hint_for_a_built_in_variable_builds_again(self) -> None:
-        scripts = {"start": "node server.js", "build": "echo $NEXT_PUBLIC_NAME > page"}
-        (self.source / "package.json").write_text(json.dumps({"scripts": scripts}))
-        self.service.ood("update", self.name)
-        done = self.service.run("config", "-a", self.name, "-s", "env.NEXT_PUBLIC_NAME", "second")
-        self.assertRegex(done.stderr, f"ood update {self.name}\n$")
-        self.service.ood("update", self.name)
-        self.assertEqual((self.current_release() / "page").read_text(), "second\n")
-        self.assertIn("nothing new", self.service.ood("update", self.name))

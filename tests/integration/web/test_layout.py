@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from tests.integration.web.test_team import MARKUP, TeamCase
+from tests.support.ood import wait_until
 
 if TYPE_CHECKING:
     from playwright.sync_api import Locator
@@ -109,6 +111,27 @@ class LayoutTests(TeamCase):
         self.button("Restart now").click()
         self.said("shop restarted")
         self.assertFalse(self.status()["pendingRestart"])
+
+    def test_rebuild_is_offered_until_the_release_has_the_saved_variable(self) -> None:
+        self.api("/apps/shop", "PATCH", {"buildCommand": "echo $COLOUR > colour"})
+        self.service.ood("update", "shop")
+        self.show("#/apps/shop/env")
+        self.button("Add a variable").click()
+        self.page.keyboard.type("COLOUR")
+        self.page.get_by_label("Value").fill("blue")
+        self.button("Save").click()
+        self.page.get_by_text("COLOUR changed after the release was built").wait_for()
+        self.check_view()
+        self.button("Restart now").click()
+        self.said("shop restarted")
+        self.show("#/apps/shop")
+        self.button("Rebuild shop").wait_for()
+        self.show("#/apps/shop/env")
+        self.button("Rebuild now").click()
+        wait_until(
+            lambda: "pending_rebuild" not in str(self.status()["remarks"]), "it is built", 60
+        )
+        self.assertEqual(Path(self.status()["cwd"], "colour").read_text(), "blue\n")
 
     def test_clones_and_previews_are_listed_under_their_app(self) -> None:
         apps = [

@@ -1,7 +1,6 @@
 // An app's page: its header and tabs, and the loading of their content.
 
 import * as actions from "./actions.js";
-import { rights } from "./api.js";
 import { privateNotice } from "./privacy.js";
 import { appHeader } from "./app-header.js";
 import { appNavigation, findPage } from "./app-pages.js";
@@ -9,8 +8,8 @@ import { pendingAppView } from "./builds.js";
 import { attribute, h, icon, show, text } from "./dom.js";
 import { loadError } from "./failures.js";
 import { apps, builds, link, live, reloadOn } from "./live.js";
-import { canRestart } from "./overview.js";
-import { button, empty } from "./ui.js";
+import { empty } from "./ui.js";
+import { unappliedBanner } from "./unapplied.js";
 
 /** A progress bar for rolling restarts, driven by their events. */
 function progress(name) {
@@ -41,10 +40,9 @@ export function appView(root, name, key = "", moment = "") {
   const privacy = privateNotice();
   const navigation = appNavigation(name, current);
   const restartProgress = progress(name);
-  const unapplied = h("p.offer", h("span.grow", "Changed settings take effect with the next restart."),
-    button("Restart now", () => actions.restart(name), { class: "btn small" }));
+  const unapplied = unappliedBanner(name);
   const body = h("div.tab");
-  const page = h("div", { hidden: true }, header.node, navigation.nodes, privacy.node, restartProgress.node, unapplied, body);
+  const page = h("div", { hidden: true }, header.node, navigation.nodes, privacy.node, restartProgress.node, unapplied.node, body);
   const notFound = h("div", { hidden: true }, h("h1", { tabindex: "-1" }, name),
     empty("There is no app with this name. ", h("a", { href: "#/" }, "See all apps")));
   let pending = null;
@@ -94,7 +92,7 @@ export function appView(root, name, key = "", moment = "") {
       loadTab();
     }
     // The overview has this among its advice.
-    show(unapplied, current.key && app.pendingRestart && rights.mayDevelop && canRestart(app) && !actions.work.has(name));
+    unapplied.draw(app, Boolean(current.key));
     restartProgress.draw();
     content?.draw?.(app);
   }

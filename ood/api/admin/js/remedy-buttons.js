@@ -14,6 +14,7 @@ import { settingsRemedy } from './remedy-settings.js';
 import { rollbackDialog } from './rollback-dialog.js';
 import { confirmRestore, takeSnapshot } from './snapshots.js';
 import { button, toast } from './ui.js';
+import { pendingRebuild } from './unapplied.js';
 
 /**
  * @typedef {import('./remedy-commands.js').Offer} Offer
@@ -161,6 +162,13 @@ const FOR_ADMINISTRATORS = {
 async function offerFor(words) {
   const change = settingsChange(words);
   if (change) return settingsRemedy(change);
+  const updated = matchForm('update APP', words)?.APP;
+  if (updated && rights.mayDevelop && pendingRebuild(apps.get(updated)))
+    return confirmed(
+      `Rebuild ${updated}`,
+      'ood deploys its latest source code with its current variables.',
+      () => startDeployment(updated, { ifNew: true })
+    );
   const order = deploymentOrder(words);
   if (order && apps.has(order.app) && (order.source ? rights.isAdmin : rights.mayDevelop))
     return { label: `Deploy ${order.app}`, open: () => deployDialog(order.app, order) };

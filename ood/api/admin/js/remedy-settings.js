@@ -72,7 +72,9 @@ async function openDialog(app, changes, next) {
     ...fields.map(({ name, control }) => [name, control.value]).filter(([, value]) => value),
   ];
   const needs = (/** @type {keyof Layout} */ flag) => changes.some(({ layout }) => layout[flag]);
-  const delay = needs('needsBuild') ? 'deployment' : needs('needsRestart') && 'restart';
+  const isVariable = changes.some(({ key }) => key.startsWith('env.'));
+  const restart = isVariable ? 'restart or, if the build reads it, the next deployment' : 'restart';
+  const delay = needs('needsBuild') ? 'deployment' : needs('needsRestart') && restart;
   dialog({
     title: `${labelOf(changes)} for ${app ?? 'the server'}`,
     ok: 'Save',

@@ -199,8 +199,8 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
 }
 
 const saved = (name) => (changed) => {
-  const onlyBuilds = apps.get(name)?.type === "static";
-  if (changed.some((item) => item.needsBuild || (onlyBuilds && item.key === "env"))) return "Saved; some settings take effect only with the next deployment";
+  if (changed.some((item) => item.needsBuild)) return "Saved; some settings take effect only with the next deployment";
+  if (changed.some((item) => item.key === "env")) return "Saved"; // the banner says what applies them
   return `Saved${apps.get(name)?.running && changed.some((item) => item.needsRestart) ? "; restart the app to apply it" : ""}`;
 };
 
