@@ -22,7 +22,7 @@ from ood.common.userfiles import acting_as
 from ood.deploy.core.releases import build_start_ns
 from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
-from ood.persistent_files import offloading, own_directory, parking
+from ood.persistent_files import own_directory, parking
 from ood.persistent_files.handover import file_handover, written_files
 from ood.persistent_files.records import read_pending_switch
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, directories_in_use
@@ -30,6 +30,7 @@ from ood.system import processes
 from ood.system.accounts import find_account
 from ood.system.processes import Process
 from ood.system.processtree import KILLED_SECONDS
+from ood.system.programs import offloading
 
 PASS_SECONDS = 3.0
 """Interval between passes while workers linger: each reads the names of a whole release."""

@@ -34,12 +34,13 @@ from ood.interfaces import IAppData
 from ood.model.data.persistent_files import Storage, WorkerFiles, WrittenPaths
 from ood.model.deployment.release import data_directory
 from ood.model.document import App
-from ood.persistent_files import offloading, parking, records, switch_steps
+from ood.persistent_files import parking, records, switch_steps
 from ood.persistent_files.finish_switch import LateWriteCollector
 from ood.persistent_files.handover import written_files
 from ood.persistent_files.release_tree import AppFiles, create_data_directory, directories_in_use
 from ood.persistent_files.storage import find_storage
 from ood.system.accounts import find_account, owner_of
+from ood.system.programs import offloading
 from ood.system.readonly import (
     can_make_read_only,
     has_read_only_files,
@@ -278,7 +279,7 @@ class AppData(Service):
                 if recorded_programs(release.tree.path) is None:  # it was restored
                     record_programs(release.tree)
                 return False
-            files, static = release.files.keys(), not app.is_program
+            files, static = set(release.files), not app.is_program
             shipped = files if static else (files & release.shipped.keys()) - release.changes.data
             ReleaseFiles(self._apps).make_read_only(
                 name, release.name, account, static=static, shipped=shipped

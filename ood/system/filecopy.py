@@ -11,8 +11,8 @@ from pathlib import Path
 
 PIECE_BYTES_MAX = 16 << 20
 """Bytes to copy and flush at a time. An app's own fsync waits for what is being flushed."""
-COMPARED_BYTES = 1 << 18
-"""Size of the chunks in which files are compared: they stay in the CPU's cache."""
+COMPARED_BYTES = 1 << 16
+"""Size of the chunks in which files are compared: malloc would map each larger one anew."""
 SMALL_BYTES_MAX = 1 << 16
 """Size up to which looking for holes costs more than it saves."""
 SINGLE_SYNCS_MAX = 100

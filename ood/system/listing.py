@@ -1,4 +1,4 @@
-"""Lists open directories that an app may be changing, and never follows a link.
+"""Reads open directories that an app may be changing, and never follows a link.
 
 Every update lists releases several times, so these loops make as few calls as they can.
 """
@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
-from ood.common.userfiles import DIRECTORY_FLAGS
+from ood.common.userfiles import DIRECTORY_FLAGS, PATH_FLAGS
 from ood.model.data.persistent_files import FileVersion
 
 UNREACHABLE = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL})
@@ -33,6 +33,36 @@ def _entered(parent: int, name: str) -> Iterator[int | None]:
     finally:
         if handle is not None:
             os.close(handle)
+
+
+class RegularFile:
+    """Opens a regular file for reading; yields None for anything else, which stays unopened.
+
+    :param expected: the status of the only file that may be opened.
+    """
+
+    def __init__(self, directory: int, name: str, expected: os.stat_result | None = None) -> None:
+        self._directory, self._name, self._expected = directory, name, expected
+        self._file: int | None = None
+
+    def __enter__(self) -> int | None:
+        try:
+            pinned = os.open(self._name, PATH_FLAGS, dir_fd=self._directory)
+        except OSError as error:
+            if error.errno not in UNREACHABLE:
+                raise
+            return None
+        try:
+            status = os.fstat(pinned)
+            if stat.S_ISREG(status.st_mode) and os.path.samestat(status, self._expected or status):
+                self._file = os.open(f"/proc/self/fd/{pinned}", os.O_RDONLY | os.O_CLOEXEC)
+        finally:
+            os.close(pinned)
+        return self._file
+
+    def __exit__(self, *_: object) -> None:
+        if self._file is not None:
+            os.close(self._file)
 
 
 def file_version(directory: int, name: str, status: os.stat_result) -> FileVersion | None:

@@ -22,7 +22,7 @@ import os
 import stat
 import tempfile
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from itertools import count
 from pathlib import Path
 
@@ -32,11 +32,16 @@ from ood.model.data.persistent_files import PACKAGES, STAGING
 from ood.system import processes
 from ood.system.accounts import SystemUser
 from ood.system.filecopy import copy_content, have_same_content, link_open_file, sync_disk
-from ood.system.usertree import DIRECTORY_MODE, Owner, TreeEntry, UserTree
+from ood.system.listing import RegularFile
+from ood.system.usertree import DIRECTORY_MODE, Owner, TreeEntry, UserTree, exchange
 
 PROGRAM_HEADS = (b"\x7fELF", b"#!")
 STAGING_PREFIX = ".sealing-"
 """Prefix of the directories in which new files wait, beside an app's ``releases``."""
+REPLACED_SUFFIX = ".replaced"
+"""Suffix of such a directory once it holds only the replaced files, and is to be removed."""
+REMOVED_FILES_MAX = 1000
+"""Replaced files that a deployment removes itself: some disks take a millisecond to free each."""
 ROOT = Owner(0, 0)
 SPACE_CHECK_BYTES = 1 << 20
 """Size of a file from which the free space is checked before it is copied."""
@@ -44,7 +49,7 @@ _CREATE = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
 _OTHERS = stat.S_IROTH | stat.S_IXOTH
 
 
-class HeldOpenError(Exception):
+class HeldOpenError(OSError):
     """The app has the file at a path open for writing, so replacing it would lose its writes."""
 
 
@@ -116,20 +121,41 @@ class ReadOnlyCopier:
         self._like = like
         self._gid = gid
         self._keep_times = keep_times
+        self._directory: str | None = None
+        self._handles: list[int] = []
+        self._opened = ExitStack()
 
-    def copy(self, source: int, path: str, target: str) -> None:
-        """Create ``target`` with the content of the open file that is at ``path`` in its tree."""
+    def close(self) -> None:
+        self._opened.close()
+
+    def _counterparts(self, directory: str) -> list[int]:
+        """Open a directory in each of the other trees; it stays open for its next file."""
+        if directory != self._directory:
+            self.close()
+            self._directory, self._handles = directory, []
+            for tree in self._like:
+                with suppress(OSError):  # then there is nothing to share
+                    self._handles.append(self._opened.enter_context(tree.parent(directory))[0])
+        return self._handles
+
+    def copy(self, source: int, path: str, target: str) -> bool:
+        """Create ``target`` with the content of the open file that is at ``path`` in its tree.
+
+        :return: whether it is a hard link, which takes no space.
+        """
         status = os.fstat(source)
         is_public = status.st_mode & stat.S_IROTH
         owner = ROOT if is_public else Owner(0, self._gid)
         mode = (0o755 if is_public else 0o750) & (0o777 if status.st_mode & 0o100 else 0o666)
-        for tree in self._like:
-            with tree.opened(path) as other:
+        directory, slash, name = path.rpartition("/")
+        for handle in self._counterparts(directory + slash):
+            with RegularFile(handle, name) as other:
                 if other is not None and self._is_twin(other, source, status, owner, mode):
                     with suppress(OSError):  # too many links
                         link_open_file(other, target)
-                        return
+                        return True
         copy_open_file(source, status, target, owner, mode)
+        return False
 
     def _is_twin(
         self, other: int, source: int, status: os.stat_result, owner: Owner, mode: int
@@ -156,6 +182,8 @@ class _Replacements:
     def beside(cls, release: Path) -> Iterator[_Replacements]:
         with tempfile.TemporaryDirectory(prefix=STAGING_PREFIX, dir=release.parents[1]) as path:
             yield cls(path)
+            if len(os.listdir(path)) > REMOVED_FILES_MAX:
+                os.rename(path, path + REPLACED_SUFFIX)
 
     def name_for(self, entry: TreeEntry) -> str:
         """Return the path at which to create the replacement of a file."""
@@ -184,6 +212,16 @@ class _Replacements:
         """Replace a file, unless the app has written or replaced it meanwhile."""
         name, then = self._waiting.pop(entry.path, ("", None))
         if then is not None and _version(then) == _version(entry.status):
+            os.rename(name, entry.name, dst_dir_fd=entry.directory)
+
+    def put_unused(self, entry: TreeEntry, *, needs_space: bool) -> None:
+        """Replace a file that nobody uses; the original is freed later, unless its space is needed.
+
+        A rename over it would make ext4 write each new file out at once.
+        """
+        name, _ = self._waiting.pop(entry.path)
+        if needs_space or not exchange(entry.directory, name, entry.directory, entry.name):
+            os.unlink(entry.name, dir_fd=entry.directory)
             os.rename(name, entry.name, dst_dir_fd=entry.directory)
 
 
@@ -225,13 +263,14 @@ def make_read_only(
     :param others: paths to make read-only if they are programs.
     :param like: other trees, whose identical read-only files are hard-linked to save space.
     :param is_new: whether the release is still unused. Its files may then get the timestamps of the
-        linked ones, and the caller has to sync them to disk.
+        linked ones, and the caller has to sync them to disk, and to remove the directories with
+        :data:`REPLACED_SUFFIX`.
     :raises HeldOpenError: the app has one of the files open for writing; nothing was changed.
     """
     owner, copier = release.owner, ReadOnlyCopier(like, release.owner.gid, keep_times=not is_new)
     read_only, changing = {path.rstrip("/") for path in code}, set()
     executables = []
-    with _Replacements.beside(release.path) as replacements:
+    with _Replacements.beside(release.path) as replacements, closing(copier):
         for entry in _entries(release):
             if _is_executable(entry.status):
                 executables.append(entry.path)
@@ -239,15 +278,16 @@ def make_read_only(
             if entry.status.st_uid == owner.uid and (is_wanted or entry.path in others):
                 with entry.opened() as file:
                     if file is not None and (is_wanted or _is_program(file)):
-                        copier.copy(file, entry.path, replacements.name_for(entry))
+                        is_link = copier.copy(file, entry.path, replacements.name_for(entry))
                         read_only.add(entry.path)
                         if is_new:
-                            replacements.put(entry)
+                            replacements.put_unused(entry, needs_space=not is_link)
             elif is_read_only_file(entry.status, owner.gid):
                 read_only.add(entry.path)
             if entry.path in read_only:
                 read_only.add(entry.path.rpartition("/")[0])
-                if entry.status.st_uid == owner.uid:
+                is_done = is_new and stat.S_ISREG(entry.status.st_mode)
+                if entry.status.st_uid == owner.uid and not is_done:
                     changing.add(entry.path)
         replacements.flush()
         replacements.check_closed(owner)

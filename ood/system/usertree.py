@@ -106,13 +106,9 @@ class TreeEntry(NamedTuple):
     name: str
     status: os.stat_result
 
-    @contextmanager
-    def opened(self) -> Iterator[int | None]:
+    def opened(self) -> listing.RegularFile:
         """Open a regular file for reading; yield None for anything else, or if it was replaced."""
-        with _regular_file(self.directory, self.name) as file:
-            yield (
-                file if file is not None and os.path.samestat(os.fstat(file), self.status) else None
-            )
+        return listing.RegularFile(self.directory, self.name, self.status)
 
     def give(self, uid: int, owner: Owner, mode: int) -> None:
         """Give a directory or link of the user ``uid`` to ``owner``; a directory gets ``mode``."""
@@ -127,24 +123,6 @@ class TreeEntry(NamedTuple):
                         os.chmod(pinned, mode)
             finally:
                 os.close(descriptor)
-
-
-@contextmanager
-def _regular_file(directory: int, name: str) -> Iterator[int | None]:
-    """Open a regular file for reading; yield None for anything else, which stays unopened."""
-    file = None
-    with _IfReachable():
-        pinned = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
-        try:
-            if stat.S_ISREG(os.fstat(pinned).st_mode):
-                file = os.open(f"/proc/self/fd/{pinned}", os.O_RDONLY | os.O_CLOEXEC)
-        finally:
-            os.close(pinned)
-    try:
-        yield file
-    finally:
-        if file is not None:
-            os.close(file)
 
 
 class UserTree:
@@ -312,7 +290,7 @@ class UserTree:
         with ExitStack() as stack:
             file = None
             with _IfReachable(), self.parent(path) as (handle, name):
-                file = stack.enter_context(_regular_file(handle, name))
+                file = stack.enter_context(listing.RegularFile(handle, name))
             yield file
 
     def head(self, path: str, size: int) -> bytes:

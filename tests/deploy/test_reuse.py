@@ -9,10 +9,13 @@ from pathlib import Path
 from typing import Any
 
 from msgspec import structs
+from twisted.internet import reactor
+from twisted.internet.task import deferLater
 
 from ood.deploy.core.reuse import install_inputs
 from ood.deploy.store import ONCE_MORE
 from ood.errors import ReleaseError
+from ood.system import readonly
 from tests.deploy.test_releases import ReleasesCase, run
 from tests.support.registry import Registry
 
@@ -79,6 +82,14 @@ class PackagesTests(ReuseCase):
         self.assertEqual((second / PACKAGE).read_text(), "// 1.0.0")
         same = "node_modules/dep/same.js"
         self.assertTrue((first / same).samefile(third / same))
+
+    @run
+    async def test_replaced_packages_are_removed_after_the_deployment(self) -> None:
+        self.patch(readonly, "REMOVED_FILES_MAX", 1)
+        self.depend()
+        home = (await self.updated(build=False)).parents[1]
+        while any(home.glob(f"{readonly.STAGING_PREFIX}*")):
+            await deferLater(reactor, 0.01)
 
     @run
     async def test_what_affects_installing_installs_anew(self) -> None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from functools import partial
 
-from ood.persistent_files import offloading
 from ood.persistent_files.handover import file_handover
+from ood.system.programs import offloading
 from ood.system.usertree import UserTree
 from tests.persistent_files.test_handover import MANY, HandoverCase, put, save
 

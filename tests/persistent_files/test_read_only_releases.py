@@ -13,10 +13,11 @@ from twisted.internet.defer import Deferred
 
 from ood.common import userfiles
 from ood.deploy.releases.files import ReleaseFiles
-from ood.errors import ReleaseError
+from ood.errors import ConflictError, ReleaseError
 from ood.snapshots.copying.tree_copier import ReadAccess
 from ood.system import readonly
 from ood.system.accounts import find_account
+from ood.system.programs import offloading
 from tests.persistent_files.test_handover import HandoverCase, put
 from tests.snapshots.test_tree_copier import EarlierCopy, copy_tree
 
@@ -205,6 +206,28 @@ class ConversionTests(SealingCase):
         self.assert_sealed()
         self.app = replace(self.app, user=USER)
         self.assertFalse(self.can("cat ../*/server.js"))
+
+
+class LargeReleaseTests(SealingCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(offloading, "ENTRIES_MAX", 50)
+        self.patch(readonly, "copy_content", lambda *_: self.fail("the service copies files"))
+        self.switch(self.build(*(f"node_modules/dep/{number}.js" for number in range(50))))
+
+    def test_packages_are_made_read_only_outside_the_service(self) -> None:
+        self.confine(wanted=True)
+        self.assert_sealed()
+
+    def test_code_that_the_app_has_open_for_writing_is_named(self) -> None:
+        with (
+            (self.current / "server.js").open("a") as file,
+            subprocess.Popen(["cat"], stdin=subprocess.PIPE, stdout=file, user=USER, group=USER),
+        ):
+            attempt = Deferred.fromCoroutine(self.keeper.seal("shop", self.app))
+        self.assertIn(
+            "'server.js' open", self.failureResultOf(attempt, ConflictError).value.message
+        )
 
 
 class CopyTests(SealingCase):

@@ -19,10 +19,10 @@ from ood.control.clones.settings import CloneBlueprint
 from ood.control.settings.provenance import configure_for_release, without_release
 from ood.model.deployment.build_variables import changed_variables, with_variables
 from ood.model.deployment.release import Release
-from ood.persistent_files import offloading
 from ood.snapshots import app_secrets, referenced_files
 from ood.snapshots.inventory import DATA, RELEASE
 from ood.snapshots.saved_app import CERTIFICATES, RECORDS, SavedAppDirectory
+from ood.system.programs import offloading
 from ood.system.redaction import (
     edit_text,
     is_env_file,

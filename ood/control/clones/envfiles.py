@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from ood.model.data.persistent_files import UNWATCHED
 from ood.model.document import App
-from ood.persistent_files import offloading
 from ood.persistent_files.release_tree import AppFiles
 from ood.snapshots.inventory import DATA, RELEASE
 from ood.snapshots.restoring.excluded_files import TreeLayout
 from ood.snapshots.saved_app import SavedAppDirectory
 from ood.system.accounts import find_account
+from ood.system.programs import offloading
 from ood.system.redaction import TEXT_BYTES_MAX, is_env_file, source_paths
 from ood.text.dotenv import parse_dotenv
 from ood.text.encoding import decode_leniently

@@ -20,7 +20,7 @@ READ_ONLY_SUFFIXES = (
     ".so",
 )
 
-_PACKAGES_CACHES = re.compile(rf"(?:^|/){PACKAGES}/\.(?:astro|cache|vite|vite-temp)/")
+_PACKAGES_CACHES = re.compile(rf"/{PACKAGES}/\.(?:astro|cache|vite|vite-temp)/")
 _GENERATED = re.compile(r"(?:^|/)\.(?:next|nuxt|output|svelte-kit)/.*\.(?:json|css)\Z", re.DOTALL)
 """Other build output of frameworks, which their servers read as settings or send."""
 
@@ -58,7 +58,7 @@ def layout_of(shipped: Collection[str], *, static: bool) -> ReleaseLayout:
 
 def is_package_code(path: str) -> bool:
     """Whether a file in ``node_modules`` is code, as opposed to a cache or a database."""
-    return not _PACKAGES_CACHES.search(path) and not path.endswith(DATABASES)
+    return not _PACKAGES_CACHES.search(f"/{path}") and not path.endswith(DATABASES)
 
 
 def _is_code(path: str) -> bool:

@@ -23,7 +23,7 @@ from ood.deploy.releases import reuse
 from ood.deploy.releases.files import remove_tree
 from ood.errors import ReleaseError
 from ood.system.accounts import SystemUser
-from ood.system.readonly import STAGING_PREFIX
+from ood.system.readonly import REPLACED_SUFFIX, STAGING_PREFIX
 from ood.system.runner import Runner
 from ood.system.usertree import change_owner
 
@@ -84,8 +84,10 @@ class FailedBuildCache:
     # -- removing
 
     async def discard(self, name: str) -> None:
-        """Remove the files kept for an app."""
-        await self._remove(self._directory / name)
+        """Remove the files kept for an app, and those that read-only ones have replaced."""
+        replaced = (self._apps / name).glob(f"{STAGING_PREFIX}*{REPLACED_SUFFIX}")
+        for directory in (self._directory / name, *replaced):
+            await self._remove(directory)
 
     async def tidy(self) -> None:
         """Remove expired and excess entries, or all of them if disk space is short."""

@@ -15,8 +15,8 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Callable, Collection, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Sequence
+from functools import partial
 from pathlib import Path
 from shlex import quote
 
@@ -25,17 +25,16 @@ import msgspec
 from ood.common import userfiles
 from ood.common.atomic import replace_file, write_error_remedy
 from ood.common.system import SYSTEM_ENVIRONMENT
-from ood.deploy.core.layout import PACKAGES_CACHE, layout_of, package_directories
 from ood.deploy.core.releases import newest_first
+from ood.deploy.releases.protection import protect_code
 from ood.errors import ConflictError, ReleaseError, Remedy
-from ood.model.data.persistent_files import PACKAGES
 from ood.model.deployment.release import FACTS, Release, data_directory, release_directory
 from ood.system import readonly
 from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
 from ood.system.command import ResolvedCommand
 from ood.system.mounts import mounts_below
+from ood.system.programs.offloading import run_in_child_if_large
 from ood.system.runner import Runner
-from ood.system.usertree import UserTree
 
 RELEASE_MODE = 0o750
 """Mode of a release: it may contain secrets, so only its user and group can read it."""
@@ -164,7 +163,7 @@ class ReleaseFiles:
         account: SystemUser,
         *,
         static: bool,
-        shipped: Collection[str] | None = None,
+        shipped: set[str] | None = None,
         packages: Sequence[Path] = (),
     ) -> None:
         """Make a release read-only, sharing files with the newest other one. This blocks.
@@ -177,18 +176,10 @@ class ReleaseFiles:
         others = [other for other in newest_first(self.entries(name)) if other != release]
         like = (*packages, *(self.directory(name, other) for other in others[:1]))
         is_new = shipped is None and not self.archive(name, release).exists()
+        path = self.directory(name, release)
+        work = partial(protect_code, path, account, shipped, like, static=static, is_new=is_new)
         try:
-            with UserTree(self.directory(name, release), account) as tree, ExitStack() as stack:
-                shipped = tree.files() if shipped is None else shipped
-                for directory in () if static else package_directories(shipped):
-                    with suppress(OSError):  # a file has that name, or it is shared
-                        tree.make_directory(directory.removesuffix(PACKAGES) + PACKAGES_CACHE)
-                trees = [
-                    stack.enter_context(UserTree(path, account)) for path in like if path.is_dir()
-                ]
-                readonly.make_read_only(
-                    tree, *layout_of(shipped, static=static), trees, is_new=is_new
-                )
+            run_in_child_if_large(work, [path], uncounted=())
         except readonly.HeldOpenError as error:
             reason = (
                 f"can't make the code of {name} read-only: the app has {error.args[0]!r} open for "
@@ -210,13 +201,13 @@ class ReleaseFiles:
         :raises ReleaseError: something is left.
         """
         archive = self.archive(name, release)
-        partial = archive.with_name(archive.name + PARTIAL)
+        incomplete = archive.with_name(archive.name + PARTIAL)
         try:
             for path in (
                 self._record(name, release),
                 archive,
-                partial,
                 self.upload(name, release),
+                incomplete,
                 archive.with_name(release + FACTS),
             ):
                 path.unlink(missing_ok=True)

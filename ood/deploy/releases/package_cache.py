@@ -146,6 +146,7 @@ class PackageCache:
             earlier = [self.tree] if self.tree.is_dir() else []
             like = [stack.enter_context(UserTree(path, self._account)) for path in earlier]
             copier, made = ReadOnlyCopier(like, 0, keep_times=False), ""
+            stack.callback(copier.close)
             for entry in self._entries(release, record):
                 target, mode = f"{staging}/{entry.path}", entry.status.st_mode
                 directory = target if stat.S_ISDIR(mode) else posixpath.dirname(target)

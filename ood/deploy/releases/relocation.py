@@ -8,7 +8,8 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 
-PIECE_BYTES = 1 << 18
+PIECE_BYTES = 1 << 16
+"""Bytes to search at a time: malloc would map each larger piece anew."""
 
 
 def release_name_offsets(file: int, release: str) -> Iterator[int]:

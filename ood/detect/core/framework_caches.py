@@ -44,9 +44,10 @@ def cache_predicate(shipped: Collection[str]) -> Callable[[str], bool]:
     """Return a predicate for the paths of known caches in a release with the files ``shipped``."""
     outs = "|".join(map(re.escape, _next_outs(shipped)))
     patterns = [*CACHES, *(f"(?:{outs})/{pattern}" for pattern in NEXT_CACHES)]
+    manifests = [path for path in shipped if path.endswith("/package.json")]
     for package, directory in PACKAGE_CACHES.items():
         installed = f"node_modules/{package}/package.json"
-        if any(path.endswith(installed) for path in shipped):
+        if any(path.endswith(installed) for path in manifests):
             patterns.append(f"{re.escape(directory)}/.*")
     cache = re.compile(rf"(?:^|/)(?:{'|'.join(patterns)})\Z", re.DOTALL)
     return lambda path: cache.search(path) is not None

@@ -7,7 +7,7 @@ process would take longer than the work.
 from __future__ import annotations
 
 import errno
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -23,26 +23,29 @@ from ood.system.programs.child import run_in_child
 from ood.system.usertree import UserTree
 
 ENTRIES_MAX = 10_000
-"""Entries of a tree, apart from its packages, that the service lists itself: about 5 MB."""
+"""Entries of a tree that the service lists itself: about 5 MB."""
 
 T = TypeVar("T")
 
 
-def run_in_child_if_large(work: Callable[[], T], trees: Iterable[Path]) -> T:
+def run_in_child_if_large(
+    work: Callable[[], T], trees: Iterable[Path], uncounted: Collection[str] = UNWATCHED
+) -> T:
     """Run ``work``, in a child process if one of ``trees`` has many files. This blocks.
 
     :param work: must be picklable, and safe to interrupt at any point.
     :param trees: the directories that it lists.
+    :param uncounted: the names of directories whose files don't count.
     """
-    return _in_child(work) if any(map(_is_large, trees)) else work()
+    return _in_child(work) if any(_is_large(tree, uncounted) for tree in trees) else work()
 
 
-def _is_large(directory: Path) -> bool:
+def _is_large(directory: Path, uncounted: Collection[str]) -> bool:
     with (
         suppress(OSError),
         UserTree(directory, find_account(None, None)) as tree,
     ):  # the work reports errors
-        return any(islice(tree.scan(UNWATCHED), ENTRIES_MAX, None))
+        return any(islice(tree.scan(uncounted), ENTRIES_MAX, None))
     return False
 
 
