@@ -33,6 +33,11 @@ def _has_apt() -> bool:
     return shutil.which("apt-get", path=SYSTEM_PATH) is not None
 
 
+def can_install() -> bool:
+    """Whether the service can install packages itself."""
+    return os.geteuid() == 0 and _has_apt()
+
+
 def _query(*command: str) -> list[str]:
     return run_program(command, env=SYSTEM_ENVIRONMENT).stdout.splitlines() if _has_apt() else []
 
@@ -68,6 +73,11 @@ async def install_packages(names: Sequence[str]) -> None:
         with track_progress(f"installing {', '.join(missing)}"):
             async with _installing:
                 await deferToThread(_install, missing)
+
+
+async def install_alternative(names: Sequence[str]) -> None:
+    """Install the first of these packages that this release of Debian has."""
+    await install_packages((await deferToThread(installable_packages, names) or names)[:1])
 
 
 def _install(names: Sequence[str]) -> None:

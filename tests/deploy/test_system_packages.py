@@ -9,8 +9,9 @@ from ood.cluster.features.packages import RETRY_SECONDS, PackageFollower, Wanted
 from ood.common.apt import PackageError
 from ood.common.background import Background
 from ood.databases.postgres.extensions import install_extensions
+from ood.errors import MissingPackagesError
 from ood.system import packages
-from tests.plans.deployments import Deployments
+from tests.plans.deployments import Deployments, MemoryEngine
 from tests.support.apt import AptCase
 from tests.support.sources import write_sources
 
@@ -48,6 +49,24 @@ class InstallationTests(AptCase):
         app.deploy()
         app.settings.clear()
         self.assertEqual(app.plan().suggestions, ())
+
+    def test_only_a_new_app_gets_its_database_server_within_the_deployment(self) -> None:
+        login = MemoryEngine.login
+
+        async def if_installed(engine: MemoryEngine, name: str) -> object:
+            if packages.missing_packages([package := f"ood-{engine.name}"]):
+                raise MissingPackagesError(engine.title, ("ood-unknown", package))
+            return await login(engine, name)
+
+        self.patch(MemoryEngine, "login", if_installed)
+        self.offer("ood-postgres")
+        self.output("apt-get", "update")
+        app = Deployments(self.root)
+        write_sources(app.sources, {"server.js": ""})
+        app.answers["database"] = "postgres"
+        self.assertIn("in PostgreSQL", app.deploy().notes[0])
+        app.answers["database"] = "redis"
+        self.assertRaises(MissingPackagesError, app.deploy)
 
     def test_name_is_never_a_pattern_or_an_operator(self) -> None:
         error = self.failureResultOf(self.install("ood.one", "ood-one+"), PackageError).value

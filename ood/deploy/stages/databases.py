@@ -23,6 +23,7 @@ from ood.model.logins import Login
 from ood.model.plan import Plan
 from ood.model.values.placeholders import DATA, DATABASE, database_port
 from ood.net.listen import port_is_free
+from ood.system.packages import can_install, install_alternative
 from ood.text.dotenv import assignments
 
 
@@ -86,8 +87,18 @@ class DatabaseStage:
 
     async def _create(self, databases: IDatabases, engine: str) -> None:
         name, title = self._situation.name, databases.engine(engine).title
-        self._steps.begin(f"creating a database in {title}")
-        login = await databases.provide(name, engine, clone_of=self._situation.app.clone_of)
+        clone_of, step = self._situation.app.clone_of, f"creating a database in {title}"
+        self._steps.begin(step)
+        try:
+            login = await databases.provide(name, engine, clone_of=clone_of)
+        except MissingPackagesError as error:
+            is_by_admin = self._situation.is_first and not clone_of  # nobody else can add an app
+            if not (is_by_admin and error.packages and can_install()):
+                raise
+            self._steps.begin(f"installing {title}")
+            await install_alternative(error.packages)
+            self._steps.begin(step)
+            login = await databases.provide(name, engine)
         numbered = login.database.isdecimal()  # a server of its own, with numbered databases
         named = title if numbered else f"the database {login.database} in {title}"
         self.notes += (f"has {named}, which no other app can use", *databases.remarks(name, login))
