@@ -14,7 +14,7 @@ from collections.abc import (
     Iterable,
     Mapping,
 )
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -327,9 +327,12 @@ class ReleaseStore(TaskService):
             steps,
             on_resolved=partial(self.on_resolved, name, order),
         )
+        analyzer = self._deps.analyzer.prestart(context.target, account)
         try:
             with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
-                yield draft
+                # A directory is fetched too quickly for that to help, and a package too slowly.
+                async with analyzer if isinstance(source, releases.GitSource) else nullcontext():
+                    yield draft
             record = self._files.read(name, release)
             if record is not None and self.others is not None:
                 await self.others.publish(name, app, record, progress)

@@ -53,6 +53,12 @@ def is_large_directory(tree: UserTree, directory: str) -> bool:
     return False
 
 
+def large_directories(release: ReleaseTree) -> set[str]:
+    """Return the persistent directories that a switch moves without listing, each with a slash."""
+    places = release.handover.shortcuts.values()
+    return {f"{place}/" for place in places if is_large_directory(release.tree, place)}
+
+
 def can_hard_link(
     tree: UserTree, path: str, since_ns: float, held: Container[tuple[int, int]]
 ) -> bool:

@@ -31,7 +31,7 @@ from ood.common.userfiles import is_read_only_release
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
-from ood.model.data.persistent_files import Storage, WorkerFiles, WrittenPaths
+from ood.model.data.persistent_files import UNWATCHED, Storage, WorkerFiles, WrittenPaths
 from ood.model.deployment.release import data_directory
 from ood.model.document import App
 from ood.persistent_files import parking, records, switch_steps
@@ -167,7 +167,7 @@ class AppData(Service):
     def written(self, name: str, app: App) -> Deferred[WrittenPaths]:
         if app.release is None:
             return succeed(WrittenPaths())
-        return self._run(switch_steps.find_written_paths, name, app)
+        return self._run(switch_steps.find_written_paths, name, app, moving=app)
 
     def changing(self, name: str, app: App, release: str) -> Deferred[Sequence[str]]:
         return self._run(switch_steps.find_changing_files, name, app, release)
@@ -179,7 +179,13 @@ class AppData(Service):
     async def _share(self, name: str, app: App, before: App | None, *, overlaps: bool) -> None:
         await self._collector.pause(name)
         await self._run(
-            switch_steps.hand_over_files, name, app, before, self._named(name, app), overlaps
+            switch_steps.hand_over_files,
+            name,
+            app,
+            before,
+            self._named(name, app),
+            overlaps,
+            moving=before,
         )
 
     async def share_again(self, name: str, app: App, before: App) -> None:
@@ -220,13 +226,24 @@ class AppData(Service):
         own, others = (msgspec.json.encode(each).decode() for each in (app, self._configured()))
         return parking.paths_named_in_settings(self._apps / name, own, others)
 
-    def _run(self, job: Callable[..., Any], name: str, *arguments: object) -> Deferred[Any]:
-        """Run a job that lists the files of the apps among its ``arguments``."""
+    def _run(
+        self, job: Callable[..., Any], name: str, *arguments: object, moving: App | None = None
+    ) -> Deferred[Any]:
+        """Run a job that lists the files of the apps among its ``arguments``.
+
+        :param moving: the app whose large persistent directories the job doesn't list.
+        """
         home = self._apps / name
         trees = directories_in_use(home, [app for app in arguments if isinstance(app, App)])
-        return self._do(
-            lambda: offloading.run_in_child_if_large(partial(job, home, *arguments), trees)
-        )
+
+        def work() -> Any:
+            unlisted = {*UNWATCHED}
+            if moving is not None and moving.release is not None:
+                with suppress(OSError, WorkerError), AppFiles.of(home, moving) as app_files:
+                    unlisted |= parking.large_directories(app_files.release(moving.release))
+            return offloading.run_in_child_if_large(partial(job, home, *arguments), trees, unlisted)
+
+        return self._do(work)
 
     def _do(self, work: Any) -> Deferred[Any]:
         return self._pending.track(self._in_thread(_explained, work))

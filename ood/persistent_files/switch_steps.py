@@ -31,10 +31,7 @@ def find_written_paths(home: Path, app: App) -> WrittenPaths:
         if app.release is None or not app_files.has_release(app.release):
             return WrittenPaths()
         release = app_files.current(app)
-        known = release.handover.shortcuts.values()
-        release.unlisted = {
-            f"{place}/" for place in known if parking.is_large_directory(release.tree, place)
-        }
+        release.unlisted = parking.large_directories(release)
         keys = (release.key(path) for path in release.changes.persistent)
         covered = {BESIDE, *(path.rstrip("/") for path in app.shared)}
         return WrittenPaths(

@@ -131,7 +131,7 @@ def scan(
     """Yield every entry below a directory with its relative path, following no links.
 
     :param parent: a descriptor of the directory that contains ``name``.
-    :param closed: the names of directories not to enter.
+    :param closed: directories not to enter: names, or paths that end in a slash.
     :param name: the directory to scan.
     :param prefix: prepended to each path.
     """
@@ -142,7 +142,9 @@ def scan(
             for entry in entries:
                 yield prefix + entry.name, entry
                 if entry.is_dir(follow_symlinks=False) and entry.name not in closed:
-                    yield from scan(handle, closed, entry.name, f"{prefix}{entry.name}/")
+                    inner = f"{prefix}{entry.name}/"
+                    if inner not in closed:
+                        yield from scan(handle, closed, entry.name, inner)
 
 
 def first_link(directory: int, path: str) -> str | None:

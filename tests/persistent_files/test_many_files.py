@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from functools import partial
 
+from ood.persistent_files import parking
 from ood.persistent_files.handover import file_handover
 from ood.system.programs import offloading
 from ood.system.usertree import UserTree
@@ -35,6 +36,14 @@ class ManyFilesTests(HandoverCase):
         after = (self.current / UPLOADS[0]).stat()
         self.assertEqual((after.st_ino, after.st_ctime_ns), (before.st_ino, before.st_ctime_ns))
         self.assert_has("db.json", text="saved over its link")
+
+    def test_uploads_that_move_as_a_whole_need_no_child_process(self) -> None:
+        self.patch(parking, "LINKED_ENTRIES_MAX", 50)
+        put(self.update(), UPLOADS[0])
+        put(self.update(), *UPLOADS)
+        self.patch(offloading, "run_in_child", lambda *_: self.fail("a child was started"))
+        self.update()
+        self.assert_has(*UPLOADS)
 
     def test_errors_and_death_of_the_child_are_raised(self) -> None:
         put(self.update(), *UPLOADS)

@@ -93,6 +93,7 @@ class Pipeline:
         await draft.fetch()
         self._progress.fetched(draft.commit)
         target.fetched(draft.digest)
+        await target.copy_ahead(DataRisk.NONE)  # a routine snapshot needs no plan
         self._report.report_planned(await draft.plan())
         if target.order.verify:  # now, because a migration may break the current release
             self._verification = await target.baseline()

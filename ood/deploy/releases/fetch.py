@@ -123,7 +123,8 @@ def _locked_repository(account: SystemUser, url: str) -> Path | None:
 def _where_large_files_are(line: str) -> tuple[str, ...]:
     """Return a command that runs a shell line in each repository or submodule that uses LFS."""
     script = f"""if [ -n "$(git ls-files ':(attr:filter=lfs)')" ]; then {line}; fi"""
-    return ("sh", "-c", f'{script} && git submodule -q foreach --recursive "$1"', "sh", script)
+    below = 'if [ -e .gitmodules ]; then git submodule -q foreach --recursive "$1"; fi'
+    return ("sh", "-c", f"{script} && {below}", "sh", script)
 
 
 class Comparison(NamedTuple):

@@ -15,6 +15,8 @@ from functools import cached_property
 from pathlib import Path
 from urllib.parse import unquote_to_bytes
 
+import msgspec
+
 from ood.common.atomic import replace_file
 from ood.system.filecopy import have_same_content, link_open_file
 from ood.system.live_copy import is_recent_timestamp
@@ -57,9 +59,10 @@ class FileIndex:
 
     @classmethod
     def read(cls, copy: str) -> FileIndex:
-        # Unlike msgspec, json preserves names that aren't UTF-8.
-        with suppress(OSError, ValueError):
-            return cls(*json.loads(Path(copy + INDEX).read_bytes()))  # noqa: TID251 - our record
+        # msgspec is faster, but only json preserves names that aren't UTF-8.
+        for decode in (msgspec.json.decode, json.loads):  # noqa: TID251 - our record
+            with suppress(OSError, ValueError, msgspec.DecodeError):
+                return cls(*decode(Path(copy + INDEX).read_bytes()))
         with suppress(OSError, ValueError, KeyError):  # older snapshots have this instead
             old = json.loads(Path(f"{copy}.json").read_bytes())["versions"]  # noqa: TID251
             return cls({os.fsdecode(unquote_to_bytes(key)): (old[key][:1], 0) for key in old})
@@ -67,8 +70,11 @@ class FileIndex:
 
     def write(self, copy: str) -> None:
         """Store the index. The files must be on disk, because it vouches for them after a crash."""
-        text = json.dumps([self.files, self.databases], separators=(",", ":"), check_circular=False)
-        replace_file(Path(copy + INDEX), text.encode(), durable=False)
+        try:
+            text = msgspec.json.encode([self.files, self.databases])
+        except UnicodeEncodeError:
+            text = json.dumps([self.files, self.databases]).encode()
+        replace_file(Path(copy + INDEX), text, durable=False)
 
 
 class ReusableFiles:

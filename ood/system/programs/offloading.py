@@ -35,7 +35,7 @@ def run_in_child_if_large(
 
     :param work: must be picklable, and safe to interrupt at any point.
     :param trees: the directories that it lists.
-    :param uncounted: the names of directories whose files don't count.
+    :param uncounted: directories whose files don't count: names, or paths that end in a slash.
     """
     return _in_child(work) if any(_is_large(tree, uncounted) for tree in trees) else work()
 
