@@ -14,7 +14,8 @@ import subprocess
 import sys
 import time
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
@@ -23,8 +24,9 @@ import psutil
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
+from ood.system.readonly import STAGING_PREFIX
 from tests import FOR_REGISTRY
-from tests.support.ood import RunningOod
+from tests.support.ood import RunningOod, wait_until
 from tests.support.ports import free_ports
 
 UPDATES = 3
@@ -120,7 +122,11 @@ def commit(source: Path, project: str, version: int) -> None:
     run(source, "git", "-c", "user.name=x", "-c", "user.email=x@example.com", "commit", "-qm", "x")
 
 
-def compare(service: RunningOod, project: str, *, confined: bool) -> None:
+@contextmanager
+def updated(
+    service: RunningOod, project: str, *, confined: bool = True, updates: int = UPDATES
+) -> Iterator[tuple[str, Side, Side]]:
+    """Yield an app's name, and the measurements of its updates by hand and by ood."""
     name = f"{project}-{os.getpid()}.test"
     source, checkout = service.directory / project, service.directory / f"{project}-by-hand"
     cache = checkout.with_suffix(".npm")
@@ -139,23 +145,29 @@ def compare(service: RunningOod, project: str, *, confined: bool) -> None:
     by_hand()
     add(service, name, source, confined=confined)
     try:
+        wait_for_cleanup(service)
         hand = Side((checkout, cache))
         ood = Side((service.home / "apps" / name, service.home / "copies" / name))
-        for version in range(1, UPDATES + 1):
+        for version in range(1, updates + 1):
             commit(source, project, version)
             hand.measure(by_hand)
-            ood.measure(lambda: update(service, name))
+            ood.measure(lambda: steps_of(service, "update", name))
             url = f"http://127.0.0.1:{service.http_port}/"
             page = run(source, "curl", "-sf", "--noproxy", "*", "-H", f"Host: {name}", url)
             assert f"version {version}" in page, f"{name} serves {page[:200]}"
+        yield name, hand, ood
+    finally:
+        service.ood("delete", name, "--purge", "--yes")
+
+
+def compare(service: RunningOod, project: str, *, confined: bool) -> None:
+    with updated(service, project, confined=confined) as (name, hand, ood):
         report(project, hand, ood)
         cloning = statistics.median(clone_seconds(service, name) for _ in range(UPDATES))
         ratio = cloning / statistics.median(ood.seconds)
         print(f"{'clone, s':<42}{cloning:9.1f}")
         verdict = "met" if ratio <= 1 else "MISSED"
         print(f"{'  relative to the update':<42}{ratio:9.2f}{1:18.2f}  {verdict}", flush=True)
-    finally:
-        service.ood("delete", name, "--purge", "--yes")
 
 
 def add(service: RunningOod, name: str, source: Path, *, confined: bool) -> None:
@@ -167,8 +179,13 @@ def add(service: RunningOod, name: str, source: Path, *, confined: bool) -> None
     service.ood("start", name)
 
 
-def update(service: RunningOod, name: str) -> Steps:
-    done = service.run("update", name)
+def wait_for_cleanup(service: RunningOod) -> None:
+    """Wait until ood has freed the files that read-only ones have replaced."""
+    wait_until(lambda: not any(service.home.glob(f"apps/*/{STAGING_PREFIX}*")), "ood has tidied up")
+
+
+def steps_of(service: RunningOod, *command: str) -> Steps:
+    done = service.run(*command, seconds=INSTALL_SECONDS_MAX)
     assert done.returncode == 0, done.stdout + done.stderr
     steps: Steps = defaultdict(float)
     for (began, step), (ended, _) in pairwise(STEP.findall(done.stderr)):
