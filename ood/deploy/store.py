@@ -23,7 +23,7 @@ from typing import Protocol, TypeVar
 
 import msgspec
 from msgspec import structs
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
@@ -349,7 +349,11 @@ class ReleaseStore(TaskService):
         if record is None:
             await run_shielded(self._remove(name, release))
         else:
-            _ = self.tracked(lambda: self._unfinished.discard(name))
+            _ = self.tracked(lambda: self._discard_remains(name))
+
+    async def _discard_remains(self, name: str) -> None:
+        with suppress(CancelledError):  # ood is stopping, and tidies up later
+            await self._unfinished.discard(name)
 
     async def _build_context(
         self, name: str, app: App, account: SystemUser, target: Path

@@ -93,7 +93,7 @@ class FailedBuildCache:
         """Remove expired and excess entries, or all of them if disk space is short."""
         oldest = wall_time().timestamp() - KEPT_SECONDS_MAX
         for path in self._apps.glob(f"*/{STAGING_PREFIX}*"):  # left by a crash
-            if _changed(path) < oldest:
+            if path.suffix == REPLACED_SUFFIX or _changed(path) < oldest:
                 await self._remove(path)
         try:
             kept = sorted(self._directory.iterdir(), key=_changed, reverse=True)
