@@ -23,6 +23,7 @@ jobs:
           - alerts
           - attacks
           - backups
+          - catalog
           - certificates
           - cluster
           - conformance

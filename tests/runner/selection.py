@@ -38,6 +38,7 @@ GROUPS = {
         "integration.package.test_debian integration.package.test_getting_started", jobs=1
     ),
     "standby": Group("integration.package.standby", jobs=1),
+    "catalog": Group("integration.catalog", jobs=1),
     "vm": Group("integration.package.test_small_server", jobs=2),
     "package": Group("integration.package test_packaging.BuildTests", jobs=2),
     "projects": Group(

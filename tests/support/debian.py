@@ -32,7 +32,7 @@ COMMAND_SECONDS_MAX = 1800
 """Only a hung command takes this long."""
 JOIN_GROUPS = 'for group in $1; do echo $$ >"$group/cgroup.procs"; done; shift; exec "$@"'
 NETWORK = """ip link set tap0 up mtu 65520; ip address add 10.0.2.100/24 dev tap0
-    ip route add {mirror} via 10.0.2.2"""
+    for address in {addresses}; do ip route replace $address via 10.0.2.2; done"""
 """slirp4netns's addresses, without a default route."""
 ENVIRONMENT = {
     "PATH": SYSTEM_PATH,
@@ -86,10 +86,12 @@ class Debian:
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(text)
 
-    def boot(self) -> None:
-        host = urlsplit((self.root / "etc/apt/sources.list").read_text().split()[1]).hostname
-        mirror = socket.gethostbyname(str(host))
-        self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n{mirror} {host}\n")
+    def boot(self, *hosts: str) -> None:
+        """:param hosts: those that it can reach besides its mirror."""
+        mirror = urlsplit((self.root / "etc/apt/sources.list").read_text().split()[1]).hostname
+        addresses = {host: socket.gethostbyname(host) for host in (str(mirror), *hosts)}
+        known = "".join(f"{address} {host}\n" for host, address in addresses.items())
+        self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n{known}")
         groups = self._running.enter_context(container.private_groups(self.name))
         boot = [*container.boot_command(self.name), "--resolv-conf=off", f"--directory={self.root}"]
         nspawn = self._start("unshare", "--mount", "sh", "-ec", JOIN_GROUPS, "sh", groups, *boot)
@@ -101,7 +103,7 @@ class Debian:
         self._init = find_init()
         self.plug_in()
         self.wait_for("ip link show tap0; systemctl is-system-running | grep -E 'running|degraded'")
-        self.run(NETWORK.format(mirror=mirror))
+        self.run(NETWORK.format(addresses=" ".join(addresses.values())))
 
     def plug_in(self) -> None:
         """Give the booting system its network interfaces."""
@@ -118,6 +120,11 @@ class Debian:
 
     def shut_down(self) -> None:
         self._running.close()
+
+    @property
+    def network(self) -> str:
+        """The path of its network namespace."""
+        return f"/proc/{self._init}/ns/net"
 
     def enter(self, namespaces: str = "--all") -> list[str]:
         """Return the beginning of a command that runs in the container."""

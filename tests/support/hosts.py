@@ -29,6 +29,13 @@ WantedBy=multi-user.target
 """
 
 
+def enter_network(path: str) -> None:
+    """Move this thread to a network namespace."""
+    with open(path, "rb") as namespace:
+        if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
+            raise OSError(ctypes.get_errno(), "setns")
+
+
 class Switch:
     """A network namespace with a bridge for each network."""
 
@@ -49,9 +56,7 @@ class Switch:
 
     def enter(self) -> None:
         """Move this thread, and those that it starts, to the visitors' network."""
-        with open(self._namespace, "rb") as namespace:
-            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET):
-                raise OSError(ctypes.get_errno(), "setns")
+        enter_network(self._namespace)
 
 
 class Host(Debian):

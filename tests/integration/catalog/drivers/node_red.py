@@ -1,0 +1,38 @@
+"""Node-RED: flows, files in the library, and a node from the palette."""
+
+from __future__ import annotations
+
+from tests.integration.catalog.drivers import Driver
+
+LIBRARY = "/library/local/functions"
+NODE = "node-red-node-random"
+
+
+class App(Driver):
+    previous = "5.0.4"
+    env = {"NODE_RED_DISABLE_TELEMETRY": "true"}
+    starts_open = False
+
+    def log_in(self) -> None:
+        form = {"client_id": "node-red-admin", "grant_type": "password", "scope": "*"}
+        form |= {"username": "admin", "password": "wrong"}
+        assert self.attempt("POST", "/auth/token", form).status == 403
+        assert self.attempt("POST", "/flows", []).status == 401
+        form["password"] = self.run("printenv", "ADMIN_PASSWORD")
+        token = self.post("/auth/token", form).json()["access_token"]
+        self.headers["Authorization"] = f"Bearer {token}"
+
+    def add(self, label: str, content: bytes) -> None:
+        self.post("/flow", {"label": label, "nodes": []})
+        self.post(f"{LIBRARY}/{label}.js", {"text": content.decode()})
+
+    def read(self) -> dict[str, bytes]:
+        labels = (flow["label"] for flow in self.get("/flows").json())
+        return {label: self.get(f"{LIBRARY}/{label}.js").body for label in labels}
+
+    def add_plugin(self) -> None:
+        self.post("/nodes", {"module": NODE})
+
+    def check_plugin(self) -> None:
+        (node,) = self.get(f"/nodes/{NODE}").json()["nodes"]
+        assert node["enabled"] and "err" not in node, node
