@@ -28,8 +28,8 @@ class EffectiveDocument:
     def withdraw(self, *, is_out: bool) -> None:
         self.is_out, self._known = is_out, {}
 
-    def forget_old_urls(self) -> bool:
-        """Drop cached apps whose ``{url}`` has changed; return whether there were any."""
+    def forget_old_urls(self) -> list[str]:
+        """Drop cached apps whose ``{url}`` has changed; return their names."""
         moved = [
             name
             for name, (app, placed) in self._known.items()
@@ -38,7 +38,7 @@ class EffectiveDocument:
         ]
         for name in moved:
             del self._known[name]
-        return bool(moved)
+        return moved
 
     def of(self, document: Document) -> Document:
         """Return the document with the options' ports and each app's real working directory."""

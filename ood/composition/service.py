@@ -255,9 +255,23 @@ def _converge(subsystems: Subsystems, document: Document) -> None:
 
 
 def _follow_urls(subsystems: Subsystems) -> None:
-    """Give new workers the ``{url}`` that a certificate has changed. Running ones stay."""
-    if subsystems.runtime.effective.forget_old_urls():
+    """Give new workers the ``{url}`` that a certificate has changed."""
+    if moved := subsystems.runtime.effective.forget_old_urls():
         subsystems.state.apps.converge(subsystems.runtime.effective.of(subsystems.store.document))
+    for name in moved:
+        restart = partial(_restart_if_private, subsystems, name)
+        subsystems.base.retries.add(f"restarting {name} for its new URL", restart)
+
+
+async def _restart_if_private(subsystems: Subsystems, name: str) -> bool:
+    """Restart an app whose setup page may refuse its new address; False while it is starting."""
+    with suppress(OodError):  # it was deleted, or the failed restart is in its status
+        app = subsystems.state.apps.find(name)
+        if subsystems.store.document.app(name).private and app.status().pending_restart:
+            if app.status().state != "online":
+                return False
+            await app.restart()
+    return True
 
 
 def _keep_saved(home: Path, store: IStore, retries: RetryService) -> None:

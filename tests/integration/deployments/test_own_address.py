@@ -43,3 +43,10 @@ class OwnAddressTests(SynchronousTestCase):
             service.start()
             wait_until(lambda: get(service.http_port, "shop.localhost").status == 200, "it answers")
             self.assert_address(service, f"https://{NEW}:{service.https_port}")
+
+    def test_private_app_restarts_for_its_first_certificate(self) -> None:
+        with RunningOod() as service:
+            options = ("--domain", NEW, "--env", "URL={url}", "-s", "private", "true")
+            service.add_script("shop", f"console.log(process.env.URL); {SERVER}", *options)
+            service.ood("cert", "add", *write_pair(service.directory / "tls", [NEW], wall_time()))
+            wait_until(lambda: f"https://{NEW}" in service.ood("log", "shop"), "it has its URL")
