@@ -1,5 +1,9 @@
 title: Directus
 package: directus
+description: Headless CMS, with an API for your database.
+website: https://directus.io/docs/configuration/intro
+memory: 1G
+secrets: [SECRET]
 database: postgres
 databases:
   postgres:
@@ -12,6 +16,19 @@ databases:
   sqlite:
     DB_CLIENT: sqlite3
     DB_FILENAME: "{data}/data.db"
+settings:
+  node: "22"
+  script: node_modules/directus/cli.js
+  args: [start]
+  releaseCommand: directus bootstrap
+  env:
+    PUBLIC_URL: "{url}"
+  shared: [uploads/, extensions/]
+  listenTimeout: 2m
+  healthPath: /server/ping
+  setupPath: /admin/
+  adminProbe: GET /server/info
+  adminProbeAnswer: 200 "setup":{
 detected:
   script: start.mjs
   env:

@@ -1,5 +1,9 @@
 title: Ghost
 package: ghost
+description: Blog, newsletter and memberships.
+website: https://docs.ghost.org/config
+memory: 1G
+note: Ghost's makers support only MySQL, which Debian replaces with MariaDB
 database: mariadb
 databases:
   mariadb:
@@ -12,6 +16,24 @@ databases:
   sqlite:
     database__client: sqlite3
     database__connection__filename: "{data}/ghost.db"
+settings:
+  node: "22"
+  script: index.js
+  # Creates the content directory, and updates the bundled themes beside the owner's.
+  releaseCommand: cp -RT --no-preserve=mode content "$paths__contentPath"
+  env:
+    url: "{url}"
+    server__port: "{port}"
+    paths__contentPath: "{data}/content"
+    logging__transports: '["stdout"]'
+    # It emails a code for each new browser, which locks the owner out until mail is set up.
+    security__staffDeviceVerification: "false"
+  overlap: false
+  listenTimeout: 5m
+  healthPath: /ghost/api/admin/site/
+  setupPath: /ghost/
+  adminProbe: GET /ghost/api/admin/authentication/setup/
+  adminProbeAnswer: 200 "status":false
 detected:
   script: index.js
   env:
