@@ -221,8 +221,9 @@ class Draft:
             return False
         runtime = await self._node.provision()
         package = await self._choose_package(self._source, runtime)
+        script = self._situation.app.script or ""
         try:
-            is_project = await unpack_project(package, self._steps, runtime)
+            is_project = await unpack_project(package, script, self._steps, runtime)
         except ReleaseError as error:
             lacks_version = any("No match" in line for line in error.log)
             if self._steps.context.is_first or not (self._source.version and lacks_version):

@@ -123,17 +123,21 @@ def package_version(release: Path, name: str = "") -> str:
     return next(filter(semver.is_version, (str(found.get("version")) for found in manifests)), "")
 
 
-async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRuntime) -> bool:
+async def unpack_project(
+    source: NpmSource, script: str, steps: StepRunner, runtime: NodeRuntime
+) -> bool:
     """Unpack an npm package as the release's source; return False if it has a ``bin``.
 
     A package without one is a whole project with a start script, whose lock file and settings would
     be ignored if it were installed as a dependency.
 
+    :param script: the app's; one in the installed package counts as a ``bin``.
     :raises ReleaseError: the registry doesn't have it.
     """
     spec = f"{source.name}@{source.version or 'latest'}"
     npm, cache = runtime.npm(), steps.context.cache
-    if await steps.run((*npm, "view", QUIET, spec, "bin"), ASK_SECONDS_MAX, directory=cache):
+    programs = await steps.run((*npm, "view", QUIET, spec, "bin"), ASK_SECONDS_MAX, directory=cache)
+    if programs or script.startswith(f"node_modules/{source.name}/"):
         return False
     steps.begin(f"fetching {spec}")
     fetched = await steps.run(
