@@ -125,7 +125,7 @@ class LifeCycle:
         self._use("restored")
 
     def _is_online(self) -> bool:
-        return self._server.attempt("status", self._name)[0] == 0
+        return bool(self._server.json("status", self._name)["state"] == "online")
 
     def _version(self) -> str:
         releases = self._server.json("releases", self._name)["releases"]

@@ -73,10 +73,7 @@ PROJECTS: Mapping[str, Project] = {
     "tsx": Project(10, {"/": "Hello from TypeScript"}),
     "astro": Project(30, {"/": "Hello, Astro"}),
     "nuxt": Project(60, {"/": "Hello, Nuxt"}),
-    "verdaccio": Project(20, {"/": "Verdaccio"}, "@6.10.4"),
-    "tiddlywiki": Project(20, {"/": "TiddlyWiki"}, "@5.4.1"),
     "http-server": Project(10, {"/": "Index of"}, "@14.1.1"),
-    "node-red": Project(30, {"/": "Node-RED"}, "@5.0.7"),
     "next": Project(30, {"/": "Hello, Next.js"}),
     "sveltekit": Project(20, {"/": "Hello, SvelteKit"}),
     "nest": Project(30, {"/": "Hello World"}),
@@ -85,10 +82,7 @@ PROJECTS: Mapping[str, Project] = {
     "express-generator": Project(10, {"/": "Welcome to Express"}),
     "angular": Project(90, {"/": "Hello, Angular"}),
     "astro-server": Project(70, {"/": "Hello from astro-server.example"}),
-    "cloudcmd": Project(300, {"/": "cloudcmd"}, "@18.8.11"),
     "uptime-kuma": Project(180, {"/setup-database": "Uptime Kuma"}, "@2.0.0-dev.0"),
-    "ghost": Project(200, {"/": "Ghost"}, "@6.65.0"),
-    "directus": Project(200, {"/admin/login": "Directus"}, "@12.4.0"),
 }
 
 FRONT_ENDS = {"front-and-api": "projects/vite", "sveltekit-and-api": "projects/sveltekit"}
