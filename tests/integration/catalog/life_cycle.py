@@ -15,7 +15,7 @@ from tests.support.ood import wait_until
 START_SECONDS = 300
 """The largest apps load thousands of files."""
 REDIRECTS_MAX = 5
-TRUE_ADVICE: set[str] = set()
+TRUE_ADVICE = {"newer_version"}
 """The kinds of advice that the test's own choices deserve."""
 
 
