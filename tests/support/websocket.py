@@ -7,6 +7,7 @@ import hashlib
 import os
 import socket
 import struct
+from collections.abc import Mapping
 
 ANSWER_SECONDS = 60
 GUID = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
@@ -14,17 +15,20 @@ TEXT, BINARY, CLOSE = 1, 2, 8
 
 
 class WebSocket:
-    """A client's end of a WebSocket to 127.0.0.1.
+    """A client's end of a WebSocket to a port of 127.0.0.1, or on an open connection.
 
     :raises AssertionError: the server does not answer with a proper 101.
     """
 
-    def __init__(self, port: int, host: str, path: str = "/") -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port), timeout=ANSWER_SECONDS)
+    def __init__(self, server: int | socket.socket, host: str, path: str = "/", headers: Mapping[str, str] = {}) -> None:
+        if isinstance(server, int):
+            server = socket.create_connection(("127.0.0.1", server), timeout=ANSWER_SECONDS)
+        self._socket = server
+        fields = "".join(f"{name}: {text}\r\n" for name, text in {"Host": host, **headers}.items())
         self._input = self._socket.makefile("rb")
         key = base64.b64encode(os.urandom(16))
         self._socket.sendall(
-            f"GET {path} HTTP/1.1\r\nHost: {host}\r\nUpgrade: websocket\r\n"
+            f"GET {path} HTTP/1.1\r\n{fields}Upgrade: websocket\r\n"
             f"Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
             f"Sec-WebSocket-Key: {key.decode()}\r\n\r\n".encode()
         )

@@ -20,6 +20,7 @@ settings:
 files:
   registry/config.yaml: |
     storage: ./storage
+    plugins: ./plugins
     auth:
       htpasswd: { file: ./htpasswd, algorithm: bcrypt, max_users: -1 } # nobody can register
     uplinks:

@@ -61,11 +61,14 @@ class Visitor:
     def post(self, path: str, body: object) -> Answer:
         return self.send("POST", path, body)
 
-    def upload(self, path: str, name: str, content: bytes, kind: str = "text/plain") -> Answer:
-        """Submit a form whose only field is ``file``."""
-        head = f'Content-Disposition: form-data; name="file"; filename="{name}"\r\n'
+    def upload(self, path: str, name: str, content: bytes, kind: str = "text/plain", *, field: str = "file", **texts: str) -> Answer:
+        """Submit a form with one file."""
+        head = f'Content-Disposition: form-data; name="{field}"; filename="{name}"\r\n'
         head += f"Content-Type: {kind}\r\n"
         body = b"--part\r\n%b\r\n%b\r\n--part--\r\n" % (head.encode(), content)
+        for key, text in texts.items():
+            part = f'--part\r\nContent-Disposition: form-data; name="{key}"\r\n\r\n{text}\r\n'
+            body = part.encode() + body
         return self.send("POST", path, body, {"Content-Type": "multipart/form-data; boundary=part"})
 
     def download(self, url: str) -> bytes:
