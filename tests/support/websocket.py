@@ -20,7 +20,13 @@ class WebSocket:
     :raises AssertionError: the server does not answer with a proper 101.
     """
 
-    def __init__(self, server: int | socket.socket, host: str, path: str = "/", headers: Mapping[str, str] = {}) -> None:
+    def __init__(
+        self,
+        server: int | socket.socket,
+        host: str,
+        path: str = "/",
+        headers: Mapping[str, str] = {},
+    ) -> None:
         if isinstance(server, int):
             server = socket.create_connection(("127.0.0.1", server), timeout=ANSWER_SECONDS)
         self._socket = server

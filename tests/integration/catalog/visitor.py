@@ -61,7 +61,16 @@ class Visitor:
     def post(self, path: str, body: object) -> Answer:
         return self.send("POST", path, body)
 
-    def upload(self, path: str, name: str, content: bytes, kind: str = "text/plain", *, field: str = "file", **texts: str) -> Answer:
+    def upload(
+        self,
+        path: str,
+        name: str,
+        content: bytes,
+        kind: str = "text/plain",
+        *,
+        field: str = "file",
+        **texts: str,
+    ) -> Answer:
         """Submit a form with one file."""
         head = f'Content-Disposition: form-data; name="{field}"; filename="{name}"\r\n'
         head += f"Content-Type: {kind}\r\n"

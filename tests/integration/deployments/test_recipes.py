@@ -9,10 +9,10 @@ from tests.support.sharedservice import shared_service
 
 RECIPE = """
 title: Notes
-package: notes
+package: ood-test-notes
 note: hello, {app}
 secrets: [KEY]
-files: {start.cjs: "require('notes')"}
+files: {start.cjs: "require('ood-test-notes')"}
 settings: {script: start.cjs, env: {MODE: plain}}
 """
 SERVER = "require('http').createServer((_, response) => response.end()).listen(process.env.PORT)"
@@ -24,13 +24,14 @@ class LocalRecipeTests(TestCase):
         self.addCleanup(registry.close)
 
         def publish(version: str) -> None:
-            package = {"name": "notes", "version": version, "bin": "index.js"}
+            package = {"name": "ood-test-notes", "version": version, "bin": "index.js"}
             registry.publish(package, {"index.js": SERVER})
 
         publish("1.0.0")
         file = service.home / "notes.yaml"
         file.write_text(RECIPE)
-        source = (f"app:{file}", "--env", f"npm_config_registry={registry.url}")
+        local = ("-s", "env.npm_config_registry", registry.url)
+        source = (f"app:{file}", *local)
         self.assertRegex(service.ood("plan", *source), r"env.MODE plain +the recipe")
         self.assertIn("hello, notes", service.ood("init", "notes", *source))
         key = service.ood("run", "notes", "--", "printenv", "KEY")
@@ -44,6 +45,6 @@ class LocalRecipeTests(TestCase):
         self.assertEqual(service.json("releases", "notes")["releases"][0]["version"], "1.1.0")
         self.assertEqual(service.ood("run", "notes", "--", "printenv", "KEY"), key)
 
-        service.ood("clone", "notes", "copy", "--no-secrets", "--no-data")
+        service.ood("clone", "notes", "copy", "--no-secrets", "--no-data", *local)
         self.assertEqual(service.ood("run", "copy", "--", "printenv", "MODE"), "plain\n")
         self.assertNotEqual(service.ood("run", "copy", "--", "printenv", "KEY"), key)

@@ -6,6 +6,7 @@ from twisted.trial.unittest import SkipTest
 
 from ood.system.packages import installable_packages
 from tests.support.plannedapp import OWN_BUILD, OWN_PAGE, write_project
+from tests.support.registry import Registry
 from tests.support.webpage import WebPageCase
 
 
@@ -36,6 +37,27 @@ class PlanTests(WebPageCase):
         self.button("Install and start").click()
         self.page.get_by_role("heading", name="new is online").wait_for()
         self.assert_corrected("new")
+
+    def test_card_installs_a_private_app_and_leads_to_its_link(self) -> None:
+        registry = Registry()
+        self.addCleanup(registry.close)
+        server = (
+            "require('http').createServer((_, answer) => answer.end()).listen(process.env.PORT)"
+        )
+        package = {"name": "tiddlywiki", "version": "5.0.0", "bin": "tiddlywiki.js"}
+        registry.publish(package, {"tiddlywiki.js": server})
+        config = {"node": "*", "env": {"npm_config_registry": registry.url}}
+        self.page.route(
+            "**/apps/wiki/init*",
+            lambda route: route.continue_(
+                post_data=route.request.post_data_json | {"config": config}
+            ),
+        )
+        self.show("#/add")
+        self.page.get_by_role("button", name="TiddlyWiki").click()
+        self.page.keyboard.type("wiki")
+        self.button("Install and start").click()
+        self.page.get_by_role("link", name="Open the private link").wait_for()
 
     def test_next_deployment_follows_the_corrected_plan(self) -> None:
         self.service.ood("init", "blog", write_project(self.service.directory / "blog"))

@@ -12,6 +12,7 @@ import { firstPlan } from "./first-plan.js";
 import { apps, isProgram, isSite } from "./live.js";
 import { databaseField, variablesField } from "./new-app.js";
 import { appLink, siteUrls } from "./overview.js";
+import { privateNotice } from "./privacy.js";
 import { errorView, findingView } from "./remedies.js";
 import { plannedApps } from "./remedy-settings.js";
 import { ariaDisable, button, field, heading, showFaults, textInput, toast } from "./ui.js";
@@ -84,8 +85,10 @@ function resultContent(name, job, title, tone, whyTab) {
     return [h("h2", title), notStarted && h("div.error", errorView({ ...notStarted, hint: "", remedies })),
       h("div.actions", link("See why", whyTab), link("Environment variables", "env"), isProgram(app) && link("Database", "database"))];
   }
+  const privacy = privateNotice();
+  privacy.draw(app);
   return [h("h2", title), ...(app.remarks ?? []).map(findingView),
-    app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
+    app.private ? privacy.node : app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
     h("div.actions", link("View app"))];
 }
 
@@ -143,7 +146,9 @@ export function addView(root) {
     show(result, added);
     if (!added) return;
     const [title, tone, whyTab] = verdict(added.app, added.job);
-    if (title === added.title) return;
+    const isPrivate = (apps.get(added.app) ?? added.job.app).private;
+    if (title === added.title && isPrivate === added.job.app.private) return;
+    added.job.app.private = isPrivate;
     added.title = title;
     result.className = `card stack outcome is-${tone}`;
     result.replaceChildren(...resultContent(added.app, added.job, title, tone, whyTab).filter(Boolean));

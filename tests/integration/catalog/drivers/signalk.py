@@ -8,7 +8,9 @@ from tests.integration.catalog.drivers import PASSWORD, Driver
 
 USERS = "/skServer/security/users"
 DATA = "/signalk/v1/applicationData/global"
-PLUGIN = "module.exports = () => ({ id: 'hello', name: 'Hello', schema: {}, start() {}, stop() {} });"
+PLUGIN = (
+    "module.exports = () => ({ id: 'hello', name: 'Hello', schema: {}, start() {}, stop() {} });"
+)
 
 
 class App(Driver):

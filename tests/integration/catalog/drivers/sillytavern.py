@@ -17,7 +17,9 @@ class App(Driver):
 
     def add(self, label: str, content: bytes) -> None:
         self.post("/api/worldinfo/edit", {"name": label, "data": {"entries": {}}})
-        self.post("/api/files/upload", {"name": f"{label}.txt", "data": b64encode(content).decode()})
+        self.post(
+            "/api/files/upload", {"name": f"{label}.txt", "data": b64encode(content).decode()}
+        )
 
     def read(self) -> dict[str, bytes]:
         books = self.post("/api/settings/get", {}).json()["world_names"]

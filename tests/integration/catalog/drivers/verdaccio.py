@@ -21,7 +21,9 @@ class App(Driver):
         assert self.attempt("GET", "/@local%2finstalled").status == 401
         form = {"username": "admin", "password": self.run("printenv", "ADMIN_PASSWORD")}
         self._token = self.post("/-/verdaccio/sec/login", form).json()["token"]
-        self.headers["Authorization"] = f"Basic {b64encode(':'.join(form.values()).encode()).decode()}"
+        self.headers["Authorization"] = (
+            f"Basic {b64encode(':'.join(form.values()).encode()).decode()}"
+        )
 
     def add(self, label: str, content: bytes) -> None:
         name, file = f"@local/{label}", f"{label}-1.0.0.tgz"
