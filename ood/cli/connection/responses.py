@@ -713,6 +713,7 @@ if TYPE_CHECKING:
         state: str
         summary: str
         rollback: str
+        extended: NotRequired[bool]
 
     class BuildVariables(TypedDict):
         key: str

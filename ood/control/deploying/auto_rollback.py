@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from twisted.internet import defer
@@ -11,18 +11,27 @@ from ood.common.background import with_timeout
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.verdicts import Switch, releases_with_verdicts, rolled_back_digests
+from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
+from ood.control.deploying.verdicts import releases_with_verdicts, rolled_back_digests
 from ood.control.settings.provenance import configure_for_release
+from ood.control.updates.rollbacks import stop_skipping
 from ood.errors import OodError
-from ood.events.action_log import ITSELF, ActionLog, outcome_of
+from ood.events.action_log import ACTIONS_KEPT, ITSELF, ActionLog, outcome_of
 from ood.model.access.changes import opened_access_warnings
-from ood.model.data.tables import is_migrations_table
-from ood.model.deployment.verdict import RollbackState
+from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.logins import Login
-from ood.snapshots.loss_detection.detector import READ_SECONDS_MAX, LossWatch
+from ood.model.monitoring.actions import DONE
+from ood.snapshots.loss_detection.detector import READ_SECONDS_MAX
 
 OUTAGES = frozenset({"crash", "database", "errors", "upstream"})
 """Kinds of problems with which an app makes those fail that depend on it."""
+INTERVENTIONS = frozenset(
+    {
+        *("add_database", "remove_database", "remove_database_with_copy", "load_database"),
+        *("replace_database", "renew_secrets", "restore_backup", "rollback_app", "move_to_member"),
+    }
+)
+"""Kinds of actions after which a failure may be the administrator's doing."""
 
 
 class RollbackResult(NamedTuple):
@@ -52,14 +61,14 @@ class AutoRollback:
 
     async def outage(self, switch: Switch) -> str:
         """Name a database or another app that the app needs, and that is down; else nothing."""
-        deps = self._deps
-        for name, app in switch.after.items():
+        deps, apps = self._deps, self._store.document.apps
+        for name in filter(apps.__contains__, switch.releases):
             for login in deps.databases.of(name):
                 try:
                     await with_timeout(self._check(login), READ_SECONDS_MAX, deps.clock)
                 except (OodError, defer.TimeoutError):
                     return f"the {login.engine} database of {name} was down"
-            for other in sorted({*app.depends_on} - switch.after.keys()):
+            for other in sorted({*apps[name].depends_on} - switch.releases.keys()):
                 needed = self._store.document.apps.get(other)
                 kinds = {problem.kind for problem in deps.problems(other)}
                 if needed is None or not needed.running or kinds & OUTAGES:
@@ -73,23 +82,25 @@ class AutoRollback:
         """Return why the deployment or the settings rule a rollback out; empty if they don't."""
         if not switch.is_current(self._store.document):
             return "the release has been replaced"
-        if switch.order.security:
+        if switch.is_security_update:
             return "this was a security update"
         if switch.may_have_migrated:
             return "the deployment ran a migration, or a command that may have changed data"
         app = self._store.document.app(switch.name)
         if not (app.auto_rollback and app.diagnostics):
             return "autoRollback is off"
-        if switch.order.repeat:
+        if app.maintenance is not None:
+            return "the app is in maintenance"
+        if switch.is_rebuild:
             return "the release is a rebuild of the same source code"
         objections = (self._release_objection(switch, name) for name in switch.changed)
         return next(filter(None, objections), "")
 
     def _release_objection(self, switch: Switch, name: str) -> str:
-        document, deployed = self._store.document, switch.after[name]
+        document = self._store.document
         app = document.app(name)
         releases = {release.name: release for release in releases_with_verdicts(self._deps, name)}
-        previous = releases.get(switch.before[name].release or "")
+        previous = releases.get(switch.previous[name])
         if previous is None:
             return f"{name} has no previous release"
         rolled_back = rolled_back_digests(self._deps, name)
@@ -97,41 +108,59 @@ class AutoRollback:
             return "this version was deployed again after a rollback"
         if previous.verdict and previous.verdict.state == "regressed":
             return "the previous release had regressed, too"
-        if (app.env, app.node_choice) != (deployed.env, deployed.node_choice):
-            return f"the variables or the Node.js version of {name} have changed since"
+        if settings_digest(app) != switch.settings[name]:
+            return f"the variables, Node.js version or other settings of {name} have changed since"
         earlier, _ = configure_for_release(name, app, previous)
         if opened_access_warnings(document, document.with_app(name, earlier)):
             return "the previous release has weaker access rules"
         return ""
 
+    def later_migration(self, switch: Switch) -> str:
+        """Return an objection that a restart of ood would forget; empty if there is none."""
+        failed, interrupted = self._deployments.failed_migrations, self._deps.interruptions
+        if any(name in failed or interrupted.has_migrated(name) for name in switch.changed):
+            return "a later, failed deployment may have run a migration"
+        return ""
+
+    async def _intervention(self, switch: Switch, since: str) -> str:
+        for name in switch.releases:
+            for action in await self._actions.newest(ACTIONS_KEPT, name):
+                if action.time > since and action.kind in INTERVENTIONS and action.by != ITSELF:
+                    return f'"{action.text}" came after the deployment'
+        return ""
+
     async def _data_objection(self, switch: Switch) -> str:
         deps = self._deps
         for name in switch.changed:
-            app, before = self._store.document.app(name), switch.tables[name]
-            if name in self._deployments.failed_migrations:
-                return "a later, failed deployment may have run a migration"
-            now = await deps.watch_tables(name, app, False)
+            app, before = self._store.document.app(name), switch.schemas.get(name)
+            now = schema_digest(await deps.watch_tables(name, app, False))
             local = {login.engine for login in deps.databases.of(name)}
             is_elsewhere = not local.issuperset(deps.databases.engines(name))
-            if before.faults or now.faults or is_elsewhere:
+            if before is None or now is None or is_elsewhere:
                 return f"it couldn't check the databases of {name} for a migration"
-            if _schema(before) != _schema(now):
+            if before != now:
                 return f"a migration has changed the database of {name}"
-            erases = app.is_program and (await deps.facts(name, switch.before[name])).startup.erases
+            previous = self._deployments.release_record(name, switch.previous[name])
+            earlier, _ = configure_for_release(name, app, previous)
+            erases = app.is_program and (await deps.facts(name, earlier)).startup.erases
             if erases or app.snapshot_at_start:
                 return f"{name} may delete data when it starts"
         return ""
 
-    async def run(self, switch: Switch, cause: str, begin: Callable[[], None]) -> RollbackResult:
+    async def run(
+        self, switch: Switch, since: str, cause: str, begin: Callable[[], None]
+    ) -> RollbackResult:
         """Return the apps to the releases that they ran before, unless that is unsafe.
 
+        :param since: the time of the switch.
         :param cause: for the history.
         :param begin: called once all checks have passed.
         """
         try:
-            async with self._deployments.locked(*switch.after):
+            async with self._deployments.locked(*switch.releases):
+                reason = self.later_migration(switch) or await self._intervention(switch, since)
                 # Settings aren't locked, so they are checked after the slow part.
-                if reason := await self._data_objection(switch) or self.objection(switch):
+                if reason := reason or await self._data_objection(switch) or self.objection(switch):
                     return RollbackResult("withheld", reason)
                 begin()
                 return await self._roll_back(switch, cause)
@@ -146,7 +175,7 @@ class AutoRollback:
         try:
             for name in switch.changed:
                 notes += await self._deployments.roll_back_locked(
-                    name, switch.before[name].release, overwrite=False, automatic=True
+                    name, switch.previous[name], overwrite=False, automatic=True
                 )
                 done.append(f"{name} was rolled back")
         except BaseException as error:
@@ -158,11 +187,15 @@ class AutoRollback:
         self._actions.end_everywhere(action, "; ".join((cause, *notes)), switch.name)
         return RollbackResult("done", "; ".join(notes))
 
-
-def _schema(watch: LossWatch) -> set[object]:
-    """Return the tables, columns and numbers of applied migrations when a watch began."""
-    found: set[object] = set()
-    for stats in watch.before.values():
-        applied = (item for item in stats.rows.items() if is_migrations_table(item[0]))
-        found.update(stats.tables, stats.columns.items(), applied)
-    return found
+    async def withdraw(
+        self, name: str, build: str, releases: Mapping[str, str], verdict: ReleaseVerdict
+    ) -> None:
+        """Replace the verdict that caused a rollback, so that updates try ``releases`` again."""
+        for app, release in releases.items():
+            await stop_skipping(self._deps, app, release)
+        self._deps.builds.set_verdict(name, build, verdict)
+        self._deps.builds.end_watch(name, build)
+        action = self._actions.begin(
+            "withdraw_verdict", f"Withdraw a verdict on {name}", [*releases], ITSELF
+        )
+        self._actions.end(action, DONE, verdict.summary)

@@ -30,9 +30,9 @@ from ood.control.deploying.rollback_target import (
 )
 from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
+from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
-from ood.control.deploying.verdicts import Switch
 from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
@@ -208,11 +208,13 @@ class Deployments:
     ) -> None:
         switch = Switch(
             name=name,
-            order=order,
-            before=before,
-            after={app: self._app(app) for app in before},
+            previous={app: old.release or "" for app, old in before.items()},
+            releases={app: self._app(app).release or "" for app in before},
+            is_security_update=bool(order.security),
+            is_rebuild=bool(order.repeat),
             may_have_migrated=policy.may_have_migrated,
-            tables=policy.watches,
+            schemas={app: schema_digest(watch) for app, watch in policy.watches.items()},
+            settings={app: settings_digest(self._app(app)) for app in before},
         )
         if switch.changed:
             self.failed_migrations -= before.keys()

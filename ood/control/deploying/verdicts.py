@@ -1,9 +1,7 @@
-"""What a deployment hands to the release watch, and how verdicts affect later commands."""
+"""How the verdicts of the release watch affect later commands."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
 from itertools import count
 from shlex import join
 
@@ -15,9 +13,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
 from ood.errors import OodError, Remedy
 from ood.model.deployment.release import WATCHING, DeployOrder, NothingNewError, Release
-from ood.model.document import App, Document
 from ood.model.values.revisions import SKIPPED
-from ood.snapshots.loss_detection.detector import LossWatch
 
 POLL_SECONDS = 1.0
 """Interval at which a waiting deployment looks for its verdict."""
@@ -37,34 +33,6 @@ class NoVerdictError(OodError):
 
     code = "no_verdict"
     http_status = 409
-
-
-@dataclass(frozen=True, kw_only=True)
-class Switch:
-    """A completed deployment.
-
-    :ivar before: the app, then its components, as they were; ``after`` has them as it left them.
-    :ivar may_have_migrated: whether it had new migrations, or ran a command that may change data.
-    :ivar tables: by app, the databases before any of the new code ran.
-    """
-
-    name: str
-    order: DeployOrder
-    before: Mapping[str, App]
-    after: Mapping[str, App]
-    may_have_migrated: bool
-    tables: Mapping[str, LossWatch]
-
-    @property
-    def changed(self) -> list[str]:
-        """The apps that got a new release."""
-        return [app for app in self.before if self.before[app].release != self.after[app].release]
-
-    def is_current(self, document: Document) -> bool:
-        apps = document.apps
-        return all(
-            name in apps and apps[name].release == app.release for name, app in self.after.items()
-        )
 
 
 def releases_with_verdicts(deps: Dependencies, name: str) -> list[Release]:
@@ -112,7 +80,7 @@ def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, dig
 async def wait_for_verdict(
     deps: Dependencies, name: str, release: str, progress: DeploymentProgress
 ) -> None:
-    """Wait until a release's watch has ended, and report its verdict.
+    """Wait until a release's watch has ended or been extended, and report its verdict.
 
     :raises OodError: the release has regressed, or there will be no verdict.
     """
@@ -122,7 +90,7 @@ async def wait_for_verdict(
         progress.note("there is no verdict, because this release isn't watched")
         return
     verdict, polls = build.verdict, count()
-    while verdict is not None and not verdict.is_final:
+    while verdict is not None and verdict.is_awaited:
         if next(polls) % POLLS_PER_LINE == 0:
             progress.step(WATCHING)
         try:
@@ -136,7 +104,7 @@ async def wait_for_verdict(
             remedies.append(Remedy("to go back", join(("ood", "rollback", name))))
         error = RegressionError(f"{name} got worse after release {release} was deployed", remedies)
         raise error.with_details(verdict.summary)
-    if verdict is None or verdict.state in {"watching", "interrupted"}:
+    if verdict is None or verdict.is_awaited or verdict.state == "interrupted":
         raise NoVerdictError(
             f"release {release} was deployed, but the wait ended without a verdict",
             Remedy("to check", join(("ood", "releases", name))),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from pathlib import Path
@@ -13,19 +14,23 @@ from twisted.internet.task import deferLater
 
 from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
-from ood.common.recordfile import RecordFile
-from ood.control.deploying.verdicts import Switch
+from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.control.deploying.switch_record import Switch
 from ood.diagnostics.releases.core.comparison import is_mostly_unserved
 from ood.diagnostics.releases.core.findings import Finding
 from ood.diagnostics.releases.traffic import TrafficQuery
-from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies
-from ood.errors import Remedy
+from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies, WatchRecord, WatchState
+from ood.errors import OodError, Remedy
 from ood.model.monitoring.diagnostics import Diagnosis
 from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 
 KIND = "regression"
 FILE = "regression"
 """Name of an app's finding, in the directory of its builds."""
+WATCH_SUFFIX = ".watch"
+"""Follows the name of a build whose watch is unfinished."""
+WITHDRAWN = "withdrawn"
+"""Topic of the problem that a rollback was needless."""
 REVIEW_SECONDS = 30.0
 """Interval at which a regressed route is checked for its recovery."""
 RECOVERY_SECONDS = 180.0
@@ -40,7 +45,14 @@ REPLACED = " That release has been replaced; ood is waiting to see the route wor
 
 
 class _Record(msgspec.Struct, frozen=True):
+    """An app's file.
+
+    :ivar pardoned: the last version whose verdict was withdrawn. Its next one is final, or updates
+        and rollbacks could alternate for ever.
+    """
+
     finding: Finding | None = None
+    pardoned: str | None = None
 
 
 class ReleaseMonitor(BackgroundService):
@@ -53,6 +65,7 @@ class ReleaseMonitor(BackgroundService):
         super().__init__()
         self._deps, self._directory = deps, directory
         self._findings: dict[str, Finding] = {}
+        self._watches: list[ReleaseWatch] = []
         self._reported_at: dict[str, float] = {}
         self._recovered: set[str] = set()
         self._expired: set[str] = set()
@@ -62,6 +75,13 @@ class ReleaseMonitor(BackgroundService):
         for path in self._directory.glob(f"*/{FILE}"):
             if finding := self._file(path.parent.name).record.finding:
                 self._report(path.parent.name, self._after_restart(finding))
+        for path in self._directory.glob(f"*/*{WATCH_SUFFIX}"):
+            file, name = RecordFile(path, WatchRecord, LIST_BYTES_MAX), path.parent.name
+            state = file.record.state
+            if state and state.switch.name == name and name in self._deps.store.document.apps:
+                self._background.run(f"watching the release of {name}", self._watch(state, file))
+            else:
+                file.forget()
 
     def _after_restart(self, finding: Finding) -> Finding:
         if finding.rollback != "running":
@@ -79,13 +99,23 @@ class ReleaseMonitor(BackgroundService):
 
     def watch(self, switch: Switch) -> None:
         """Begin to watch a deployment. Those without a build, such as rehearsals, are skipped."""
-        app, build = switch.after[switch.name], self._deps.builds.running(switch.name)
+        name, apps = switch.name, self._deps.store.document.apps
+        app, build = apps[name], self._deps.builds.running(name)
         is_wanted = app.running and app.diagnostics and app.release_watch and not app.preview_of
-        changed = (switch.after[name] for name in switch.changed)
+        changed = (apps[each] for each in switch.changed)
         has_routes = any(new.is_program and new.serves_http for new in changed)
         if self.running and build and is_wanted and has_routes:
-            watch = ReleaseWatch(self._deps, switch, build, partial(self._report, switch.name))
-            self._background.run(f"watching the release of {switch.name}", watch.run())
+            state = WatchState.begin(switch, build, app.release_watch / 1000)
+            file = RecordFile(self._directory / name / f"{build}{WATCH_SUFFIX}", WatchRecord)
+            self._background.run(f"watching the release of {name}", self._watch(state, file))
+
+    async def _watch(self, state: WatchState, file: RecordFile[WatchRecord]) -> None:
+        watch = ReleaseWatch(self._deps, state, file, partial(self._report, state.switch.name))
+        self._watches.append(watch)
+        try:
+            await watch.run()
+        finally:
+            self._watches.remove(watch)
 
     def _report(self, name: str, finding: Finding) -> None:
         known = self._findings.get(name)
@@ -101,6 +131,7 @@ class ReleaseMonitor(BackgroundService):
             finding = self._findings[name]
             is_last = not self._applies(name, finding)
             await deferLater(self._deps.clock, REVIEW_SECONDS)
+            await self._review_rollback(name)
             finding, earlier = self._findings[name], finding
             has_recovered = name in self._recovered or await self._has_recovered(finding)
             if finding is not self._findings[name]:
@@ -113,7 +144,40 @@ class ReleaseMonitor(BackgroundService):
             self._expired.add(finding.app)
         self._recovered.discard(name)
         del self._findings[name], self._reported_at[name]
-        self._file(name).forget()
+        file = self._file(name)
+        if file.record.pardoned is None:
+            file.forget()
+        else:
+            file.change(finding=None)
+
+    async def _review_rollback(self, name: str) -> None:
+        """Withdraw the verdict if the previous release fails in the same way."""
+        finding, traffic = self._findings[name], self._deps.traffic
+        if finding.rollback != "done" or finding.is_withdrawn or not finding.build:
+            return
+        seconds = min(self._deps.clock.seconds() - self._reported_at[name], RECOVERY_SECONDS)
+        query = TrafficQuery(finding.app, "", finding.releases.get(finding.app) or "", seconds)
+        measured = await traffic.measure(query, to_rfc3339(finding.time))
+        route = traffic.local_name(finding.app, finding.regression.after.route)
+        recent = measured.after.get(route)
+        if not (recent and finding is self._findings[name] and self._applies(name, finding)):
+            return
+        if finding.regression.is_over(recent) and not finding.has_recovered:
+            self._findings[name] = msgspec.structs.replace(finding, has_recovered=True)
+            self._file(name).change(finding=self._findings[name])
+        elif (
+            finding.regression.persists(recent, measured.failures.witnesses[route])
+            and finding.is_same_failure(measured.errors.get(route))
+            and self._file(name).record.pardoned != finding.version
+        ):
+            withdrawn = msgspec.structs.replace(finding, is_withdrawn=True)
+            with suppress(OodError):  # as without a quorum; the next failure tries again
+                await self._deps.rollback.withdraw(
+                    name, finding.build, finding.blamed, withdrawn.verdict()
+                )
+                self._file(name).change(pardoned=finding.version)
+                self._expired.add(finding.app)
+                self._report(name, withdrawn)
 
     def _applies(self, name: str, finding: Finding) -> bool:
         apps = self._deps.store.document.apps
@@ -138,19 +202,23 @@ class ReleaseMonitor(BackgroundService):
         return (item for item in self._findings.items() if self._applies(*item))
 
     def diagnoses(self, app: str) -> list[Diagnosis]:
-        return [
+        found = [
             finding.diagnosis(
                 name if name in finding.releases else finding.app, to_rfc3339(finding.time)
             )
             for name, finding in self._current()
-            if app in {name, finding.app}
+            if app in {name, finding.app} and not finding.is_withdrawn
         ]
+        return found + [one for watch in self._watches for one in watch.diagnoses(app)]
 
     def troubles(self) -> Iterator[Trouble]:
         expired, self._expired = self._expired, set()
         yield from (expiry(KIND, app) for app in expired)
         for name, finding in self._findings.items():
             applies = self._applies(name, finding)
+            if finding.is_withdrawn:
+                yield _withdrawal(name, finding) if applies else expiry(KIND, name, WITHDRAWN)
+                continue
             if not applies and name in self._recovered:
                 continue
             app = self._deps.store.document.apps.get(finding.app)
@@ -176,3 +244,14 @@ class ReleaseMonitor(BackgroundService):
         regression = finding.regression
         is_failing = regression.symptom == "errors" or is_mostly_unserved(regression.after)
         return TroubleRelation.SYMPTOM if is_failing else TroubleRelation.NONE
+
+
+def _withdrawal(name: str, finding: Finding) -> Trouble:
+    return Trouble(
+        kind=KIND,
+        subject=name,
+        topic=WITHDRAWN,
+        cause=f"{name}: {finding.verdict().summary}",
+        remedies=(Remedy("To deploy it again", f"ood update {quote(name)}"),),
+        apps=(name,),
+    )

@@ -2,25 +2,30 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 
 import msgspec
 
-from ood.diagnostics.releases.core.comparison import Routes, merge_routes
+from ood.diagnostics.releases.core.comparison import Failures, Routes, merge_routes
 from ood.model.monitoring.diagnostics import ErrorGroup, RouteStats
 from ood.traffic.queues import QueueReport
 from ood.traffic.routes.statistics import RouteStatistics
 
 
 class TrafficQuery(msgspec.Struct, frozen=True):
-    """Asks for the last ``seconds`` of an app's release, and the end of the previous release."""
+    """Asks for the last ``seconds`` of an app's release, and the end of the previous release.
+
+    :ivar is_total: asks for all of the release instead, which an older member ignores.
+    """
 
     app: str
     previous: str
     release: str
     seconds: float
+    is_total: bool = False
 
 
 class TrafficReply(msgspec.Struct, frozen=True):
@@ -30,6 +35,10 @@ class TrafficReply(msgspec.Struct, frozen=True):
     after: Sequence[RouteStats]
     errors: Sequence[ErrorGroup]
     flood_limit: int = 0
+    witnesses_before: Mapping[str, Sequence[int]] = {}
+    witnesses: Mapping[str, Sequence[int]] = {}
+    not_found: Mapping[str, int] = {}
+    lapses_before: Mapping[str, int] = {}
 
 
 @dataclass(frozen=True)
@@ -46,6 +55,7 @@ class Measurement:
     errors: Mapping[str, ErrorGroup]
     missing: Sequence[str]
     flood_limit: int
+    failures: Failures
 
 
 AskPeers = Callable[[TrafficQuery], Awaitable[Mapping[str, TrafficReply | None]]]
@@ -69,11 +79,18 @@ class ReleaseTraffic:
 
     def here(self, query: TrafficQuery) -> TrafficReply:
         queue = self._queue(query.app)
+        seconds = None if query.is_total else query.seconds
+        before = self._routes.baseline(query.app, query.previous)
+        after = self._routes.release_counts(query.app, query.release, seconds)
         return TrafficReply(
-            self._routes.of_release(query.app, query.previous),
-            self._routes.recent(query.app, query.seconds, query.release),
+            before.routes,
+            after.routes,
             self._errors(query.app),
             (queue.limit or 1) if queue.flood else 0,
+            before.witnesses,
+            after.witnesses,
+            after.not_found,
+            before.lapses,
         )
 
     def local_name(self, app: str, route: str) -> str:
@@ -96,6 +113,24 @@ class ReleaseTraffic:
                 msgspec.structs.replace(part, route=local_name(part.route)) for part in parts
             )
 
+        def clients(parts: Iterable[Mapping[str, Sequence[int]]]) -> Counter[str]:
+            pairs = {
+                (local_name(name), id_) for part in parts for name in part for id_ in part[name]
+            }
+            return Counter(route for route, _ in pairs)
+
+        def total(parts: Iterable[Mapping[str, int]]) -> Counter[str]:
+            counts = Counter[str]()
+            for route, count in (item for part in parts for item in part.items()):
+                counts[local_name(route)] += count
+            return counts
+
+        failures = Failures(
+            clients(reply.witnesses_before for reply in replies),
+            clients(reply.witnesses for reply in replies),
+            total(reply.not_found for reply in replies),
+            total(reply.lapses_before for reply in replies),
+        )
         errors = sorted(
             (error for reply in replies for error in reply.errors if error.last_seen >= since),
             key=lambda error: (error.first_release == query.release, error.count),
@@ -106,4 +141,5 @@ class ReleaseTraffic:
             {local_name(route): error for error in errors for route in error.routes},
             [machine for machine, reply in peers.items() if reply is None],
             max(reply.flood_limit for reply in replies),
+            failures,
         )

@@ -11,7 +11,7 @@ from ood.model.settings.requirements import RequirementSettings
 from ood.model.values import kinds
 
 WATCH_MS_MAX = 15 * 60_000
-"""Longest watch: statistics by release are kept for 15 minutes."""
+"""Longest comparison of all routes: a busy one's statistics reach back only 15 minutes."""
 
 
 def _watch_ms(value: Any) -> int:
@@ -36,8 +36,8 @@ class ReleaseWatchSettings(RequirementSettings, frozen=True, kw_only=True):
         int,
         Key(
             _WATCH_DURATION,
-            "How long ood compares a new release's routes with the previous release; 0 turns this "
-            "off.",
+            "How long ood compares a new release's routes with the previous release, and --wait "
+            "waits; routes without requests are watched for up to a day. 0 turns this off.",
             needs=Needs.NOTHING,
             group=Group.SOURCE,
         ),

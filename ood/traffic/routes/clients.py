@@ -9,6 +9,7 @@ from io import BytesIO
 from ipaddress import IPv4Address, IPv6Network, ip_address
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
+from zlib import crc32
 
 import msgspec
 
@@ -35,6 +36,11 @@ def client_name(address: str) -> str:
     if isinstance(parsed, IPv4Address):
         return str(parsed)
     return str(parsed.ipv4_mapped or IPv6Network((int(parsed), 64), strict=False))
+
+
+def client_id(name: str) -> int:
+    """Return a number that tells clients apart, but identifies none: 65,000 addresses share it."""
+    return crc32(name.encode()) & 0xFFFF
 
 
 def crawler_name(agent: str) -> str:

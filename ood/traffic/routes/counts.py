@@ -34,6 +34,10 @@ class Counts(msgspec.Struct, array_like=True, gc=False):
 
     :ivar durations: requests by bucket, only for routes.
     :ivar failed: IDs of the clients that got errors, only in memory.
+    :ivar witnesses: those of them that got one since the last success, for a request that should
+        have worked.
+    :ivar not_found: responses with status 404 to such requests.
+    :ivar lapses: past series of errors that had witnesses. A long outage is only one.
     """
 
     requests: int = 0
@@ -43,8 +47,16 @@ class Counts(msgspec.Struct, array_like=True, gc=False):
     seconds: float = 0.0
     durations: dict[int, int] = {}
     failed: tuple[int, ...] = ()
+    witnesses: tuple[int, ...] = ()
+    not_found: int = 0
+    lapses: int = 0
+
+    @property
+    def served(self) -> int:
+        return self.requests - self.errors - self.client_errors - self.abandoned
 
     def add(self, other: Counts) -> None:
+        """Add later requests."""
         self.requests += other.requests
         self.errors += other.errors
         self.client_errors += other.client_errors
@@ -54,6 +66,11 @@ class Counts(msgspec.Struct, array_like=True, gc=False):
             self.durations[bucket] = self.durations.get(bucket, 0) + requests
         if other.failed and len(self.failed) < FAILED_CLIENTS_MAX:
             self.failed = tuple({*self.failed, *other.failed})[:FAILED_CLIENTS_MAX]
+        if self.witnesses or other.witnesses:
+            earlier = () if other.served else self.witnesses
+            self.witnesses = tuple({*earlier, *other.witnesses})[:FAILED_CLIENTS_MAX]
+        self.not_found += other.not_found
+        self.lapses += other.lapses
 
     def percentile_ms(self, share: float) -> float | None:
         rank = share * sum(self.durations.values())

@@ -13,7 +13,7 @@ from ood.model.apps.types import PROXY
 from ood.model.document import Document
 from ood.model.monitoring.diagnostics import RouteStats
 from ood.traffic.failures import is_auto_requested, is_scanner_path, path_of
-from ood.traffic.routes.clients import client_name, crawler_name
+from ood.traffic.routes.clients import client_id, client_name, crawler_name
 from ood.traffic.routes.counts import (
     LOCAL_REPLIES,
     NOT_FOUND,
@@ -27,7 +27,7 @@ from ood.traffic.routes.counts import (
     merged,
 )
 from ood.traffic.routes.grouping import PathNode, RouteTree, route_name
-from ood.traffic.routes.responses import RecentResponses
+from ood.traffic.routes.responses import RecentResponses, ReleaseCounts
 from ood.traffic.routes.samples import LOCAL_REPLY, STORED, RequestSample
 from ood.traffic.routes.segments import TOKEN_LENGTH_MIN, VALUE, segments_of
 
@@ -37,6 +37,8 @@ METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS",
 """Clients can make up others, so those count as ``OTHER``."""
 NO_SUCH_ROUTE = (404, 405, 501)
 """Statuses from which no route is learnt."""
+PROBE_REFUSALS = 5
+"""A probe counts as so many refused requests, since scanners also fetch a few real pages."""
 PATHS_CACHED = 256
 """Parsing a path takes as long as all the rest of counting it."""
 SECRETS_SECONDS = 60.0
@@ -44,10 +46,14 @@ SECRETS_SECONDS = 60.0
 
 
 class SavedRoutes(msgspec.Struct):
-    """An app's learnt routes and the counts of its latest releases, which survive a restart."""
+    """An app's learnt routes and the counts of its latest releases, which survive a restart.
+
+    :ivar paths: short hashes of the latest paths that have worked.
+    """
 
     tree: PathNode | None = None
     releases: dict[str, Table] = {}
+    paths: list[int] = []
 
 
 class AppRoutes:
@@ -58,7 +64,7 @@ class AppRoutes:
 
     def __init__(self, saved: SavedRoutes, now: float) -> None:
         self.tree = RouteTree(saved.tree)
-        self.responses = RecentResponses(self.tree, saved.releases, now)
+        self.responses = RecentResponses(self.tree, saved.releases, saved.paths, now)
         self.unsaved = TrafficTables()
 
     def count(self, now: float, sample: RequestSample, route: str, release: str) -> None:
@@ -70,17 +76,30 @@ class AppRoutes:
             add_row(self.unsaved.clients, client, counts)
         if route != LOCAL_REPLIES:
             counts.durations[bucket_of(sample.ms)] = sample.weight
-            self._count_behaviour(hash(client), sample, route, counts)
+            self._count_behaviour(client_id(client), sample, route, counts)
         add_row(self.unsaved.routes, route, counts, self.tree.current)
         if sample.backend != STORED and route not in (LOCAL_REPLIES, NOT_FOUND, PROBES):
-            if counts.errors and client and not crawler:
-                counts.failed = (hash(client),)
+            if sample.status < 400:
+                self.responses.note_served(sample.target)
+            elif client and not crawler:
+                self._note_failure(client_id(client), sample, route, counts)
             self.responses.count(now, release, route, counts)
+
+    def _note_failure(self, client: int, sample: RequestSample, route: str, counts: Counts) -> None:
+        if counts.errors:
+            counts.failed = (client,)
+        elif sample.status != 404:
+            return
+        if self.responses.should_work(client, sample.target, route):
+            counts.witnesses = counts.failed
+            counts.not_found = counts.client_errors
 
     def _count_behaviour(
         self, client: int, sample: RequestSample, route: str, counts: Counts
     ) -> None:
-        if route == PROBES or (counts.client_errors and not is_auto_requested(sample.target)):
+        if route == PROBES or (route == NOT_FOUND and _parse(sample.target)[1]):
+            self.responses.count_client(client, served=0, refused=PROBE_REFUSALS * sample.weight)
+        elif counts.client_errors and not is_auto_requested(sample.target):
             self.responses.count_client(client, served=0, refused=sample.weight)
         elif sample.status < 400:
             self.responses.count_client(client, served=sample.weight, refused=0)
@@ -90,7 +109,7 @@ class AppRoutes:
         return msgspec.structs.replace(self.unsaved, routes=routes)
 
     def saved(self) -> SavedRoutes:
-        return SavedRoutes(self.tree.saved(), self.responses.saved())
+        return SavedRoutes(self.tree.saved(), self.responses.saved(), [*self.responses.paths])
 
 
 class RouteStatistics:
@@ -199,9 +218,20 @@ class RouteStatistics:
 
     def of_release(self, app: str, release: str) -> Sequence[RouteStats]:
         """Return a release's latest responses on each route, however long ago they were."""
+        return self.release_counts(app, release, None).routes
+
+    def baseline(self, app: str, release: str) -> ReleaseCounts:
+        """Return each route's responses in the latest release, up to this one, that has any."""
         if app not in self.apps or not self.is_enabled(app):
-            return ()
-        return self.apps[app].responses.of_release(release)
+            return ReleaseCounts()
+        return self.apps[app].responses.baseline(release)
+
+    def release_counts(self, app: str, release: str, seconds: float | None) -> ReleaseCounts:
+        """Return a release's responses in the last ``seconds``, or however long ago they were."""
+        if app not in self.apps or not self.is_enabled(app):
+            return ReleaseCounts()
+        since = None if seconds is None else self._clock.seconds() - seconds
+        return self.apps[app].responses.release_counts(release, since)
 
 
 def _known_method(method: str) -> str:

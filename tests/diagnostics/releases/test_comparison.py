@@ -119,6 +119,22 @@ class SimulationTests(SynchronousTestCase):
     def test_route_that_has_become_as_slow_as_a_long_poll_does_not_pass(self):
         self.assertEqual(update(1, 2, {CHECKOUT: (0, 30_000)})[1].state, "inconclusive")
 
+    def test_slow_route_never_passes(self):
+        def routes(count, ms, p95_ms):
+            stats = RouteStats(
+                route=CHECKOUT, requests=count, seconds=count * ms / 1000, p50_ms=ms, p95_ms=p95_ms
+            )
+            return {CHECKOUT: stats}
+
+        for total, is_busy, p95_ms in ((1, False, 50), (45, False, 4000), (600, True, 50)):
+            comparison = ReleaseComparison()
+            comparison.update(
+                300, routes(500, 50, p95_ms), routes(total, 8000, 8000), is_server_busy=is_busy
+            )
+            verdict = closing_verdict([comparison])
+            self.assertEqual(verdict.state, "inconclusive")
+            self.assertIn(f"{CHECKOUT} takes 8,000 ms (before: 50 ms)", verdict.summary)
+
     def test_route_whose_clients_now_give_up_has_regressed(self):
         comparison, found = ReleaseComparison(), []
         before = merge_routes([RouteStats(route=CHECKOUT, requests=50, p50_ms=3, p95_ms=9)])

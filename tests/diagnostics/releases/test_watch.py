@@ -1,15 +1,18 @@
 """Watches and automatic rollbacks, with a real controller and real statistics."""
 
+from datetime import datetime, timezone
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 
+from msgspec import msgpack
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 
 from ood.control.deploying.verdicts import NoVerdictError, RegressionError
 from ood.control.records.builds import BUILDS_KEPT, BuildRecorder
 from ood.databases.service import Databases
+from ood.diagnostics.releases import monitor, watch
 from ood.diagnostics.releases.monitor import ReleaseMonitor
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.diagnostics.releases.watch import WatchDependencies
@@ -21,26 +24,28 @@ from ood.snapshots.core.losses import TableStats
 from ood.snapshots.loss_detection.detector import LossWatch
 from ood.traffic.queues import Flood, QueueReport
 from ood.traffic.routes.samples import RequestSample
-from ood.traffic.routes.statistics import RouteStatistics
+from ood.traffic.routes.statistics import RouteStatistics, SavedRoutes
 from tests.control.test_controller import ControllerCase
 
 APP = "example.com"
 
 
-class WatchTests(ControllerCase):
+class WatchCase(ControllerCase):
     def setUp(self):
         super().setUp()
         self.clock, self.steps, self.unanswered = Clock(), [], []
         self.tables = TableStats({"orders": 5, "migrations": 1}, {("orders", "id"): "int"})
         self.databases = Databases(self.directory / "databases.json", self.directory, dict)
-        self.routes = self.make_statistics()
-        self.queue = QueueReport()
-        self.traffic = ReleaseTraffic(self.routes, lambda _: (), lambda _: self.queue)
+        self.queue, self.errors = QueueReport(), []
+        for module in (monitor, watch):
+            self.patch(module, "wall_time", self.now)
         self.start_service()
         self.successResultOf(self.init(autoRollback=True))
         self.good = self.successResultOf(self.deploy()).release
         self.successResultOf(self.controller.start(APP))
-        self.visit(200, 30)
+
+    def now(self):
+        return datetime.fromtimestamp(self.clock.seconds(), timezone.utc)
 
     def make_statistics(self):
         routes = RouteStatistics(self.clock)
@@ -49,6 +54,9 @@ class WatchTests(ControllerCase):
         return routes
 
     def start_service(self):
+        self.routes = self.make_statistics()
+        self.traffic = ReleaseTraffic(self.routes, lambda _: self.errors, lambda _: self.queue)
+        self.actions = ActionLog(self.directory / "actions", now=self.now)
         self.builds = BuildRecorder(self.directory / "builds", lambda _: True)
         self.controller = self.make_controller(
             clock=self.clock,
@@ -62,18 +70,22 @@ class WatchTests(ControllerCase):
             builds=self.builds,
             deployments=self.controller.deployments,
             traffic=self.traffic,
-            rollback=self.controller.make_auto_rollback(ActionLog(self.directory / "actions")),
+            rollback=self.controller.make_auto_rollback(self.actions),
             problems=lambda _: (),
             unanswered=lambda _: self.unanswered,
         )
         self.watcher = ReleaseMonitor(deps, self.directory / "builds")
         self.controller.deployments.switched = self.watcher.watch
         self.watcher.startService()
+        self.addCleanup(self.actions.stopService)
         self.addCleanup(self.watcher.stopService)
 
     def restart_service(self):
         self.successResultOf(self.watcher.stopService())
+        self.successResultOf(self.actions.stopService())
+        saved = msgpack.encode(self.routes.apps[APP].saved())
         self.start_service()
+        self.routes.restore(APP, msgpack.decode(saved, type=SavedRoutes))
 
     def deploy(self, **order):
         return self.controller.deploy(APP, DeployOrder(**order), self.steps.append)
@@ -81,17 +93,29 @@ class WatchTests(ControllerCase):
     def configure(self, **values):
         self.successResultOf(self.controller.configure(APP, values))
 
-    def visit(self, status, seconds=60, *, clients=5, routes=None, ms=5.0):
+    def verdict(self, index=0):
+        return self.controller.releases(APP)[index].verdict
+
+    def request(self, path, status, client, *, ms=50.0, agent="Mozilla/5.0"):
+        address = f"198.18.{client // 256}.{client % 256}"
+        self.routes.count(APP, [RequestSample("GET", path, status, ms, address, agent, 1, 1)], {})
+
+
+class WatchTests(WatchCase):
+    def setUp(self):
+        super().setUp()
+        self.visit(200, 30)
+
+    def visit(self, status, seconds=60, *, clients=5, routes=None, ms=5.0, spared=0):
         """Send a request a second; only new releases answer with ``status``."""
         for _ in range(seconds // 5):
             answer = 200 if self.app().release == self.good else status
             sample = partial(RequestSample, "POST", "/checkout", answer, ms, backend=1)
             samples = [sample(f"192.0.2.{n % clients}", "Mozilla/5.0") for n in range(5)]
+            for lucky in samples[:spared]:
+                lucky.status = 200
             (routes or self.routes).count(APP, samples, {})
             self.clock.advance(5)
-
-    def verdict(self, index=0):
-        return self.controller.releases(APP)[index].verdict
 
     def assert_withheld(self, reason, **traffic):
         release = self.app().release
@@ -138,15 +162,14 @@ class WatchTests(ControllerCase):
 
     def test_partial_failure_is_rolled_back_only_if_it_outlasts_the_flood(self):
         self.deploy_in_flood()
-        self.visit(200, 30)
-        self.assert_withheld("overloaded")
+        self.assert_withheld("overloaded", spared=2)
         self.queue = QueueReport()
-        self.visit(500, 15)
+        self.visit(500, 15, spared=2)
         self.assertEqual(self.app().release, self.good)
 
     def test_release_without_traffic_is_inconclusive(self):
         self.deploy()
-        self.clock.advance(300)
+        self.clock.pump([300, 86_100])
         self.assertIn("Too little traffic", self.verdict().summary)
 
     def test_rollback_stays_a_problem_over_a_restart_until_the_next_release(self):
@@ -182,10 +205,14 @@ class WatchTests(ControllerCase):
         self.failureResultOf(waiting, NoVerdictError)
         self.assertEqual((self.app().release, self.verdict(1).state), (latest, "interrupted"))
 
-    def test_restart_interrupts_the_watch(self):
-        self.deploy()
-        self.restart_service()
-        self.assertEqual(self.verdict().state, "interrupted")
+    def test_outage_after_the_route_has_worked_is_not_blamed_on_the_release(self):
+        for cold_seconds in (0, 10):
+            release = self.successResultOf(self.deploy()).release
+            self.visit(500, cold_seconds)
+            self.visit(200, 90)
+            self.visit(500, 220)
+            self.assertEqual((self.app().release, [*self.watcher.troubles()]), (release, []))
+            self.visit(200, 3600)
 
     def test_without_the_setting_the_problem_lasts_until_the_route_recovers(self):
         self.configure(autoRollback=False)
@@ -256,7 +283,8 @@ class WatchTests(ControllerCase):
 
     def test_errors_that_nothing_follows_are_reported_without_a_rollback(self):
         self.deploy()
-        self.visit(500, 20)
+        self.visit(500, 5, spared=1)
+        self.visit(500, 15)
         self.clock.advance(300)
         self.assertIn("to confirm", self.verdict().summary)
 

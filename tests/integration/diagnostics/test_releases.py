@@ -5,9 +5,12 @@ from __future__ import annotations
 import os
 import sqlite3
 import subprocess
+from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
+from pathlib import Path
+from typing import Any
 
 from tests.integration.alerts.watched import WatchedTests
 from tests.support.http import get
@@ -50,9 +53,9 @@ class ReleaseWatchTests(WatchedTests):
             database.execute(statement)
         os.chown(data / "shop.db", data.stat().st_uid, -1)
 
-    def check_out(self) -> set[int]:
+    def check_out(self, clients: Iterable[int] = range(2, 6)) -> set[int]:
         statuses = set()
-        for client in range(2, 6):
+        for client in clients:
             source = f"127.0.0.{client}", 0
             with closing(HTTPConnection("127.0.0.1", self.service.http_port, 10, source)) as http:
                 http.request("POST", f"/checkout/{client}", headers={"Host": HOST})
@@ -101,3 +104,46 @@ class ReleaseWatchTests(WatchedTests):
         self.migrate("ALTER TABLE orders ADD coupon text")
         self.told("POST /checkout/:id", "a migration", meanwhile=self.check_out)
         self.assertEqual(self.check_out(), {500})
+
+    def test_quiet_release_is_rolled_back_after_the_wait_and_a_restart(self) -> None:
+        self.service.ood("config", "-a", HOST, "-s", "releaseWatch", "20s")
+        self.write("undefined")
+        self.assertIn("keeps watching", self.service.ood("update", HOST, "--wait"))
+        self.assertEqual(self.check_out([2, 2]), {500})
+        wait_until(lambda: "2 of 2" in self.latest()["verdict"]["summary"], "they are counted")
+        self.service.stop()
+        self.service.start()
+        wait_until(lambda: get(self.service.http_port, HOST, "/").status == 200, "the app is up")
+        self.assertEqual(self.check_out([3]), {500})
+        self.told("3 of 3 requests", "rolled back")
+        self.assertEqual(self.check_out(), {200})
+
+    def depend_on_vendor(self, comment: str = "") -> Path:
+        """Deploy a checkout that fails once the returned file is gone."""
+        vendor = self.service.home / "apps" / HOST / "data" / "vendor"
+        vendor.touch()
+        self.write(f"require('fs').statSync('{vendor}') /* {comment} */")
+        self.service.ood("update", HOST)
+        return vendor
+
+    def latest(self) -> dict[str, Any]:
+        return dict(self.service.json("releases", HOST)["releases"][0])
+
+    def test_outage_after_the_route_has_worked_causes_no_rollback(self) -> None:
+        vendor = self.depend_on_vendor()
+        self.assertEqual(self.check_out(range(2, 26)), {200})
+        get(self.service.http_port, HOST, "/last")
+        wait_until(lambda: "/last" in self.service.ood("traffic", HOST), "they are counted")
+        vendor.unlink()
+        wait_until(
+            lambda: self.check_out() and self.latest()["verdict"]["state"] != "watching",
+            "the verdict",
+        )
+        self.assertEqual(self.latest()["verdict"]["rollback"], "none")
+
+    def test_verdict_is_withdrawn_if_the_old_release_fails_too(self) -> None:
+        self.depend_on_vendor()
+        self.assertEqual(self.check_out(), {200})
+        self.depend_on_vendor("harmless").unlink()
+        self.follow(self.told("is withdrawn", meanwhile=self.check_out))
+        self.assertTrue(self.latest()["current"])

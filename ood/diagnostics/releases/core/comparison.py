@@ -1,14 +1,16 @@
 """Compares a new release's routes with those of the previous release.
 
-A route has regressed if it is clearly worse twice, in separate requests with a pause between them.
-Neither a cold start nor a brief outage elsewhere lasts that long.
+A route has regressed if it has never worked in the new release and fails for several clients, or if
+it is clearly worse twice, in separate requests. Both take a pause, which a cold start doesn't
+outlast. Errors that begin after a route has worked well have another cause.
 """
 
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
 import msgspec
@@ -32,6 +34,14 @@ CHANCE_MAX = 0.001
 """Probability that an unchanged route has a sample as bad; each route is tested many times."""
 CLIENTS_MIN = 3
 """Addresses that count as several clients: one client may use both IPv4 and IPv6."""
+FAILURES_MIN, WITNESSES_MIN = 3, 2
+"""Failures, and their clients, that suffice for a route that has never worked in the release."""
+WITNESSES_CHANCE_MAX = 0.01
+"""Probability that a route's usual errors hit so many clients in a row."""
+GOOD_START_CHANCE_MAX = 0.1
+"""Probability that a route begins so well by luck, although its later errors have been there."""
+MEDIAN_FACTOR = 20
+"""A median that has grown so many times doesn't pass, even if a cold start took as long before."""
 REQUESTS_MIN = 20
 """Requests that give a usable median, or show that a release works."""
 SLOW_MS = 300.0
@@ -42,12 +52,29 @@ give up.
 """
 
 
+@dataclass(frozen=True)
+class Failures:
+    """Failed requests that should have worked, by route.
+
+    :ivar witnesses: the clients that got an error since the route's last success.
+    :ivar witnesses_before: the same at the end of the previous release.
+    :ivar not_found: the responses with status 404.
+    :ivar lapses_before: how often the route failed and recovered in the previous release.
+    """
+
+    witnesses_before: Counter[str] = field(default_factory=Counter)
+    witnesses: Counter[str] = field(default_factory=Counter)
+    not_found: Counter[str] = field(default_factory=Counter)
+    lapses_before: Counter[str] = field(default_factory=Counter)
+
+
 class Regression(msgspec.Struct, frozen=True, kw_only=True):
     """A route that is worse than in the previous release.
 
     :ivar clients: how many clients got errors that the route's usual ones don't explain.
     :ivar is_confirmed: false if there were too few requests for a second sample.
     :ivar is_flooded: whether the app was overloaded.
+    :ivar never_worked: whether enough clients got errors, and none a success.
     """
 
     symptom: Symptom
@@ -56,11 +83,16 @@ class Regression(msgspec.Struct, frozen=True, kw_only=True):
     clients: int = 0
     is_confirmed: bool = True
     is_flooded: bool = False
+    never_worked: bool = False
+
+    def persists(self, recent: RouteStats, witnesses: int) -> bool:
+        """Whether the route's recent requests fail as these did."""
+        return (witnesses > 0 and not recent.served) or _fails(self.before, recent)
 
     def is_over(self, recent: RouteStats) -> bool:
         """Whether the route's recent requests show that it works again."""
         if recent.requests < ERRORS_MIN:
-            return False
+            return self.never_worked and recent.served > 0 and not recent.errors
         if self.symptom == "slow":
             return (recent.p50_ms or 0) < _slow_ms(self.before) / 2
         return error_share(recent) < _failing_share(self.before) / 2
@@ -81,14 +113,24 @@ class _Trial:
 
 
 class ReleaseComparison:
-    """Follows the totals of one app's new release."""
+    """Follows the totals of one app's new release.
 
-    def __init__(self) -> None:
+    :param worked: the routes that had served a request before ood restarted.
+    :ivar worked: all routes that have served one. The totals of a busy route forget that.
+    """
+
+    def __init__(self, worked: Iterable[str] = ()) -> None:
+        self.worked = {*worked}
+        self._blameless = {*self.worked}
+        self._good_starts: dict[str, RouteStats] = {}
+        self._failing_since: dict[str, float] = {}
+        self._judged_errors: Counter[str] = Counter()
+        self._failures = Failures()
         self._trials: dict[tuple[str, Symptom], _Trial] = {}
         self._before: Routes = {}
         self._after: Routes = {}
         self._is_flooded = False
-        self._excused: set[str] = set()
+        self.delayed_by_flood: set[str] = set()
 
     def update(
         self,
@@ -98,27 +140,93 @@ class ReleaseComparison:
         *,
         is_server_busy: bool = False,
         flood_limit: int = 0,
+        failures: Failures | None = None,
+        is_extended: bool = False,
     ) -> list[Regression]:
         """Return the regressions that the latest requests confirm, or confirm again.
 
         :param after: all of the new release's requests so far.
         :param is_server_busy: whether other work, such as a build, slows the app down.
         :param flood_limit: the concurrency limit while the app is overloaded; else 0.
+        :param is_extended: judge only the routes that have never worked.
         """
-        self._before, self._after = before, after
+        self._before, self._after, self._failures = before, after, failures or Failures()
+        self._is_flooded = flood_limit > 0
+        self.worked.update(route for route in before if route in after and after[route].served)
+        broken = self._broken(now)
+        if is_extended:
+            self._trials = {}
+            return broken
+        self._find_blameless()
         self._trials = {
             (route, symptom): self._trials.get((route, symptom)) or _Trial(RouteStats(route=route))
             for route in sorted(before.keys() & after.keys())
             for symptom in PAUSE_SECONDS
+            if symptom == "slow" or route not in self._blameless
         }
         if is_server_busy:
             self._trials |= {(route, "slow"): _Trial(after[route]) for route, _ in self._trials}
-        self._is_flooded = flood_limit > 0
         for route in self._delayed_by_others(flood_limit):
             self._trials[route, "slow"] = _Trial(after[route])
-            self._excused.add(route)
+            self.delayed_by_flood.add(route)
         confirmed = [key for key in self._trials if self._advance(now, *key)]
-        return self._regressions(confirmed, is_confirmed=True)
+        return broken + self._regressions(confirmed, is_confirmed=True)
+
+    def awaited(self) -> list[str]:
+        """Return the routes that used to work and have yet to in this release, busiest first."""
+        routes = (
+            name for name, old in self._before.items() if old.served and name not in self.worked
+        )
+        return sorted(routes, key=lambda route: -self._before[route].served)
+
+    def failing(self) -> list[str]:
+        """Return the awaited routes that have failed for a client."""
+        return [route for route in self.awaited() if self._failures.witnesses[route]]
+
+    def _unjudged(self) -> list[str]:
+        """Return the awaited routes with new errors, unless they were failing at the switch."""
+        return [
+            route
+            for route in self.failing()
+            if not self._failures.witnesses_before[route]
+            if self._after[route].errors != self._judged_errors[route]
+        ]
+
+    def _broken(self, now: float) -> list[Regression]:
+        found = []
+        for route in self._unjudged():
+            if now - self._failing_since.setdefault(route, now) < PAUSE_SECONDS["errors"]:
+                continue
+            before, after = self._before[route], self._after[route]
+            self._judged_errors[route], clients = after.errors, self._failures.witnesses[route]
+            is_enough = after.errors >= FAILURES_MIN and clients >= WITNESSES_MIN
+            lapses = max(self._failures.lapses_before[route] - 1, 0)  # one outage is no pattern
+            is_usual = (lapses / before.served) ** clients > WITNESSES_CHANCE_MAX
+            if is_enough and not (is_usual or self._is_flooded):
+                found.append(
+                    Regression(
+                        symptom="errors",
+                        before=before,
+                        after=after,
+                        clients=clients,
+                        never_worked=True,
+                    )
+                )
+        return found
+
+    def _find_blameless(self) -> None:
+        """Note the routes whose errors began before the switch, or after they had worked well."""
+        for route in self._before.keys() & self._after.keys():
+            total = self._after[route]
+            if self._failures.witnesses_before[route] >= CLIENTS_MIN:
+                self._blameless.add(route)
+            elif error_share(total) < SHARE_MIN / 2:
+                self._good_starts[route] = total
+            elif start := self._good_starts.get(route):
+                later = _since(start, total)
+                chance = (1 - error_share(later)) ** start.served
+                if later.errors >= ERRORS_MIN and chance <= GOOD_START_CHANCE_MAX:
+                    self._blameless.add(route)
 
     def _delayed_by_others(self, limit: int) -> list[str]:
         """Return the routes that are no slower than ``limit`` concurrent requests explain.
@@ -149,6 +257,8 @@ class ReleaseComparison:
             return True
         elif sample.requests >= REQUESTS_MIN and error_share(sample) < _failing_share(before):
             self._trials[route, symptom] = _Trial(total)
+            if symptom == "errors" and error_share(sample) < SHARE_MIN / 2:  # after a cold start
+                self._blameless.add(route)
         return False
 
     def _regressions(
@@ -179,7 +289,7 @@ class ReleaseComparison:
 
     @property
     def has_suspects(self) -> bool:
-        return bool(self._suspects())
+        return bool(self._suspects() or self._unjudged())
 
     def unconfirmed(self) -> list[Regression]:
         """Return the routes that failed for as long as they were requested, for the final look."""
@@ -201,22 +311,23 @@ class ReleaseComparison:
             if stats.requests >= REQUESTS_MIN and route in self._before
             if _served_share(stats) <= 1 - BROKEN_SHARE and _served_share(self._before[route]) > 0.5
         }
+        suspects.update(self.failing())
         return [self._after[route] for route in sorted(suspects | lost | (unserved - known))]
 
-    def slowed_by_flood(self) -> list[RouteStats]:
-        """Return the routes that would count as slow if the app hadn't been overloaded."""
-        routes = sorted(self._excused & self._before.keys() & self._after.keys())
-        return [
-            self._after[name] for name in routes if _is_slow(self._before[name], self._after[name])
-        ]
+    def gone(self) -> list[str]:
+        """Return the routes that used to work, and now aren't found."""
+        return [name for name in self.awaited() if self._failures.not_found[name] >= FAILURES_MIN]
 
-    def waiting(self) -> list[RouteStats]:
-        """Return the routes that have become as slow as long polls, which they may be."""
+    def slowed(self) -> list[tuple[RouteStats, RouteStats]]:
+        """Return both releases' statistics of the routes that are slow, in however few requests."""
+        pairs = (
+            (old, self._after[name]) for name, old in self._before.items() if name in self._after
+        )
         return [
-            stats
-            for route, stats in self._after.items()
-            if route in self._before
-            and (stats.p50_ms or 0) >= max(LONG_POLL_MS, _slow_ms(self._before[route]))
+            (old, new)
+            for old, new in pairs
+            if old.served and (new.p50_ms or 0) >= SLOW_MS
+            if (new.p50_ms or 0) >= min(_slow_ms(old), MEDIAN_FACTOR * (old.p50_ms or math.inf))
         ]
 
     @property

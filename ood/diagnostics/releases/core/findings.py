@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from datetime import datetime
 from shlex import join
 
@@ -11,6 +11,7 @@ import msgspec
 from ood.diagnostics.releases.core.comparison import (
     BROKEN_SHARE,
     CLIENTS_MIN,
+    LONG_POLL_MS,
     REQUESTS_MIN,
     Regression,
     ReleaseComparison,
@@ -37,6 +38,11 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     :ivar previous: the release to which the deployed app can go back.
     :ivar releases: by app; the finding is over when one of them runs another release.
     :ivar reason: why the rollback was withheld or has failed, or its warnings.
+    :ivar build: the build that has the verdict.
+    :ivar blamed: the deployment's releases, by app.
+    :ivar version: identifies their source code.
+    :ivar has_recovered: whether the route has worked since the rollback.
+    :ivar is_withdrawn: whether the previous release has turned out to fail, too.
     """
 
     app: str
@@ -48,6 +54,18 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     time: datetime
     rollback: RollbackState = "none"
     reason: str = ""
+    build: str = ""
+    blamed: Mapping[str, str] = {}
+    version: str = ""
+    has_recovered: bool = False
+    is_withdrawn: bool = False
+
+    def is_same_failure(self, error: ErrorGroup | None) -> bool:
+        """Whether a failure after the rollback has the same error, or else has gone on unbroken."""
+        if self.error is None or error is None:
+            return not self.has_recovered
+        is_same_place = error.location is not None and error.location == self.error.location
+        return error.message == self.error.message or (is_same_place and not self.has_recovered)
 
     def _measured(self) -> str:
         before, after = self.regression.before, self.regression.after
@@ -74,11 +92,18 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         return with_full_stop(f"ood didn't roll back, because {self.reason}")
 
     def verdict(self) -> ReleaseVerdict:
+        if self.is_withdrawn:
+            summary = (
+                f"The verdict on {self.title} is withdrawn: {self.regression.after.route} fails in "
+                f"the same way after the rollback to release {self.previous}. Updates no longer "
+                "skip that version."
+            )
+            return ReleaseVerdict(state="inconclusive", summary=_printable(summary))
         sentences = [self._measured(), self._outcome()]
         if error := self.error:
             place = f" at {error.location.file}:{error.location.line}" if error.location else ""
             sentences.insert(1, with_full_stop(error_signature(error.message, error.code) + place))
-        summary = "".join(char if char.isprintable() else " " for char in " ".join(sentences))
+        summary = _printable(" ".join(sentences))
         return ReleaseVerdict(state="regressed", summary=summary, rollback=self.rollback)
 
     def diagnosis(self, deployed: str, time: str) -> Diagnosis:
@@ -102,10 +127,16 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
         return diagnosis.with_remedies(rollback) if is_live else diagnosis
 
 
+def _printable(text: str) -> str:
+    return "".join(char if char.isprintable() else " " for char in text)
+
+
 def evidence_objection(regression: Regression) -> str:
     """Return why the numbers don't justify a rollback; empty if they do."""
     if regression.symptom == "slow":
         return "it does that only for errors"
+    if regression.never_worked:
+        return ""
     if error_share(regression.before) > WORKED_SHARE_MAX:
         return "the route had errors in the previous release, too"
     if regression.clients < CLIENTS_MIN:
@@ -122,32 +153,60 @@ def severity(regression: Regression) -> tuple[bool, bool]:
     return not evidence_objection(regression), regression.symptom == "errors"
 
 
+def describe_gone(route: str) -> str:
+    """Describe a route that has turned from 200 to 404."""
+    return f"{route} worked before the last deployment, and now responds with 404."
+
+
+def doubts(comparisons: Collection[ReleaseComparison]) -> Iterator[str]:
+    """Describe the routes that keep a release from passing: the worst of each kind."""
+    for comparison in comparisons:
+        gone = comparison.gone()
+        yield from map(describe_gone, gone[:1])
+        if doubtful := [stats for stats in comparison.doubtful() if stats.route not in gone]:
+            worst = max(doubtful, key=lambda stats: stats.requests)
+            yield (
+                f"{worst.route} didn't serve {unserved_requests(worst)} of "
+                f"{worst.requests} requests, but ood can't tell whether the release is the cause."
+            )
+        if slowed := comparison.slowed():
+            old, new = max(slowed, key=lambda pair: pair[1].seconds)
+            remark = "but ood can't tell whether the release is the cause"
+            if new.route in comparison.delayed_by_flood:
+                remark = "but a flood of requests may explain that"
+            elif (new.p50_ms or 0) >= LONG_POLL_MS:
+                remark = "which is only normal for a long poll"
+            yield (
+                f"{new.route} takes {new.p50_ms or 0:,.0f} ms "
+                f"(before: {old.p50_ms or 0:,.0f} ms), {remark}."
+            )
+
+
+def lacking_evidence(comparisons: Collection[ReleaseComparison]) -> str:
+    """Name the requests that a verdict still needs; empty if there have been enough."""
+    routes = [route for comparison in comparisons for route in comparison.awaited()]
+    slowed = (new for comparison in comparisons for _, new in comparison.slowed())
+    routes += (
+        new.route for new in slowed if new.requests < REQUESTS_MIN and new.route not in routes
+    )
+    if routes:
+        return f"requests for {routes[0]}{' and other routes' if routes[1:] else ''}"
+    requests = sum(comparison.compared_requests for comparison in comparisons)
+    return "requests" if requests < REQUESTS_MIN else ""
+
+
 def closing_verdict(comparisons: Collection[ReleaseComparison]) -> ReleaseVerdict:
     """Return the verdict of a watch that has found no regression."""
-    doubtful = [stats for comparison in comparisons for stats in comparison.doubtful()]
+    if summary := " ".join(doubts(comparisons)):
+        return ReleaseVerdict(state="inconclusive", summary=summary)
     requests = sum(comparison.compared_requests for comparison in comparisons)
-    if doubtful:
-        worst = max(doubtful, key=lambda stats: stats.requests)
-        summary = (
-            f"{worst.route} didn't serve {unserved_requests(worst)} of "
-            f"{worst.requests} requests, but ood can't tell whether the release is the cause."
-        )
-    elif slowed := [stats for comparison in comparisons for stats in comparison.slowed_by_flood()]:
-        summary = (
-            f"{slowed[0].route} took {slowed[0].p50_ms or 0:,.0f} ms, but a flood of requests may "
-            "explain that."
-        )
-    elif waiting := [stats for comparison in comparisons for stats in comparison.waiting()]:
-        summary = (
-            f"{waiting[0].route} now takes {waiting[0].p50_ms or 0:,.0f} ms, which is only normal "
-            "for a long poll."
-        )
-    elif requests < REQUESTS_MIN:
+    if requests < REQUESTS_MIN:
         summary = (
             f"Too little traffic: {requests} of the {REQUESTS_MIN} requests needed, on routes "
             "that were also measured in the previous release."
         )
-    else:
-        summary = f"No route became clearly worse in {requests:,} requests."
-        return ReleaseVerdict(state="passed", summary=summary)
-    return ReleaseVerdict(state="inconclusive", summary=summary)
+        return ReleaseVerdict(state="inconclusive", summary=summary)
+    summary = f"No route became clearly worse in {requests:,} requests."
+    if lacking := lacking_evidence(comparisons):
+        summary += f" There were too few {lacking}."
+    return ReleaseVerdict(state="passed", summary=summary)
