@@ -5,7 +5,8 @@ package: cloudcmd
 memory: 200M
 settings:
   node: "22"
-  script: node_modules/cloudcmd/bin/cloudcmd.js
+  ref: 18.* # the newest major version that has been tested
+  script: node_modules/.bin/cloudcmd
   args: [--root, files, --no-open, --no-console, --no-terminal, --no-config-dialog]
   shared: [files/]
   healthPath: /

@@ -8,7 +8,7 @@ FILES = "/api/v1/fs"
 
 
 class App(Driver):
-    previous = "19.19.0"
+    previous = "18.7.3"
     has_login = False
 
     def add(self, label: str, content: bytes) -> None:

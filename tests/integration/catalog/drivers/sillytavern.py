@@ -27,6 +27,7 @@ class App(Driver):
         return {label: self.get(f"/user/files/{label}.txt").body for label in labels}
 
     def add_plugin(self) -> None:
+        self.write("$HOME/data/default-user/extensions/hello/manifest.json", "{}")
         self.write("$HOME/data/default-user/extensions/hello/index.js", "// hello")
 
     def check_plugin(self) -> None:
