@@ -23,6 +23,8 @@ _NAMES = {
     for alias in re.findall(r"(?m)^(?:package|repository): ['\"]?([\w@/.-]+)", content.decode())
 }
 _MENTION = re.compile(rf"(?:^npm:|/)({'|'.join(map(re.escape, _NAMES))})(?:\.git|@[^/]*)?(?=/|$)")
+_OWNER = re.compile(r"^[\w+]+://[^/]+/[^/]+(?=/[^-])")
+"""A repository's URL up to its owner, who may have the name of an app. ``/-/`` is npm's."""
 
 
 @cache
@@ -46,7 +48,7 @@ def recipe_for_package(package: str) -> Recipe | None:
 
 def recipe_of(app: App) -> Recipe | None:
     """Return the recipe for the package or repository that an app's source or script names."""
-    for text in (app.source or "", f"/{app.script or ''}"):
+    for text in (_OWNER.sub("", app.source or ""), f"/{app.script or ''}"):
         if found := _MENTION.findall(text.lower()):
             return recipe_for_package(found[-1])
     return None

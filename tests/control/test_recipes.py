@@ -9,15 +9,17 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.apps.recipes import NewApp, apply_recipe, find_recipe
+from ood.control.settings.checks import single_machine_reason
 from ood.deploy.planning.recipes import with_recipe_entries
 from ood.deploy.planning.situation import Situation
+from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import InvalidError
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from ood.model.plan import Plan
 from ood.model.schema import check_app
 from ood.recipes.format import parse_recipe, split_source
-from ood.recipes.shipped import catalog
+from ood.recipes.shipped import catalog, recipe_of
 
 BLOG = {
     "title": "Blog",
@@ -53,6 +55,15 @@ class SettingsTests(SynchronousTestCase):
             self.assertTrue(app.private and app.update_channel and app.node, name)
             self.assertTrue(app.admin_probe and app.health_path, name)
             self.assertTrue(recipe.memory and recipe.website, name)
+
+    def test_app_without_a_database_stays_on_one_server_of_a_cluster(self) -> None:
+        app = created("app:meshcentral", None).app
+        self.assertIn("its data", single_machine_reason(app, RuntimeFacts()))
+
+    def test_other_repository_of_an_apps_makers_is_not_taken_for_the_app(self) -> None:
+        for path in ("node-red/node-red.git", "node-red.git", "node-red/-/node-red-4.0.0.tgz"):
+            self.assertTrue(recipe_of(App(source=f"https://git.example/{path}")), path)
+        self.assertIsNone(recipe_of(App(source="https://git.example/node-red/flow-library")))
 
     def test_administrator_wins_without_losing_other_variables_or_paths(self) -> None:
         app = created(node="24", env={"A": "3", "KEY": "mine"}, shared="logs/").app

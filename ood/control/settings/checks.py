@@ -253,4 +253,6 @@ def single_machine_reason(app: App, facts: RuntimeFacts) -> str:
     """Return why an app can run on one machine only; empty if it can run on several."""
     if app.type == JOB:
         return "a job would run once on every server"
+    if app.recipe:  # each copy would have its own data, and its own setup page
+        return f"{app.recipe.title} keeps its data where it runs"
     return scaling_limits(facts.packages).local if app.is_program else ""
