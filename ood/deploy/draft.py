@@ -56,7 +56,7 @@ from ood.deploy.stages.migration import MigrationStage
 from ood.deploy.stages.node import NodeStage
 from ood.deploy.stages.requirements import RequirementStage
 from ood.deploy.stages.variables import VariableStage
-from ood.detect.building.facts import STAYS
+from ood.detect.building.facts import INSTALL_COMMAND, STAYS
 from ood.detect.directory import DiskFiles
 from ood.detect.facts import Facts
 from ood.detect.request import StartScript
@@ -76,7 +76,7 @@ from ood.model.deployment.release import (
 )
 from ood.model.deployment.source_errors import UnknownRefError
 from ood.model.document import App, to_plain
-from ood.model.plan import Plan, Suggestion, merge_plans
+from ood.model.plan import NONE, Plan, Suggestion, merge_plans
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
 from ood.model.values.revisions import ResolvedRef
 from ood.model.values.tags import TAGS
@@ -389,6 +389,12 @@ class Draft:
                 deps.in_thread(deps.files.keep_upload, name, record.name, source.path)
             )
 
+    def _may_build_when_installing(self) -> bool:
+        """Whether the installation runs the project's own commands, with the app's variables."""
+        app, command = self._situation.app, self._situation.commands.get(INSTALL_COMMAND, NONE)
+        gets_variables = bool(app.install_env) or not app.confine
+        return self._steps.reuse.has_scripts or (command != NONE and gets_variables)
+
     def _record(self) -> Release:
         app, project, provided = (
             self._situation.app,
@@ -421,7 +427,7 @@ class Draft:
             plan=self._plan(),
             build_settings=build_settings_digest(app),
         )
-        if record.is_built or self._steps.reuse.has_scripts:  # postinstall may be the build
+        if record.is_built or self._may_build_when_installing():
             record = with_variables(record, app, self._inherited.url)
         return self._inherited.recorded(record)
 

@@ -6,6 +6,7 @@ from shlex import quote
 
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.control.settings.provenance import without_release
+from ood.deploy.core.releases import newest_first
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import Remedy
 from ood.interfaces import IStore
@@ -66,4 +67,12 @@ class PendingRebuilds:
                 "to rebuild the app, upload it again", f"ood deploy {quote(name)} SOURCE"
             )
         cause = f"{abbreviate_names(changed)} changed after the release was built"
+        if not is_upload and self._may_undo_rollback(name, app, release):
+            cause += ", but an update may bring back the version that was rolled back"
         return PendingRebuild(app_advice(cause, remedy, kind=PENDING_REBUILD), is_upload)
+
+    def _may_undo_rollback(self, name: str, app: App, release: Release) -> bool:
+        """Whether a later release has other source code, which an update wouldn't skip."""
+        names = (each for each in newest_first(self._files.entries(name)) if each > release.name)
+        later = filter(None, (self._files.read(name, each) for each in names))
+        return bool({each.digest for each in later} - {release.digest, *app.rolled_back})

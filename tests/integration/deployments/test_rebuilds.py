@@ -56,6 +56,22 @@ class RebuildTests(SynchronousTestCase):
         self.ood("env", HOST, "TITLE=old")
         self.assertEqual(self.pending(), [])
 
+    def test_install_command_may_be_the_build(self):
+        package = {"scripts": {"start": "node server.js"}}
+        config = {"installCommand": "printf %s $TITLE > page"}
+        write_sources(self.source, {"package.json": package, "ood.json": config})
+        self.start(self.source)
+        self.ood("config", "-a", HOST, "-s", "installEnv", "TITLE")
+        self.ood("deploy", HOST)
+        self.assert_update_applies("new")
+
+    def test_advice_after_a_rollback_warns_of_the_newer_code(self):
+        self.start(self.source)
+        write_sources(self.source, {"bug.js": ""})
+        self.assert_update_applies("new")
+        self.ood("rollback", HOST)
+        self.assertIn("the version that was rolled back", self.pending()[0])
+
     def test_clone_needs_a_rebuild_only_for_its_own_variables(self):
         self.start(self.source, "--env", f"LINK=http://{HOST}/")
         self.ood("clone", HOST, "staging", "--unisolated", "-s", "env.TITLE", "test")
