@@ -18,6 +18,7 @@ nav:
           - guides/well-known-apps.md
           - guides/deploying.md
           - guides/environment-variables.md
+          - guides/undoing-settings.md
           - guides/build-command.md
           - guides/ci.md
           - guides/uploads.md

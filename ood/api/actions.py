@@ -15,7 +15,7 @@ import msgspec
 from twisted.python.failure import Failure
 from twisted.web.resource import IResource
 
-from ood.api.browser import SAFE_METHODS, actor_of
+from ood.api.browser import SAFE_METHODS, actor_of, origin_of
 from ood.api.operation import ActionTemplate, Operation
 from ood.api.operations.apps import PURGE_QUERY
 from ood.api.outcomes import Outcome
@@ -24,7 +24,7 @@ from ood.api.responses import WebRequest, error_body
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
-from ood.events.action_log import ActionLog
+from ood.events.action_log import ActionLog, Cause, action_line, caused_by
 from ood.model.monitoring.actions import DONE, FAILED, INTERRUPTED, Action
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 
@@ -56,16 +56,20 @@ def with_action_log(log: ActionLog, operation: Operation, handler: Handler) -> H
         return handler
 
     async def handle(request: WebRequest, **parameters: str) -> object:
-        actor = actor_of(request)
+        actor = origin_of(request)
         if actor is None:
             return await handler(request, **parameters)
         body = peek_body(request)
         template = declared if isinstance(declared, ActionTemplate) else declared(body)
         text, apps = _describe(operation, template, parameters, body, _purges(request))
+        if actor_of(request) is None:
+            with caused_by(Cause(actor, action_line(text))):
+                return await handler(request, **parameters)
         action = log.begin(operation.name, text, apps, actor)
         ended: Outcome = (INTERRUPTED, "")
         try:
-            result = await handler(request, **parameters)
+            with caused_by(Cause(actor, action.text)):
+                result = await handler(request, **parameters)
             ended = _outcome(template, getattr(request, "last_line", result))
         except OodError as error:
             ended = _outcome(template, error_body(error))

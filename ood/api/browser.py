@@ -26,13 +26,11 @@ from ood.api.types import (
     USER_HEADER,
 )
 from ood.errors import Remedy
-from ood.model.monitoring.actions import API, CHANNELS, COMMAND, PAGE, Actor
+from ood.model.monitoring.actions import ACTOR_HEADER, API, CHANNELS, COMMAND, PAGE, Actor
 from ood.net.socketowners import connected_user
 
 EVENTS_PATH = f"{PREFIX}/events".encode()
 """Read with EventSource, which can't send additional headers, so its key is in the query."""
-ACTOR_HEADER = "Ood-Actor"
-"""Names the sender of a request that a cluster member passes on; it grants nothing."""
 CREDENTIALS_PATH = f"{PREFIX}/credentials/"
 """Below this path, even read-only users change their own login. It is rate-limited like logins."""
 SAFE_METHODS = (b"GET", b"HEAD")
@@ -147,12 +145,6 @@ def actor_of(request: WebRequest) -> Actor | None:
     """Return a request's sender for the history of actions; None if it is a cluster member."""
     actor: Actor | None = getattr(request, "actor", None)
     return actor
-
-
-def origin_headers(request: WebRequest) -> dict[str, str]:
-    """Return the headers with which to pass a request on, for :func:`origin_of`."""
-    actor = actor_of(request)
-    return {ACTOR_HEADER: f"{actor.via}:{quote(actor.name)}"} if actor else {}
 
 
 def origin_of(request: WebRequest) -> Actor | None:

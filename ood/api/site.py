@@ -44,6 +44,7 @@ from ood.api.operations.profiles import ProfileHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
+from ood.api.operations.settings_history import SettingsHistoryHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
@@ -71,6 +72,7 @@ from ood.interfaces.privacy import IPrivacy
 from ood.interfaces.problems import IProblems
 from ood.interfaces.profiles import IProfiles
 from ood.interfaces.renames import IRenames
+from ood.interfaces.settings_history import ISettingsHistory
 from ood.interfaces.storage import ISnapshotCommands, IStorageReports
 from ood.model.monitoring.resources import MachineUsage
 
@@ -146,6 +148,7 @@ class Api:
         profiles: IProfiles | None = None,
         privacy: IPrivacy | None = None,
         renames: IRenames | None = None,
+        settings_history: ISettingsHistory | None = None,
         snapshots: ISnapshotCommands | None = None,
         storage: IStorageReports | None = None,
         moves: IMoves | None = None,
@@ -207,6 +210,7 @@ class Api:
             RenameHandlers(controller, renames),
             build_handlers,
             ServiceHandlers(controller, store, openapi_document),
+            SettingsHistoryHandlers(controller, store, settings_history),
             web_handlers,
             AccountHandlers(sessions, users, web_handlers.describe, web_url),
             TokenHandlers(self.tokens, self.grants),

@@ -9,6 +9,7 @@
 ``balancer.json``         0600    which of the kernel's L4 services are ood's
 ``history.sqlite``        0600    the apps' statistics over hours and days
 ``actions.sqlite``        0600    what was done, and by whom
+``settings/``             0700    earlier values of settings, with secrets
 ``logs/``                 0700    the apps' logs
 ``certs/``                0700    certificates, their keys, and accounts at CAs
 ``databases/``            0711    servers of databases that ood runs itself

@@ -21,6 +21,7 @@ from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRE
 from ood.composition.assembly import Subsystems
 from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.composition.foundation import SharedResources
+from ood.control.apps.settings_history import SettingsHistory
 from ood.control.databases.provisioning import DatabaseAdmin
 from ood.control.incidents.commands import IncidentCommands
 from ood.control.incidents.secret_rotation import SecretRotation
@@ -76,6 +77,14 @@ def make_api(
         profiles=diagnostics.profiles,
         privacy=controller.make_privacy(subsystems.public_url),
         renames=subsystems.renames,
+        settings_history=SettingsHistory(
+            store,
+            base.settings_records,
+            subsystems.runtime.context.serving,
+            controller.settings,
+            controller.machines,
+            subsystems.machine_name,
+        ),
         problems=subsystems.records.problems,
         diagnostics=diagnostics.service,
         usage=usage,

@@ -26,6 +26,7 @@ from ood.composition.upgrade import InPlaceUpgrade
 from ood.control.controller import Controller
 from ood.control.renames.files import FileRenamer
 from ood.control.renames.service import RenameService
+from ood.control.settings.recording import RecordingStore
 from ood.interfaces import IStore
 from ood.model.deployment.public_url import USUAL_PORTS, public_url
 from ood.model.document import App
@@ -35,6 +36,7 @@ from ood.notify.service import Notifier, NotifierDependencies
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.upgrade import UpgradeState
 from ood.proxysupervisor.helper import ForkServer
+from ood.store.config_file import LastGoodDocument
 from ood.system.runner import Runner
 
 if TYPE_CHECKING:
@@ -86,7 +88,13 @@ class Subsystems:
         visitors = (*base.listening.http, *base.listening.https)
         fdstore.keep_listening([sock.fileno() for sock in visitors])
         self.cluster = self._find_cluster()
-        self.store: IStore = self.cluster.store if self.cluster else base.file
+        self.machine_name = self.cluster.machine_name if self.cluster else ""
+        self.store: IStore = RecordingStore(
+            self.cluster.store if self.cluster else base.file,
+            base.settings_records,
+            self.machine_name,
+            LastGoodDocument(home.path).read(),
+        )
         self.records = RecordsSubsystem(
             base,
             self.store,
@@ -149,7 +157,7 @@ class Subsystems:
             controller,
             records=self.records,
             runtime=self.runtime,
-            member=self.cluster.machine_name if self.cluster else "",
+            member=self.machine_name,
             api=lambda: self.api,
         )
         self.storage = controller.make_storage_reports(

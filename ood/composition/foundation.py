@@ -17,13 +17,14 @@ from ood.common.atomic import replace_file
 from ood.common.background import RetryService
 from ood.common.clock import MonotonicClock
 from ood.common.home import StateDirectory
-from ood.common.paths import TOKEN_FILE
+from ood.common.paths import SETTINGS_DIRECTORY, TOKEN_FILE
 from ood.control.listening import bind_ports
 from ood.control.startup import start_with_document
 from ood.errors import StartupError
 from ood.events.bus import EventBus
 from ood.model.document import Document
 from ood.net.systemd import SystemdNotifier
+from ood.store.settings_records import SettingsRecords
 from ood.system.runner import Runner
 
 TOKEN_BYTES = 32
@@ -65,6 +66,7 @@ class SharedResources:
         api_port = self.listening.api.getsockname()[1]
         self.settings = msgspec.structs.replace(started.settings, api_port=api_port)
         self.token = load_or_create_token(home.path)
+        self.settings_records = SettingsRecords(home.path / SETTINGS_DIRECTORY)
         self.events = EventBus()
         self.retries = RetryService(self.clock)
         self.run_hook = Runner(reactor, self.clock).run_hook

@@ -17,6 +17,7 @@ from ood.composition.records import RecordsSubsystem
 from ood.control.apps.registry import AppRegistry
 from ood.control.controller import Controller
 from ood.control.deploying.handover import WorkerFileHandover
+from ood.control.settings.ordinary_values import is_ordinary_change
 from ood.databases.connection_room import connection_shortage
 from ood.databases.core.env_references import database_references
 from ood.databases.service import Databases
@@ -35,6 +36,7 @@ from ood.procmon.commands import CommandService
 from ood.procmon.context import MonitorContext
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.monitor import ProcessMonitor
+from ood.procmon.serving_settings import ServingSettings
 from ood.procmon.upgrade import InheritedWorkers, UpgradeState
 from ood.system.command import NodeRuntime
 from ood.system.oomkiller import OomKiller
@@ -126,10 +128,18 @@ class RuntimeSubsystem:
             between_workers=WorkerFileHandover(store, self.data).between_workers,
             inherited_workers=InheritedWorkers(inheritance.workers, inheritance.joining),
             store=fdstore,
+            serving=ServingSettings(
+                base.settings_records,
+                lambda: store.document.apps,
+                self.releases.placed,
+                is_ordinary_change,
+                records.home_pages.has_worked,
+            ),
             connection_shortage=partial(connection_shortage, self.databases, base.clock),
             find_storage=self._find_storage,
         )
         self.monitor = ProcessMonitor(context, self.data.settle)
+        base.settings_records.changed = self.monitor.refresh_fallback
         self.commands = CommandService(
             context, home / COMMANDS_SOCKET, self._commanded_app, self.monitor.busy_releases
         )

@@ -387,5 +387,6 @@ def _connect(
         secrets=subsystems.network.secrets,
         archives=subsystems.state.archives,
         backups=subsystems.backups,
+        settings_records=subsystems.base.settings_records,
     )
     cluster.connect(deps)

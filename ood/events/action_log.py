@@ -7,10 +7,13 @@ as interrupted. While the disk is full, lines wait in memory.
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from datetime import datetime
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -69,6 +72,30 @@ Confirm = Callable[[str | None, Callable[[str], None]], None]
 """``confirm(app, report)`` reports where a change is not in effect; "" if it is everywhere."""
 
 
+class Cause(NamedTuple):
+    """The action that some work belongs to."""
+
+    by: Actor
+    text: str
+
+
+_cause: ContextVar[Sequence[Cause]] = ContextVar("cause", default=())
+
+
+@contextmanager
+def caused_by(cause: Cause) -> Iterator[None]:
+    """Attribute a block to an action, with the coroutines that it starts, until the block ends."""
+    _cause.set(causes := [cause])
+    try:
+        yield
+    finally:
+        causes.clear()
+
+
+def current_cause() -> Cause | None:
+    return next(iter(_cause.get()), None)
+
+
 class ActionLog(Service):
     """The history of actions, stored in SQLite: what was done, by whom, and the outcome.
 
@@ -118,7 +145,7 @@ class ActionLog(Service):
         del self._running[action.id]
         if len(action.apps) == 1:
             detail = detail.removeprefix(f"{action.apps[0]}: ")
-        self._put(replace(action, outcome=outcome, detail=_line(detail)))
+        self._put(replace(action, outcome=outcome, detail=action_line(detail)))
 
     def end_everywhere(self, action: Action, detail: str, app: str | None) -> None:
         """End a successful change, once the other machines of a cluster have been asked about it.
@@ -207,7 +234,7 @@ class ActionLog(Service):
             time=to_rfc3339(now),
             kind=kind,
             apps=tuple(apps),
-            text=_line(text),
+            text=action_line(text),
             by=by,
             detail=detail,
         )
@@ -278,7 +305,7 @@ def describe_gaps(gaps: Sequence[DataGap]) -> str:
     return lacking and f"not complete: {lacking}"
 
 
-def _line(text: str) -> str:
+def action_line(text: str) -> str:
     """Return ``text`` as one line of valid Unicode, without passwords in URLs."""
     line = " ".join(mask_credentials(text).split()).encode(errors="replace").decode()
     return line if len(line) <= TEXT_LENGTH_MAX else f"{line[: TEXT_LENGTH_MAX - 1]}…"

@@ -11,6 +11,7 @@ from typing import Any
 
 from ood.errors import Remedy
 
+FAILED_SETTINGS = "failed_settings"
 OLDER_SETTINGS = "older_settings"
 """Reason code of an online worker whose app is due for a restart."""
 HELD = "standby"

@@ -9,7 +9,7 @@ from ood.certs.report import ACCEPT_TERMS, NO_TERMS, TERMS_NOT_ACCEPTED
 from ood.errors import Remedy
 from ood.model.monitoring.findings import ADVICE, Finding, app_advice
 from ood.model.monitoring.problems import Trouble, without_numbers
-from ood.model.remarks import restart_remedy
+from ood.model.remarks import FAILED_SETTINGS, restart_remedy
 from ood.model.status import AppStatus
 
 LOOP_DEATHS = 3
@@ -54,7 +54,7 @@ def _findings(status: AppStatus) -> Iterator[Finding]:
         remedy = Remedy("read its upgrade notes, then", update.major_command)
         text = f"the new major version {update.major} is available"
         yield app_advice(text, remedy, kind="newer_version")
-    if status.pending_restart:
+    if status.pending_restart and all(each.kind != FAILED_SETTINGS for each in status.remarks):
         remedy = restart_remedy(status.name)
         yield app_advice("a restart is pending", remedy, kind="pending_restart")
     for found in status.findings:

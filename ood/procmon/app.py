@@ -10,10 +10,11 @@ from shlex import quote
 from signal import Signals
 
 import msgspec
-from twisted.internet.defer import Deferred, fail, succeed
+from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from ood.common.background import deferred
 from ood.common.waiting import UnavailableReason
 from ood.errors import OodError, Remedy, WorkerError
 from ood.interfaces import IApp
@@ -25,6 +26,7 @@ from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import RoutingConfig
 from ood.procmon.extra_ports import ExtraPorts
+from ood.procmon.fallback import SettingsFallback
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.jobs.tasks import AppTasks, Task
 from ood.procmon.leftovers import OLD_PROCESSES
@@ -113,6 +115,7 @@ class NodeApp(BaseApp):
         self._requests: dict[Deferred[None], _RestartRequest] = {}
         self._replacements: dict[Worker, str] = {}
         self._trust = ProvenSettings(self, self.slots)
+        self.fallback = SettingsFallback(self, self._use, self.rolling_restart)
         self._dependencies = dependencies
         self._watch: AppFileWatcher | None = None
         self._urls: tuple[str, ...] = ()
@@ -159,10 +162,13 @@ class NodeApp(BaseApp):
     def converge(self, document: Document, hosts: RoutingConfig) -> None:
         self._urls = app_urls(self.name, document, os.getuid() == 0)
         first = not self._converged
-        self.tasks.converge(document.apps[self.name])
-        super().converge(document, hosts)
+        self._use(self.fallback.follow(document.apps[self.name]), hosts)
         if first:
             self._replace_candidates()
+
+    def _use(self, settings: App, hosts: RoutingConfig | None = None) -> None:
+        self.tasks.converge(settings)
+        self.follow(settings, hosts or self.hosts)
 
     def end(self) -> None:
         """Stop the app, which is no longer configured."""
@@ -222,7 +228,7 @@ class NodeApp(BaseApp):
             slot.retry_after_surplus()
         for number in range(self.wanted):
             if number not in self.slots:
-                slot = self.slots[number] = Slot(number, self.launcher, self.spare)
+                slot = self.slots[number] = Slot(number, self.launcher, self.spare, self.fallback)
                 slot.fill()
         self.launcher.end_inherited(inherited_workers.take_rest(self.key))
         self.changed()
@@ -265,7 +271,12 @@ class NodeApp(BaseApp):
                 slot.fill()
 
     def run_now(self) -> None:
-        """Do nothing: the app runs all the time."""
+        """Insist on the configured settings, unless the app is up: a user has started it."""
+        if not self.is_online:
+            was_active = self.fallback.is_active
+            self.fallback.start_explicitly()
+            if was_active:
+                self.retry()
 
     def settled(self) -> Deferred[None]:
         """Fire when the app reaches the desired state; fail if a new worker can't start."""
@@ -281,6 +292,8 @@ class NodeApp(BaseApp):
         slots = [self.slots[number] for number in sorted(self.slots)]
         status = self.tasks.added_to_status(app_status(self.launcher, slots, self.work))
         problems = () if self._watch is None else tuple(self._watch.problems)
+        if self.settings.running and not self.task:
+            status = status.with_findings(*self.context.serving.findings(self.name))
         return msgspec.structs.replace(status, urls=self._urls).with_findings(*problems)
 
     def deaths(self) -> DeathList:
@@ -291,23 +304,25 @@ class NodeApp(BaseApp):
 
     # -- restarts, one at a time
 
-    def restart(
+    @deferred
+    async def restart(
         self, candidate: App | None = None, verification: Verification = Verification.SKIP
-    ) -> Deferred[None]:
+    ) -> None:
         if not self.settings.running:
             hint = Remedy("start it", f"ood start {quote(self.name)}")
-            return fail(WorkerError(f"{self.name} is stopped", hint))
-        if not self.asleep:
-            return self.rolling_restart(candidate, verification=verification)
-        if candidate is not None:
-            return self._wake_with(candidate, verification)
-        self.tasks.restart(self.settings)
-        return succeed(None)
+            raise WorkerError(f"{self.name} is stopped", hint)
+        with self.fallback.suspended():
+            if not self.asleep:
+                await self.rolling_restart(candidate, verification=verification)
+            elif candidate is not None or self.fallback.has_failures:
+                await self._wake_with(candidate, verification)
+            else:
+                self.tasks.restart(self.settings)
 
-    def _wake_with(self, candidate: App, verification: Verification) -> Deferred[None]:
+    def _wake_with(self, candidate: App | None, verification: Verification) -> Deferred[None]:
         """Wake the app with ``candidate``; fall back to the previous settings if that fails."""
-        self.size.change(1, "it was deployed")
-        slot = self.slots[0] = Slot(0, self.launcher, self.spare)
+        self.size.change(1, "it was deployed" if candidate else "it was restarted")
+        slot = self.slots[0] = Slot(0, self.launcher, self.spare, self.fallback)
 
         def failed(failure: Failure) -> Failure:
             if slot.worker is None and self.slots.get(0) is slot:
@@ -379,11 +394,16 @@ class NodeApp(BaseApp):
             self.rolling = RollingRestart(
                 self.launcher, self.slots, target, trusted=trusted, verification=oldest.verification
             )
-            self._trust.remember(await self.rolling.run())
+            self.rolling.blames_target = not oldest.cause  # automations report their own failures
+            is_same_code = _release(target) == _release(wanted)
+            with self.fallback.judging(self.rolling, is_same_code=is_same_code):
+                self._trust.remember(await self.rolling.run())
             self.spare.drop()  # it may run outdated files
             if candidate is not None:
                 self._reconfigure(_with_changes(target, wanted, self.settings), self.hosts)
             self.tasks.restart(self.settings)
+            if 0 in self.slots and (worker := self.slots[0].worker):
+                self.fallback.went_online(worker)
         except OodError as reason:
             error = reason
         except BaseException:

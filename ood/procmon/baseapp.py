@@ -21,6 +21,7 @@ from ood.model.death import DeathReport, SandboxDenial
 from ood.model.document import App, Document
 from ood.model.remedies import see_why, with_retry
 from ood.model.settings.key import fields_where
+from ood.model.settings_history import Difference
 from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
 from ood.procmon.context import MonitorContext
@@ -105,7 +106,7 @@ class BaseApp(ABC):
         self.connect = self.pool.connect
         self.servers = SharedServers(self.privileged)
         self.crashes = CrashHistory(self._file("deaths"))
-        self.last_good = LastGoodSettings(name, context.clock, needs_new_workers)
+        self.last_good = LastGoodSettings(name, context.clock, needs_new_workers, self._undo)
         self.refusals = SandboxRefusals(
             name, self._file("refusals"), context.sandboxer, context.clock, self._report_refusal
         )
@@ -254,10 +255,17 @@ class BaseApp(ABC):
             self._trace_requests()
         return report
 
+    def _undo(self, failed: App, has_served: bool) -> Difference | None:
+        if needs_new_workers(failed, self.settings):  # they have been changed again
+            return None
+        return self.context.serving.way_back(self.name, has_served=has_served)
+
     def _explain(self, death: WorkerDeath) -> CrashCause:
         failed = death.evidence.settings
         way_back = None if failed is None else self.last_good.way_back(failed)
-        cause = explain_death(self.name, death, self.settings.release or "", way_back)
+        undo = self._undo(failed, True) if failed and way_back else None
+        release = self.settings.release or ""
+        cause = explain_death(self.name, death, release, way_back, undo.keys if undo else ())
         kind, _, job = self.task.partition(".")
         if kind != CRON:
             return cause

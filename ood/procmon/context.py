@@ -25,6 +25,7 @@ from ood.procmon.endpoints.port_listeners import PortListeners
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
 from ood.procmon.permits import StartPermits
+from ood.procmon.serving_settings import ServingSettings
 from ood.procmon.upgrade import InheritedWorkers
 from ood.procmon.verification.page_files import PageFileCheck
 from ood.system.command import NodeRuntime
@@ -79,6 +80,7 @@ class MonitorContext:
     inherited_workers: InheritedWorkers
     logins: Callable[[str], Mapping[str, str]]
     analyzer: Analyzer
+    serving: ServingSettings
     found_exclusive: Callable[[str], None]
     found_ports: Callable[[str, ObservedPorts], None]
     has_other_owner: Callable[[str, App], bool]

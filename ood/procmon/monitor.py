@@ -195,6 +195,11 @@ class ProcessMonitor(Service):
         if isinstance(app, NodeApp):
             app.wake("a request arrived")
 
+    def refresh_fallback(self, name: str) -> None:
+        """Follow a change in what is known about an app's settings, perhaps on another server."""
+        if isinstance(app := self.apps.get(name), NodeApp):
+            app.fallback.refresh()
+
     async def run_job(self, name: str, job: str) -> None:
         """Run a cron job now, and wait for the end of a short run.
 

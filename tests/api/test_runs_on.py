@@ -12,6 +12,8 @@ from ood.api.operations import GROUPS, OPERATIONS
 STAYING = {RunsOn.THIS, RunsOn.ANY, RunsOn.ALL}
 WITHOUT_THE_SITES_MACHINE = {
     "get_app_config": "reads the document",
+    "list_app_changes": "the machines share the history",
+    "undo_app_change": "checks the caller here, and passes on a change that needs the files",
     "maintain_app": "changes the document",
     "get_push_hook": "the machines share the secret",
     "get_database_program": "the client runs here, and reaches the database through the tunnel",

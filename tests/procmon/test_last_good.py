@@ -8,16 +8,18 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import Remedy
 from ood.model.document import App
+from ood.model.settings_history import Difference, SettingValues
 from ood.procmon.baseapp import needs_new_workers
 from ood.procmon.crashes.last_good import SUSPECT_SECONDS, LastGoodSettings
 
 GOOD = App(script="a.js", release="1", env={"TOKEN": "secret"})
+UNDO = Difference("3fa9c1d2", SettingValues.of(GOOD), SettingValues())
 
 
 class WayBackTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.history = LastGoodSettings("shop", self.clock, needs_new_workers)
+        self.history = LastGoodSettings("shop", self.clock, needs_new_workers, lambda *_: UNDO)
         self.history.went_online(GOOD)
 
     def command(self, failed: App) -> str:
@@ -27,8 +29,7 @@ class WayBackTests(SynchronousTestCase):
     def test_settings_are_undone_without_showing_a_secret(self) -> None:
         self.assertEqual(
             self.command(replace(GOOD, script="b.js", env={"NEW": "1"})),
-            "ood config -a shop --unset env.NEW -s env.TOKEN VALUE -s script a.js"
-            " && ood restart shop",
+            "ood config -a shop --undo 3fa9c1d2 && ood restart shop",
         )
 
     def test_undo_follows_specific_remedies_and_is_not_for_older_failures(self) -> None:

@@ -10,13 +10,16 @@ from twisted.internet import reactor
 from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
+from ood.control.settings.ordinary_values import is_ordinary_change
 from ood.detect.facts import Facts
 from ood.events.bus import EventBus
 from ood.model.document import App
 from ood.procmon.context import MonitorContext
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
+from ood.procmon.serving_settings import ServingSettings
 from ood.procmon.upgrade import InheritedWorkers
+from ood.store.settings_records import SettingsRecords
 from ood.system.command import NodeRuntime
 from ood.system.oomkiller import OomKiller
 from ood.system.sandbox.sandboxer import Sandboxer
@@ -52,6 +55,13 @@ def make_context(
         "inherited_workers": InheritedWorkers(),
         "logins": lambda _: {},
         "analyzer": NoAnalysis(),
+        "serving": ServingSettings(
+            SettingsRecords(run / "settings"),
+            dict,
+            lambda _, app: app,
+            is_ordinary_change,
+            lambda _: False,
+        ),
         "found_exclusive": lambda _: None,
         "found_ports": lambda _name, _ports: None,
         "has_other_owner": lambda *_: False,

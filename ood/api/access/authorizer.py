@@ -33,6 +33,12 @@ def insufficient_role_error(who: LimitedCaller) -> ForbiddenError:
     return ForbiddenError(f"{who.name} has the role {role}, which doesn't allow this", ASK)
 
 
+def is_for_developers(key: str) -> bool:
+    """Whether developers may change a setting, given as ``KEY`` or ``KEY.ENTRY``."""
+    declared = APP_KEYS.get(key.partition(".")[0])
+    return declared is not None and declared.for_developers
+
+
 class AppAuthorizer:
     """Authorizes the API requests of users and tokens that are limited to certain apps."""
 
@@ -83,10 +89,7 @@ class AppAuthorizer:
     ) -> Iterator[str]:
         if operation.body == "AppChanges":
             changes, conditions = split_conditions(body)  # a condition reveals a value
-            for key in {*changes, *conditions}:
-                declared = APP_KEYS.get(key.partition(".")[0])
-                if declared is None or not declared.for_developers:
-                    yield key
+            yield from (key for key in {*changes, *conditions} if not is_for_developers(key))
             return
         for key, value in body.items():
             if value is None or (key, value) == ("snapshot", SNAPSHOT_REQUIRED):

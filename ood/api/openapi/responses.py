@@ -43,6 +43,7 @@ LISTS = {
     "DatabaseList": ("databases", "Database"),
     "GapList": ("gaps", "Gap"),
     "SiteTrafficList": ("apps", "SiteTraffic"),
+    "SettingsChangeList": ("changes", "SettingsChange"),
     "TokenList": ("tokens", "Token"),
     "UserList": ("users", "User"),
     "Log": ("lines", "LogLine"),

@@ -54,6 +54,7 @@ from ood.model.monitoring.traffic import AppTraffic
 from ood.model.security.incidents import DismissedAlerts, RotationResult
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.security.vulnerabilities import AuditReport
+from ood.model.settings_history import SettingsChange, UndoneChange
 from ood.model.status import (
     APP_CERTIFICATE_STATES,
     CERTIFICATE_STATES,
@@ -128,7 +129,9 @@ def struct_schemas() -> Schema:
             RestorePlan,
             AppTraffic,
             RouteTraffic,
+            SettingsChange,
             Step,
+            UndoneChange,
             Token,
             Caller,
             User,

@@ -20,6 +20,7 @@ from ood.api.operations.profiles import ProfileHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.renames import RenameHandlers
 from ood.api.operations.service import ServiceHandlers
+from ood.api.operations.settings_history import SettingsHistoryHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
@@ -40,6 +41,7 @@ GROUPS = (
     PrivacyHandlers,
     RenameHandlers,
     ServiceHandlers,
+    SettingsHistoryHandlers,
     WebInterfaceHandlers,
     AccountHandlers,
     TokenHandlers,

@@ -19,10 +19,9 @@ from ood.api.types import PREFIX
 from ood.errors import Fault, InvalidError, NotFoundError
 from ood.interfaces import IController
 from ood.model.apps.program import INSTANCES_MAX, USER_SIGNAL
-from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
-from ood.model.schema.needs import NEEDS_FILES
+from ood.model.schema.needs import NEEDS_ITS_SERVER
 from ood.model.status import AppStatus
 from ood.model.values.kinds import ValueType
 from ood.model.values.names import parse_app_name
@@ -91,7 +90,7 @@ MAINTAIN = RequestBody(
 
 
 def _if_files_matter(app: str, changes: Mapping[str, Any]) -> list[str]:
-    return [app] if {*NEEDS_FILES, PACKAGES_KEY, EXTENSIONS_KEY} & changes.keys() else []
+    return [app] if NEEDS_ITS_SERVER & changes.keys() else []
 
 
 class AppChangeHandlers(OperationGroup):

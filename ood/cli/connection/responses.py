@@ -1048,6 +1048,26 @@ if TYPE_CHECKING:
     class Health(TypedDict):
         status: object
 
+    class SettingsChangeList(TypedDict):
+        changes: list[SettingsChange]
+
+    class SettingsChange(TypedDict):
+        id: str
+        time: str
+        by: Actor
+        action: str
+        settings: list[ChangedSetting]
+        mayUndo: bool
+
+    class ChangedSetting(TypedDict):
+        key: str
+        before: str | None
+        after: str | None
+
+    class UndoneChange(TypedDict):
+        settings: list[str]
+        warnings: list[str]
+
     class LoginCode(TypedDict):
         code: str
         path: str

@@ -279,6 +279,22 @@ def get_openapi() -> Request[dict[str, object]]:
     return Request("GET", "/openapi.json", prefix="")
 
 
+def list_settings_changes() -> Request[responses.SettingsChangeList]:
+    return Request("GET", "/settings/changes")
+
+
+def list_app_changes(app: str) -> Request[responses.SettingsChangeList]:
+    return Request("GET", app_path(app, "changes"))
+
+
+def undo_settings_change(change: str) -> Request[responses.UndoneChange]:
+    return Request("POST", f"/settings/changes/{segment(change)}/undo")
+
+
+def undo_app_change(app: str, change: str) -> Request[responses.UndoneChange]:
+    return Request("POST", app_path(app, f"changes/{segment(change)}/undo"))
+
+
 def make_login_code() -> Request[responses.LoginCode]:
     return Request("POST", "/login-code")
 

@@ -23,6 +23,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.env_file import read_env_file
 from ood.cli.settings.git_token import replace_git_token
+from ood.cli.settings.history import show_history
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
@@ -60,6 +61,13 @@ def _keys() -> dict[str, dict[str, str]]:
     }
 
 
+def _not_empty(_context: click.Context, option: click.Parameter, value: str | None) -> str | None:
+    """Keep an unset variable in a script from selecting the server, or the last change."""
+    if value == "":
+        raise click.UsageError(f"--{option.name} is empty")
+    return value
+
+
 class ConfigCommand(OodCommand):
     """The click command for ``ood config``, which also accepts ``--set KEY=VALUE``."""
 
@@ -83,11 +91,15 @@ class ConfigCommand(OodCommand):
     "ood config -a testapp -s env.NODE_ENV production -s instances 4",
     "ood config -a testapp --env-file .env",
     "ood config -a testapp --export",
+    "ood config -a testapp --history",
+    "ood config -a testapp --undo",
     "ood config --reload",
     cls=ConfigCommand,
     notes=_keys,
 )
-@click.option("-a", "--app", metavar="APP", type=APP, help="Use this app's settings.")
+@click.option(
+    "-a", "--app", metavar="APP", type=APP, callback=_not_empty, help="Use this app's settings."
+)
 @click.option(
     "-g",
     "--get",
@@ -133,6 +145,15 @@ class ConfigCommand(OodCommand):
     help="Replace the token in an app's source URL. Asks for TOKEN or USER:TOKEN, or reads it "
     "from standard input.",
 )
+@click.option("--history", is_flag=True, help="List who changed which settings, newest first.")
+@click.option(
+    "--undo",
+    metavar="[ID]",
+    is_flag=False,
+    flag_value="last",
+    callback=_not_empty,
+    help="Undo a change from --history; by default, the last one that a user made.",
+)
 @click.option("--reload", is_flag=True, help="Apply edits made in config.json.")
 @click.option(
     "--overwrite",
@@ -149,6 +170,8 @@ def config_command(
     env_file: str | None,
     export: str | None,
     git_token: bool,
+    history: bool,
+    undo: str | None,
     reload: bool,
     overwrite: bool,
 ) -> None:
@@ -156,8 +179,6 @@ def config_command(
 
     Several changes are applied together. If one is invalid, nothing is changed.
     """
-    if app == "":  # an unset variable in a script must not select the service's settings
-        raise click.UsageError("--app is empty")
     if env_file is not None and (app is None or reload or export is not None):
         raise click.UsageError(
             "--env-file requires --app, and can't be combined with --export and --reload"
@@ -165,6 +186,10 @@ def config_command(
     variables = {} if env_file is None else read_env_file(env_file)
     secret = {f"env.{name}": value for name, value in variables.items()}
     wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
+    if history or undo is not None:
+        has_others = bool(wanted or reload or git_token) or not (get is export is env_file is None)
+        _run_history(invocation, app, undo, overwrite, has_others or (history and undo is not None))
+        return
     if overwrite and (app is None or "machines" not in wanted):
         raise click.UsageError("--overwrite applies only when you change an app's machines setting")
     if git_token:
@@ -193,6 +218,36 @@ def config_command(
         invocation.run(lambda session: set_config(session, app, wanted, secret, overwrite))
     else:
         invocation.run(lambda session: get_config(session, app, get or ""))
+
+
+def _run_history(
+    invocation: Invocation, app: str | None, undo: str | None, overwrite: bool, has_others: bool
+) -> None:
+    if has_others:
+        raise click.UsageError("--history and --undo can be combined only with --app")
+    if undo is None:
+        invocation.run(lambda session: show_history(session, app))
+    else:
+        invocation.run(lambda session: _undo_change(session, app, undo, overwrite))
+
+
+async def _undo_change(
+    session: CommandContext, app: str | None, change: str, overwrite: bool
+) -> None:
+    client, output = session.client, session.output
+    before = await client.ask(routes.get_app(app)) if app else None
+    request = routes.undo_app_change(app, change) if app else routes.undo_settings_change(change)
+    result = await client.ask(request, {"overwrite": True} if overwrite else {})
+    keys = result["settings"]
+    output.result(result, f"Restored: {', '.join(keys)}.")
+    show_warnings(output, result)
+    if output.json:
+        return
+    if before is None:
+        _show_deferred(session, keys)
+    else:
+        values = await client.ask(routes.get_app_config(before["name"]))
+        await _show_app_effects(session, before, values, keys)
 
 
 async def get_config(session: CommandContext, app: str | None, key: str) -> None:
@@ -355,7 +410,8 @@ async def _show_service_effects(session: CommandContext, changes: Mapping[str, s
 
 
 def show_warnings(
-    output: Output, result: responses.App | responses.Settings | responses.Reloaded
+    output: Output,
+    result: responses.App | responses.Settings | responses.Reloaded | responses.UndoneChange,
 ) -> None:
     """Print the API's warnings about a change of settings, such as weakened access rules."""
     for warning in result.get("warnings", ()):

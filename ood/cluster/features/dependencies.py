@@ -40,6 +40,7 @@ from ood.procmon.permits import StartPermits
 from ood.proxysupervisor.supervisor import ProxySupervisor
 from ood.snapshots.app_secrets import AppSecrets
 from ood.snapshots.service.app_transfers import AppTransfers
+from ood.store.settings_records import SettingsRecords
 
 
 @dataclass(frozen=True)
@@ -88,6 +89,7 @@ class FeatureDependencies:
     secrets: AppSecrets
     archives: AppTransfers
     backups: Backups
+    settings_records: SettingsRecords
     release_traffic: ReleaseTraffic
     database_mover: DatabaseMover
     interruptions: InterruptedDeployments

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import CancelledError
 
-from ood.api.browser import actor_of, caller_of, origin_headers
+from ood.api.browser import actor_of, caller_of
 from ood.api.operation import Operation, RunsOn, stopping_error
 from ood.api.requests import json_body, peek_body, read_query
 from ood.api.responses import WebRequest, error_body
@@ -27,6 +27,7 @@ from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
 from ood.model.data.snapshots import Snapshot
 from ood.model.deployment.release import Step
+from ood.model.monitoring.actions import origin_headers
 from ood.model.schema import APP_KEYS, parse_value
 
 Body = Mapping[str, Any]
@@ -145,7 +146,7 @@ class ClusterDispatcher(TaskService):
             for line in relay.lines(piece):
                 relay.send(self._for_client(machine, line))
 
-        target, headers = request.uri.decode(), origin_headers(request)
+        target, headers = request.uri.decode(), origin_headers(actor_of(request))
         work = self._members.receive(machine, target, take, method, body, headers=headers)
         if relay.ends_with_client:
             _ = relay.follower.done.addCallback(lambda _: work.cancel())

@@ -37,6 +37,8 @@ from ood.errors import (
     UnavailableError,
     WorkerError,
 )
+from ood.events.action_log import current_cause
+from ood.model.monitoring.actions import origin_headers
 from ood.net.connect import enable_tcp_keepalive
 from ood.net.httpsclient import SILENT_SECONDS, HttpsConnections, tls_problem
 from ood.net.relay import RelayEnd
@@ -110,10 +112,11 @@ class MemberClient:
         :raises OodError: it refuses, can't be reached, or takes too long.
         """
         slots = self._slots.setdefault(machine, DeferredSemaphore(REQUESTS_AT_ONCE))
+        headers = origin_headers(cause.by) if (cause := current_cause()) else {}
 
         async def exchange() -> Any:
             async with slots:
-                response = await self._send(machine, method, path, body)
+                response = await self._send(machine, method, path, body, headers)
                 return await _read(machine, response)
 
         return await self._limited(machine, exchange(), seconds)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+from urllib.parse import quote
+
 import msgspec
 
 OUTCOMES = ("running", "done", "partial", "failed", "interrupted")
 RUNNING, DONE, PARTIAL, FAILED, INTERRUPTED = OUTCOMES
 PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "ood")
+ACTOR_HEADER = "Ood-Actor"
+"""Names the sender of a request that a cluster member passes on; it grants nothing."""
 
 
 class Actor(msgspec.Struct, frozen=True, rename="camel"):
@@ -19,6 +23,11 @@ class Actor(msgspec.Struct, frozen=True, rename="camel"):
 
     via: str
     name: str = ""
+
+
+def origin_headers(actor: Actor | None) -> dict[str, str]:
+    """Return the headers with which a cluster member passes on an actor's request."""
+    return {ACTOR_HEADER: f"{actor.via}:{quote(actor.name)}"} if actor else {}
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

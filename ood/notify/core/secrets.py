@@ -18,7 +18,7 @@ QUERY_STRING = re.compile(r"(?<=[\w/]\?)[^\s'\".][^\s'\"]*")
 _WORDS = r"pass|pwd|secret|token|key|auth|credential|salt|cookie|session|signature|private"
 _SHORT_WORDS = r"pin|psk|otp|code|seed|pepper|login|creds?"
 """These count only as whole words of a name, unlike in ``MAPPING``."""
-_SECRET_NAME = re.compile(
+SECRET_NAME = re.compile(
     rf"(?i:{_WORDS})|(?:(?i:pw)|(?:(?<![A-Za-z])|(?<=[a-z])(?=[A-Z]))(?i:{_SHORT_WORDS}))(?![A-Za-z])"
 )
 _HARMLESS = re.compile(r".{,7}|[a-z]{,12}|[\d.:]{,21}|(/[a-z_.-]+)+/?|https?://[\w.:-]+/?")
@@ -51,7 +51,7 @@ def secrets_to_mask(variables: Iterable[tuple[str, str]], public: Collection[str
     for name, value in variables:
         if value in public or _PLACEHOLDER.fullmatch(value):
             continue
-        if _SECRET_NAME.search(name) or not _HARMLESS.fullmatch(value):
+        if SECRET_NAME.search(name) or not _HARMLESS.fullmatch(value):
             found.update(_spellings(value))
     return {text for text in found if len(text) >= SECRET_CHARACTERS_MIN} - {"true", "false"}
 

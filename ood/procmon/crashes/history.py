@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
 from shlex import quote
@@ -38,12 +39,17 @@ _OF_CODE = frozenset({"exception", "exit", "ended", "rejection", "syntax"})
 
 
 def explain_death(
-    app: str, death: WorkerDeath, current: str = "", way_back: Remedy | None = None
+    app: str,
+    death: WorkerDeath,
+    current: str = "",
+    way_back: Remedy | None = None,
+    changed: Collection[str] = (),
 ) -> CrashCause:
     """Diagnose a worker's death, for its report and for the error of a command alike.
 
     :param current: the app's release; a worker of another one belonged to a refused switch.
     :param way_back: undoes a recent change of the app's release or settings.
+    :param changed: the keys of those settings.
     """
     is_refused = death.evidence.release > current
     cause = _cause(app, death, "" if is_refused else death.evidence.cwd)
@@ -56,20 +62,25 @@ def explain_death(
         or cause.kind in ("killed", "unseen", KILL_TIMEOUT)
     ):
         return cause
-    if _is_due_to_change(cause, death, way_back):
+    if _is_due_to_change(cause, death, way_back, changed):
         return replace(cause, hint=(way_back, *cause.remedies))
     return replace(cause, hint=(*cause.remedies, way_back))
 
 
-def _is_due_to_change(cause: CrashCause, death: WorkerDeath, way_back: Remedy) -> bool:
+def _is_due_to_change(
+    cause: CrashCause, death: WorkerDeath, way_back: Remedy, changed: Collection[str]
+) -> bool:
     """Whether only new code would help otherwise, or the error quotes a changed variable."""
     words, settings = way_back.command.split(), death.evidence.settings
     env = settings.env if settings else {}
     named = cause.subject.rpartition(":")[2]
+    is_rollback = words[1] == "rollback"
+    names = [key.removeprefix("env.") for key in changed if not is_rollback]
     return (
-        cause.kind in (_OF_CODE if words[1] == "rollback" else _OF_SETTINGS)
+        cause.kind in (_OF_CODE if is_rollback else _OF_SETTINGS)
         or need_new_code(cause.remedies)
-        or any(named and named in value and f"env.{name}" in words for name, value in env.items())
+        or any(named and named in env.get(name, "") for name in names)
+        or any(name in cause.subject.split(", ") for name in names)
     )
 
 

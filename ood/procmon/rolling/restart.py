@@ -59,6 +59,7 @@ class RollingRestart:
 
     :param slots: the app's slots, which may change during the restart.
     :param trusted: whether workers have served well with ``target``, and needn't be watched.
+    :ivar blames_target: whether a failure counts against changed settings.
     :ivar pending: new workers that don't serve yet.
     """
 
@@ -87,6 +88,7 @@ class RollingRestart:
         self._stopped: WorkerError | None = None
         self._phase = ""
         self._lacks_connections = False
+        self.blames_target = True
         self.pending: list[ReplacementWorker] = []
 
     async def run(self) -> list[App]:
@@ -111,6 +113,7 @@ class RollingRestart:
     def stop(self, why: str) -> None:
         """Stop new workers that don't serve yet, and start no others."""
         self._stopped = WorkerError(f"{self._app.name}: {why}")
+        self.blames_target = False
         for new in list(self.pending):
             new.drop(why)
 
@@ -301,6 +304,7 @@ class RollingRestart:
         if obstacle:
             app.log(f"the second instance conflicts with the old worker: {obstacle}")
             return True
+        self.blames_target = False
         error.with_details(
             "the running version can't start now either, so its worker was kept",
             "something that it needs may be down or missing",

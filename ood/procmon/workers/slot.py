@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Protocol
+
 from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.waiting import AVAILABLE_SECONDS
@@ -106,6 +108,18 @@ class SpareWorker(WorkerOwner):
         self._retry_later(death.reason)
 
 
+class StartObserver(Protocol):
+    """Judges an app's settings by the workers that its slots start."""
+
+    @property
+    def overrules_proven(self) -> bool:
+        """Whether a successor gets the app's settings instead of its predecessor's."""
+
+    def went_online(self, worker: Worker) -> None: ...
+
+    def died(self, death: WorkerDeath, error: OodError, *, is_early: bool) -> None: ...
+
+
 class Slot(WorkerOwner):
     """A position for one of an app's workers, which is refilled when the worker dies.
 
@@ -121,7 +135,9 @@ class Slot(WorkerOwner):
     :ivar proven: settings that have run well here, if any; the next worker gets them.
     """
 
-    def __init__(self, instance: int, launcher: Launcher, spare: SpareWorker) -> None:
+    def __init__(
+        self, instance: int, launcher: Launcher, spare: SpareWorker, observer: StartObserver
+    ) -> None:
         self.instance = instance
         self.worker: Worker | None = None
         self.history = restart.RestartHistory()
@@ -135,6 +151,7 @@ class Slot(WorkerOwner):
         self._app = launcher.app
         self._launcher = launcher
         self._spare = spare
+        self._observer = observer
         self._timer: IDelayedCall | None = None
         self._dependency_deadline: float | None = None
         self._awaits_predecessor = False
@@ -160,7 +177,7 @@ class Slot(WorkerOwner):
         restart. After repeated deaths the new ones are used, which can only improve it.
         """
         newest = self._app.settings
-        if self.proven is None or self.history.early_deaths:
+        if self.proven is None or self.history.early_deaths or self._observer.overrules_proven:
             return newest
         return with_runtime_settings(self.proven, newest)
 
@@ -172,6 +189,7 @@ class Slot(WorkerOwner):
         existing = self._launcher.adopt_inherited(self.instance, self) or self._spare.take()
         if existing is not None:
             self.put(existing)
+            self._observer.went_online(existing)
         elif awaited := self._app.awaited:
             self._wait_for(awaited)
         elif self._waits_for_dependencies():
@@ -264,6 +282,7 @@ class Slot(WorkerOwner):
     def online(self, worker: Worker) -> None:
         self.reason, self.proven = "", worker.settings
         self._app.last_good.went_online(worker.settings)
+        self._observer.went_online(worker)
 
     def retry_in_other_mode(self) -> None:
         self.worker = None
@@ -280,6 +299,7 @@ class Slot(WorkerOwner):
         limits = _limits(app.settings)
         decision = restart.decide_restart(self.history, exit_, clock.seconds(), limits, jitter)
         error = app.error_for(death, was_online=was_online)
+        is_killed = app.record_death(death).cause == "killed"
         self._report(death, decision, error)
         self.history, self.state, self.reason = decision.history, decision.state, death.reason
         self.failed_starts = 0 if was_online else self.failed_starts + 1
@@ -288,6 +308,8 @@ class Slot(WorkerOwner):
         self.failure = error if gives_up else None
         if decision.delay is not None:
             self.restarts += 1
+        is_young = not is_killed and death.uptime_seconds < restart.LOOP_SECONDS
+        self._observer.died(death, error, is_early=is_young or not was_online)
         if decision.delay == 0:
             self.fill()
         elif decision.delay is not None:
@@ -299,7 +321,6 @@ class Slot(WorkerOwner):
         self, death: WorkerDeath, decision: restart.RestartDecision, error: WorkerError
     ) -> None:
         app = self._app
-        app.record_death(death)
         suffix = ""
         if decision.delay:
             suffix = f"; restarting in {describe_seconds(decision.delay)}"

@@ -3,7 +3,7 @@
 from typing import ClassVar
 
 from tests.integration.remedies.loop import Fault, FaultCase
-from tests.integration.remedies.test_faults import KEY, NO_KEY, THROWS, site
+from tests.integration.remedies.test_faults import NO_KEY, THROWS, site
 from tests.support.ood import wait_until
 
 
@@ -16,5 +16,5 @@ def restart_without_variable(case: FaultCase) -> None:
 
 class AutomationTests(FaultCase):
     faults: ClassVar = {
-        "scheduled_restart": Fault(restart_without_variable, NO_KEY, "automation", KEY),
+        "scheduled_restart": Fault(restart_without_variable, NO_KEY, "automation"),
     }

@@ -290,7 +290,7 @@ def renamed_script(case: FaultCase) -> Result:
 class SettingTests(FaultCase):
     faults = {
         "renamed_script": Fault(renamed_script, "server.js", "crash", {"PATH": "main.js"}),
-        "removed_variable": Fault(restart(THROWS, "--unset", "env.PAYMENT_KEY"), NO_KEY, fill=KEY),
+        "removed_variable": Fault(restart(THROWS, "--unset", "env.PAYMENT_KEY"), NO_KEY),
         "malformed_variable": Fault(
             restart("new URL(process.env.CDN || 'http://a');", "-s", "env.CDN", "cdn"),
             "Invalid URL",

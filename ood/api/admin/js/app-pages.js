@@ -93,6 +93,12 @@ const TABS = {
       make: lazy('./tab-settings.js', 'allSettings'),
       needs: 'isAdmin',
     },
+    {
+      key: 'changes',
+      label: 'Changes',
+      make: lazy('./settings-history.js', 'changesTab'),
+      needs: 'mayDevelop',
+    },
   ],
 };
 const PAGES = Object.values(TABS).flat();

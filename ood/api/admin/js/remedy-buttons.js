@@ -12,6 +12,7 @@ import { makePrivate, publish } from './privacy.js';
 import { deploymentOrder, matchForm, settingsChange, splitCommands } from './remedy-commands.js';
 import { settingsRemedy } from './remedy-settings.js';
 import { rollbackDialog } from './rollback-dialog.js';
+import { undoChange } from './settings-history.js';
 import { confirmRestore, takeSnapshot } from './snapshots.js';
 import { button, toast } from './ui.js';
 import { pendingRebuild } from './unapplied.js';
@@ -101,6 +102,10 @@ const FOR_DEVELOPERS = {
       `Patch ${APP}`,
       'ood deploys the current release again, with the smallest package updates that fix its vulnerabilities.',
       () => startDeployment(APP, { security: true })
+    ),
+  'config -a APP --undo ID': ({ APP, ID }) =>
+    confirmed('Undo the change', 'These settings get their previous values back.', () =>
+      undoChange(APP, ID)
     ),
   'rollback APP': ({ APP }) => rollback(APP),
   'rollback APP RELEASE': ({ APP, RELEASE }) => rollback(APP, RELEASE),

@@ -1,0 +1,143 @@
+"""Lists and undoes changes of settings."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from functools import partial
+from shlex import join
+from typing import Any
+
+from zope.interface import implementer
+
+from ood.common.background import deferred
+from ood.control.apps.configuration import ConfigCommands
+from ood.control.cluster import RemoteRequest
+from ood.control.machines import Machines
+from ood.control.settings.ordinary_values import is_ordinary_change, is_plain
+from ood.errors import ConcurrentChangeError, ConflictError, NotFoundError, Remedy
+from ood.events.action_log import ITSELF
+from ood.interfaces import IStore
+from ood.interfaces.settings_history import ISettingsHistory
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
+from ood.model.schema.needs import NEEDS_ITS_SERVER
+from ood.model.schema.settings import MACHINE_SETTINGS
+from ood.model.settings_history import (
+    NEWEST,
+    ChangedSetting,
+    Difference,
+    SettingsChange,
+    SettingValues,
+    UndoneChange,
+    as_json,
+    head_of,
+)
+from ood.notify.core.secrets import HIDDEN
+from ood.procmon.serving_settings import ServingSettings
+from ood.store.settings_records import SERVER, SettingsRecords
+
+
+@implementer(ISettingsHistory)
+@dataclass(frozen=True)
+class SettingsHistory:
+    """Implements ``ood config --history`` and ``--undo``.
+
+    :ivar machine: this server's name in its cluster; empty without one.
+    """
+
+    store: IStore
+    records: SettingsRecords
+    serving: ServingSettings
+    config: ConfigCommands
+    machines: Machines
+    machine: str
+
+    def listed(self, name: str | None, may_set: Callable[[str], bool]) -> list[SettingsChange]:
+        now = self._values(name)
+        return [
+            SettingsChange(
+                id=change.id,
+                time=change.time,
+                by=change.by,
+                action=change.action,
+                settings=tuple(_shown(change, key, may_set(key)) for key in change.keys),
+                may_undo=all(map(may_set, change.keys)) and not _changed_again(change, now),
+            )
+            for change in self.records.of(name or SERVER).changes
+        ]
+
+    @deferred
+    async def undo(
+        self,
+        name: str | None,
+        change: str,
+        check: Callable[[Mapping[str, Any]], None],
+        *,
+        overwrite: bool,
+    ) -> UndoneChange:
+        now, found = self._values(name), self._find(name, change)
+        body = {key: found.before.restoring(key) for key in found.keys}
+        body |= {OVERWRITE: True} if overwrite else {}
+        check(body)
+        if again := ", ".join(_changed_again(found, now)):
+            raise ConcurrentChangeError(
+                f"can't undo {found.id}, because {again} changed again later",
+                Remedy("undo the later change first; see", _history_command(name)),
+            )
+        shown = as_json(self.config.show(name))
+        body[IF_UNCHANGED] = {head: shown[head] for head in map(head_of, found.keys)}
+        here = partial(self.config.change, name, body)
+        if name is None or NEEDS_ITS_SERVER.isdisjoint(body):
+            result = await here()
+        else:
+            request = RemoteRequest("PATCH", f"/apps/{name}", body)
+            result = await self.machines.execute(name, here, request, dict[str, Any])
+        return UndoneChange(tuple(found.keys), tuple(result.get("warnings", ())))
+
+    def _values(self, name: str | None) -> SettingValues:
+        document = self.store.document
+        return SettingValues.of(document.settings if name is None else document.app(name))
+
+    def _find(self, name: str | None, wanted: str) -> Difference:
+        for change in self.records.of(name or SERVER).changes:
+            if wanted == change.id or (wanted == NEWEST and change.by != ITSELF):
+                is_foreign = self.machine and change.machine not in ("", self.machine)
+                if is_foreign and name is None and MACHINE_SETTINGS & {*change.keys}:
+                    reason = f"{change.id} changed settings that apply only to {change.machine}"
+                    raise ConflictError(reason, "undo it on that server")
+                return change
+        if name is not None and (offered := self.serving.find_undo(name, wanted)):
+            return offered
+        what = "change" if wanted == NEWEST else f"change {wanted}"
+        raise NotFoundError(
+            f"{name or 'the server'} has no {what} to undo",
+            Remedy("to list the changes", _history_command(name)),
+        )
+
+
+def _history_command(name: str | None) -> str:
+    return join(("ood", "config", *(("-a", name) if name else ()), "--history"))
+
+
+def _changed_again(change: Difference, now: SettingValues) -> list[str]:
+    return now.only(change.keys).changed_since(change.after)
+
+
+def _shown(change: Difference, key: str, is_readable: bool) -> ChangedSetting:
+    declared = APP_KEYS.get(head_of(key)) or SETTINGS_KEYS.get(head_of(key))
+
+    def text(value: Any) -> str | None:
+        if value is None:
+            return None
+        if declared is None or not is_readable:
+            return HIDDEN
+        if declared.secret or declared.kind.entries:
+            is_shown = key.startswith("env.") and is_ordinary_change(key, value, None)
+        else:
+            is_shown = isinstance(value, int | float) or is_plain(value)
+        return HIDDEN if not is_shown else value if isinstance(value, str) else json.dumps(value)
+
+    old, new = change.before.values.get(key), change.after.values.get(key)
+    return ChangedSetting(key, text(old), text(new))

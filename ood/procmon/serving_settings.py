@@ -1,0 +1,169 @@
+"""Remembers the settings that were serving, and decides which of them may return."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from secrets import token_hex
+from shlex import quote
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from ood.errors import InvalidError, LossyRemedy, Remedy
+from ood.model.document import App
+from ood.model.monitoring.findings import Finding, app_fault
+from ood.model.remarks import FAILED_SETTINGS
+from ood.model.schema import APP_KEYS, changed_app
+from ood.model.settings.key import keys_where, names_by_key
+from ood.model.settings_history import ID_BYTES, Difference, SettingsRecord, SettingValues, head_of
+from ood.store.settings_records import SettingsRecords
+
+FALLBACK_KEYS = (
+    *("script", "interpreter", "args", "nodeArgs", "env", "handoff", "waitReady"),
+    *("memoryLimit", "cpuLimit", "listenTimeout", "healthPath", "healthTimeout"),
+)
+"""The only settings that may return to an earlier value without a user's command."""
+FALLBACK_FIELDS = tuple(names_by_key(App)[key] for key in FALLBACK_KEYS)
+_START_KEYS = {"node", *FALLBACK_KEYS, *keys_where(App, lambda key: key.needs_restart)}
+"""Settings whose mistakes show only when a worker starts."""
+_PROTECTION_KEYS = frozenset({"confine", "user", "group"})
+
+
+@dataclass(frozen=True)
+class ServingSettings:
+    """Compares apps' stored settings with those that last served.
+
+    :ivar stored: returns the apps as the document has them, with their placeholders.
+    :ivar placed: returns an app as its workers get it.
+    :ivar is_ordinary: takes the key and the old and new value of a setting that may have secrets.
+    :ivar has_served_page: whether an app's home page has worked on this server.
+    """
+
+    records: SettingsRecords
+    stored: Callable[[], Mapping[str, App]]
+    placed: Callable[[str, App], App]
+    is_ordinary: Callable[[str, Any, Any], bool]
+    has_served_page: Callable[[str], bool]
+
+    def current(self, name: str) -> SettingValues:
+        return SettingValues.of(self.stored().get(name, App())).only(_START_KEYS)
+
+    def changed(self, name: str) -> list[str]:
+        """Return the keys that have changed since the app last served."""
+        serving = self.records.of(name).serving
+        return [] if serving is None else self.current(name).changed_since(serving)
+
+    def has_failed(self, name: str) -> bool:
+        """Whether the app still has all the changed values with which it has failed."""
+        if not (failed := self.records.of(name).failed):
+            return False
+        values = self.current(name).values
+        return all(values.get(key) == failed[key] for key in failed) and bool(self.changed(name))
+
+    def has_home_page(self, name: str) -> bool:
+        return self.records.of(name).has_home_page or self.has_served_page(name)
+
+    # -- recording
+
+    def record_success(self, name: str, values: SettingValues) -> None:
+        salt, has_home_page = token_hex(), self.has_home_page(name)
+
+        def change(record: SettingsRecord) -> SettingsRecord:
+            if record.serving is not None and values.changed_since(record.serving):
+                record = replace(record, previous=record.serving, failed={})
+            return replace(
+                record, serving=values, has_home_page=has_home_page, salt=record.salt or salt
+            )
+
+        if name in self.stored():
+            self.records.update(name, change)
+
+    def record_failure(self, name: str, values: SettingValues) -> None:
+        def change(record: SettingsRecord) -> SettingsRecord:
+            keys = values.changed_since(record.serving or values)
+            return replace(record, failed={key: values.values.get(key) for key in keys})
+
+        self.records.update(name, change)
+
+    def forget_failure(self, name: str) -> None:
+        self.records.update(name, lambda record: replace(record, failed={}))
+
+    # -- the way back
+
+    def fallback(self, name: str, settings: App) -> App:
+        """Return the settings for workers, with the earlier values that may return."""
+        stored, changes = self.stored().get(name), self._returning(name)
+        if not changes or stored is None or stored.release != settings.release:
+            return settings
+        try:
+            placed = self.placed(name, changed_app(name, stored, changes))
+        except InvalidError:  # they don't fit the settings that stay
+            return settings
+        return replace(settings, **{field: getattr(placed, field) for field in FALLBACK_FIELDS})
+
+    def _returning(self, name: str) -> dict[str, Any]:
+        now = self.current(name)
+        before = self.records.of(name).serving or now
+        keys = (key for key in now.changed_since(before) if head_of(key) in FALLBACK_KEYS)
+        return {key: before.values.get(key) for key in keys if self._is_safe(key, before, now)}
+
+    def _is_safe(self, key: str, before: SettingValues, now: SettingValues) -> bool:
+        old, new = before.values.get(key), now.values.get(key)
+        return not APP_KEYS[head_of(key)].secret or self.is_ordinary(key, old, new)
+
+    def _undos(self, name: str, before: SettingValues | None) -> Iterator[Difference]:
+        """Yield ever larger undos: the first keeps new secrets, the second the app's protection.
+
+        An ID depends on the values, so an outdated remedy can't overwrite a later change.
+        """
+        now, salt = self.current(name), self.records.of(name).salt
+        before = before or now
+        every = tuple(now.changed_since(before))
+        most = tuple(key for key in every if key not in _PROTECTION_KEYS)
+        few = tuple(key for key in most if key not in now.values or self._is_safe(key, before, now))
+        for keys in filter(None, dict.fromkeys((few, most, every))):
+            old, new = before.only(keys), now.only(keys)
+            content = msgspec.json.encode((salt, old.values, new.values), order="sorted")
+            yield Difference(hashlib.sha256(content).digest()[:ID_BYTES].hex(), old, new)
+
+    def find_undo(self, name: str, wanted: str) -> Difference | None:
+        """Return the undo that a remedy has offered under an ID, if it still applies."""
+        record = self.records.of(name)
+        undos = (*self._undos(name, record.serving), *self._undos(name, record.previous))
+        return next((undo for undo in undos if undo.id == wanted), None)
+
+    def way_back(self, name: str, *, has_served: bool = False) -> Difference | None:
+        """Return the smallest undo, unless it would take away protection.
+
+        :param has_served: whether to consider a change with which workers have served for a while.
+        """
+        record = self.records.of(name)
+        before = record.previous if has_served and not self.changed(name) else record.serving
+        undo = next(self._undos(name, before), None)
+        return undo if undo is not None and _PROTECTION_KEYS.isdisjoint(undo.keys) else None
+
+    def findings(self, name: str) -> Iterator[Finding]:
+        if not self.has_failed(name):
+            return
+        keys, returning = self.changed(name), self._returning(name)
+        staying = ", ".join(key for key in keys if key not in returning)
+        effect = f"keeps the change of {staying}" if staying else "uses the previous settings"
+        yield app_fault(
+            f"a start failed after {', '.join(keys)} changed; "
+            f"after a crash or reboot, ood {effect}",
+            *(undo_remedy(name, undo) for undo in self._undos(name, self.records.of(name).serving)),
+            Remedy("if you have fixed another cause", f"ood restart {quote(name)}"),
+            kind=FAILED_SETTINGS,
+        )
+
+
+def undo_remedy(name: str, undo: Difference) -> Remedy:
+    """Return the remedy for an undo. It has no values, because remedies go into notifications."""
+    text = f"it ran until {', '.join(undo.keys)} changed; to undo that"
+    command = f"ood config -a {quote(name)} --undo {quote(undo.id)} && ood restart {quote(name)}"
+    if _PROTECTION_KEYS.isdisjoint(undo.keys):
+        return Remedy(text, command)
+    return LossyRemedy(f"{text}, which may weaken its isolation", command)

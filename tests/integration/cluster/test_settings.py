@@ -1,0 +1,34 @@
+"""The history of settings, and the settings that were serving, reach every member."""
+
+from __future__ import annotations
+
+from tests.integration.cluster.case import SITE, ClusterCase
+from tests.support.ood import wait_until
+from tests.support.sources import write_sources
+
+
+class SettingsTests(ClusterCase):
+    names = ("server1", "server2")
+
+    def test_member_that_never_ran_an_app_falls_back_and_undoes(self) -> None:
+        one, two = self.machines.values()
+        source, code = one.directory / "shop", f"new URL(process.env.API || 'http://a'); {SITE}"
+        write_sources(source, {"package.json": "{}", "server.js": code})
+        one.ood("init", "shop", str(source), "--user", "nobody", "-s", "machines", "server1")
+        one.ood("start", "shop")
+        two.ood("scale", "shop", "2")
+        one.ood("env", "shop", "API=typo")
+        two.run("config", "-a", "shop", "-s", "machines", "server2", "--overwrite")
+
+        def has_fallen_back() -> bool:
+            status = two.json("status", "shop")
+            workers = [(worker["machine"], worker["state"]) for worker in status["workers"]]
+            return workers == [("server2", "online")] * 2 and "env.API" in str(status["trouble"])
+
+        wait_until(has_fallen_back, "server2 runs the previous settings")
+        _, typo, scale = two.json("config", "-a", "shop", "--history")["changes"]
+        self.assertEqual(scale["by"]["via"], "command")
+        two.ood("config", "-a", "shop", "--undo", typo["id"])
+        one.ood("restart", "shop")
+        one.ood("delete", "shop", "--yes")
+        wait_until(lambda: not two.reach(two.home / "settings/shop").exists(), "its record is gone")
