@@ -86,6 +86,11 @@ class SettingsHistory:
                 f"can't undo {found.id}, because {again} changed again later",
                 Remedy("undo the later change first; see", _history_command(name)),
             )
+        if name is not None and not body.get("private", True):
+            raise ConflictError(
+                f"undoing {found.id} would open {name} without checking who can administer it",
+                Remedy("to check and publish it", join(("ood", "publish", name))),
+            )
         shown = as_json(self.config.show(name))
         body[IF_UNCHANGED] = {head: shown[head] for head in map(head_of, found.keys)}
         here = partial(self.config.change, name, body)

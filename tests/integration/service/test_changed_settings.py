@@ -162,6 +162,13 @@ class HistoryTests(ShopCase):
         self.ood("delete", "store", "--purge", "--yes")
         self.assertFalse(file.exists() or file.with_name("shop").exists())
 
+    def test_undo_closes_an_app_but_never_publishes_it(self) -> None:
+        self.ood("private", "shop")
+        self.assertIn("ood publish shop", self.refused("config", "-a", "shop", "--undo"))
+        self.ood("publish", "shop")
+        self.ood("config", "-a", "shop", "--undo")
+        self.assertTrue(self.service.json("config", "-a", "shop", "-g", "private"))
+
     def test_change_of_a_stopped_server_is_recorded_once(self) -> None:
         self.service.stop()
         self.shell("ood config -s backupDaily 3")
