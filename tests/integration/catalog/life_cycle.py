@@ -57,6 +57,7 @@ class LifeCycle:
         self._server.ood("init", self._name, f"app:{self._recipe}@{driver.previous}", *options)
 
     def start(self) -> None:
+        self._server.resolve(self._name)
         self._link = _link_in(self._server.ood("start", self._name))
         if driver_for(self._recipe).starts_open:
             status, output = self._server.attempt("publish", self._name)
@@ -98,6 +99,7 @@ class LifeCycle:
 
     def clone(self) -> None:
         name = f"clone.{self._name}"
+        self._server.resolve(name)
         clone = self._enter(_link_in(self._server.ood("clone", self._name, name)))
         clone.log_in()
         self._assert_data(clone)
@@ -110,6 +112,7 @@ class LifeCycle:
 
     def rename(self) -> None:
         name = f"new-{self._name}"
+        self._server.resolve(name)
         self._server.ood("rename", self._name, name)
         self._name, self._link = name, self._link.replace(self._name, name)
         self._use("renamed")
@@ -120,6 +123,7 @@ class LifeCycle:
 
     def restore(self) -> None:
         self._server.replace()
+        self._server.resolve(self._name)
         source = ("--from", f"{self._backups}/repository", "--key-file", f"{self._backups}/key")
         self._server.ood("restore", *source, "--yes")
         self._use("restored")

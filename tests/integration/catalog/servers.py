@@ -55,6 +55,9 @@ class Server(ABC):
     def replace(self) -> None:
         """Discard the server, if there is one, and start an empty one."""
 
+    def resolve(self, name: str) -> None:  # noqa: B027 - only a container has its own names
+        """Point a domain to this server, for apps that call themselves."""
+
     def connect(self, port: int) -> socket.socket:
         return socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS)
 
@@ -110,6 +113,9 @@ class PackageServer(Server):
 
     def restart(self) -> None:
         self._host.run("systemctl restart ood")
+
+    def resolve(self, name: str) -> None:
+        self._host.run(f"echo 127.0.0.1 {name} >>/etc/hosts")
 
     def connect(self, port: int) -> socket.socket:
         with ThreadPoolExecutor(1, "", enter_network, (self._host.network,)) as inside:
