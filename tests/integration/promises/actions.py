@@ -6,14 +6,16 @@ an observation of every site, and judges its own; all other sites must be unchan
 
 from __future__ import annotations
 
-from collections.abc import Generator, Mapping, Sequence
+import shlex
+from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from tests.integration.promises.model import (
     UNCHANGED,
     BrokenPromiseError,
+    Data,
     Entry,
     Observation,
     State,
@@ -216,6 +218,59 @@ class Actions:
         seen = (yield)[self._name]
         self._history.lose_track()
         seen.expect(*self._switched(outcome, *self._site.versions))
+
+    # -- changes while nobody looks
+
+    def _problems(self, word: str) -> list[Any]:
+        return [each for each in self._terminal.problems(self._name) if word in each["cause"]]
+
+    def _serves(self, wanted: Data) -> bool:
+        try:
+            return wanted <= self._site.read()
+        except BrokenPromiseError:
+            return False
+
+    def _schedule_until(self, happened: Callable[[], object], what: str) -> None:
+        config = ("config", "-a", self._name)
+        self._terminal.require(self._run(*config, "-s", "updateSchedule", "* * * * *"))
+        wait_until(happened, what, RECOVERY_SECONDS)
+        self._terminal.require(self._run(*config, "--unset", "updateSchedule"))
+
+    def _schedule_failure(self, fault: str) -> None:
+        self._site.develop(fault)
+        self._schedule_until(lambda: self._problems("update"), "the failed update is a problem")
+
+    def _after_schedule(self, *wanted: State) -> Action:
+        seen = (yield)[self._name]
+        self._history.replaced(seen.saved(f"the data from before {self._when}"), None)
+        self._history.lose_track()
+        seen.expect(*wanted)
+
+    def scheduled_update(self) -> Action:
+        version = self._site.develop()
+        self._schedule_until(lambda: self._serves(self._site.code(version)), "it is updated")
+        yield from self._after_schedule(*self._running(version))
+
+    def scheduled_failure(self) -> Action:
+        self._schedule_failure(self._choose(("start", "page", "build")))
+        yield from self._after_schedule(UNCHANGED)
+
+    def bad_setting(self) -> Action:
+        """Mistype a variable, which a restart, a schedule or nothing tries before a reboot."""
+        variable = "VENDOR_ADDRESS"
+        self._terminal.require(self._run("env", self._name, f"{variable}=vendor.example"))
+        trial = self._choose(("", "restart", "schedule"))
+        if trial == "schedule" and self._site.shape.from_git:
+            self._schedule_failure("")
+        elif trial and self._run("restart", self._name).ok:
+            raise BrokenPromiseError("a restart succeeded with a variable that fails the start")
+        self._world.server.reboot()
+        wait_until(lambda: self._serves(frozenset()), "it serves after a reboot", RECOVERY_SECONDS)
+        wait_until(lambda: self._problems(variable), "a problem names it", RECOVERY_SECONDS)
+        for command in self._problems(variable)[0]["remedies"][0]["command"].split(" && "):
+            self._terminal.require(self._run(*shlex.split(command)[1:]))
+        wait_until(lambda: not self._problems(variable), "the problem ends", RECOVERY_SECONDS)
+        yield from self._after_schedule(UNCHANGED)
 
     # -- commands that replace data
 

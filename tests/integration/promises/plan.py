@@ -26,6 +26,9 @@ TROUBLES: Mapping[str, int] = {"": 12, KILL: 3, FULL_DISK: 2, TWICE: 1, BESIDE: 
 EXCLUDED = {"files": ("cache",), "queue": ("tmp",), "plain": ("uploads",)}
 """The setting ``backupExclude`` of some sites, for even seeds."""
 
+UNATTENDED = ("bad_setting", "scheduled_update", "scheduled_failure")
+"""Actions that make up a third of every fifth seed. Most wait for a schedule's minute."""
+
 MACHINE = {"backup": 3, "check_backup": 1, "new_machine": 0.7}
 EVERY_SITE = {
     "restore": 2,
@@ -123,7 +126,18 @@ def plan(seed: int) -> Plan:
             steps.append(Step((replace(steps[-1].moves[0], action="backup"),)))
     deployed = {shape.name for shape in shapes if not shape.directory}
     steps = [_with_broken_pages(_with_renames(_with_clones(step, deployed))) for step in steps]
+    if seed % 5 == 4:
+        return _with_unattended(chance, shapes, steps)
     return Plan(shapes, tuple(steps))
+
+
+def _with_unattended(chance: random.Random, shapes: Sequence[Shape], steps: list[Step]) -> Plan:
+    shapes = [replace(shape, from_git=not shape.directory) for shape in shapes]
+    for index in range(2, STEPS, 3):
+        shape = chance.choice([shape for shape in shapes if not shape.static])
+        action = chance.choice(UNATTENDED) if shape.from_git else "bad_setting"
+        steps.insert(index, Step((Move(action, shape.name, chance.random()),)))
+    return Plan(tuple(shapes), tuple(steps))
 
 
 def _with_broken_pages(step: Step) -> Step:

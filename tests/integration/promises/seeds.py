@@ -9,7 +9,8 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.integration.commands.transcript import Transcript
 from tests.integration.promises.playing import Player
 
-NEIGHBOURS, DIRECTORIES, UPLOADS, PARTS, MARIADB = SEEDS = (2898, 110, 1630, 2647, 2762)
+SEEDS = (2898, 110, 1630, 2647, 2762, 2674)
+NEIGHBOURS, DIRECTORIES, UPLOADS, PARTS, MARIADB, UNATTENDED = SEEDS
 STEPS = 12
 """The steps of each seed that the tests play."""
 MONGODB, MONGODB_STEPS = -2670, 5

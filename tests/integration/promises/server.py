@@ -44,6 +44,12 @@ class Server:
         self.machine.install(self._disk)
         self.machine.start()
 
+    def reboot(self) -> None:
+        self.machine.stop()
+        self.machine.kill()
+        self.machine.boot()
+        self.machine.start()
+
     def full_disk(self, room_bytes: int) -> AbstractContextManager[None]:
         return self._disk.full(room_bytes)
 

@@ -46,6 +46,7 @@ class Shape:
     :ivar nested: whether it shares its directory, so that ood may refuse to replace its data.
     :ivar settings: further settings of its apps.
     :ivar spread: whether it runs on all machines of a cluster, rather than on one.
+    :ivar from_git: whether its source is a repository, which a schedule can follow.
     :ivar excluded: the directories that snapshots and backups leave out.
     """
 
@@ -61,6 +62,7 @@ class Shape:
     static: bool = False
     settings: tuple[tuple[str, str], ...] = ()
     spread: bool = False
+    from_git: bool = field(default=False, compare=False)
     excluded: tuple[str, ...] = field(default=(), compare=False)
     apps: Mapping[str, tuple[str, ...]] = field(init=False, compare=False)
 

@@ -69,6 +69,10 @@ class Site:
             (target / name).write_text(content)
         if in_place:
             self.machine.shell("chown", "-R", f"{OWNER}:", str(self.directory))
+        elif self.shape.from_git:
+            git = ("git", "-C", str(target), "-c", "user.name=Dev", "-c", "user.email=d@example")
+            for command in (("init",), ("add", "."), ("commit", "-m", f"Version {version}")):
+                self.machine.shell(*git, *command)
         return version
 
     def _files(self, version: int, fault: str) -> dict[str, str]:
@@ -112,7 +116,8 @@ class Site:
             if shape.static:
                 ood("init", app, "--static", str(self.directory))
                 continue
-            origin = ("--cwd", str(self.directory)) if shape.directory else (str(self.source),)
+            source = self.source.as_uri() if shape.from_git else str(self.source)
+            origin = ("--cwd", str(self.directory)) if shape.directory else (source,)
             engines = [store for store in stores if store in ENGINES]
             databases = ("--database", ",".join(engines) or "none")
             ood("init", app, *origin, "--env", f"SITE_APP={app}", *databases)

@@ -134,6 +134,10 @@ class Terminal:
     def listed_backups(self) -> list[Any]:
         return self._listed("backups", "backup", "list")
 
+    def problems(self, app: str) -> list[Any]:
+        listed = json.loads(self._machine().run("--json", "problems").stdout)["problems"]
+        return [problem for problem in listed if app in problem["apps"]]
+
     def copies(self, app: str) -> list[str]:
         """Return the names of a site's copies, newest first."""
         return [copy["name"] for copy in self._listed("copies", "copies", app)]

@@ -10,6 +10,7 @@ const { app, fault, stores, version } = require("./settings");
 const { open } = require("./stores");
 
 if (fault === "start") throw new Error("this version doesn't start");
+new URL(process.env.VENDOR_ADDRESS ?? "https://vendor.example");
 claim("worker");
 for (const name of stores) open(name).load?.();
 
