@@ -17,7 +17,7 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar text: the reason, for people.
     :ivar key: the setting to change, if any.
     :ivar value: its recommended value.
-    :ivar code: identifies advice without a setting: ``exposed``, ``no_password``, or empty.
+    :ivar code: identifies advice without a setting: ``exposed``, ``several_ports``, or empty.
     :ivar summary: the text without its command, if it has one.
     """
 

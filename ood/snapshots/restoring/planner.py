@@ -145,6 +145,12 @@ class RestorePlanner:
         else:
             if app.release and not (saved.tree(RELEASE) / present.directory).is_dir():
                 present = _with_directory_of_release(name, present, notes)
+            if app.private and not present.private and present.admin_probe and present.own_login:
+                present = msgspec.structs.replace(present, private=True)
+                remedy = Remedy("to check that and open it", f"ood publish {quote(name)}")
+                notes.append(
+                    f"it is private again: this data may be from before its setup; {remedy}"
+                )
             app = self._over(name, present, app, saved)
             notes += opened_access_warnings(document, document.with_app(name, app))
         if (here := self.adopted(app, is_new_here(present))) != app:

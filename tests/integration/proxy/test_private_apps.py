@@ -131,6 +131,15 @@ class PrivateAppTests(SynchronousTestCase):
         self.assertEqual(self.get(host="news.example", Cookie=self.cookie).status, 403)
         self.assertEqual(self.get(host="news.example", Cookie=new).status, 200)
 
+    def test_data_from_before_publishing_makes_it_private_again(self) -> None:
+        self.ood("run", BLOG, "--", "sh", "-c", 'echo data > "$HOME/file"')
+        taken = re.search(r"--snapshot ([\w-]+)", self.ood("snapshots", "take", BLOG))
+        self.get("/set/done", Cookie=self.cookie)
+        self.ood("publish", BLOG)
+        done = self.service.run("rollback", BLOG, "--snapshot", taken[1], "--yes")
+        self.assertIn(f"ood publish {BLOG}", done.stdout + done.stderr)
+        self.assertEqual(self.get().status, 403)
+
     def test_app_reaches_its_own_address(self) -> None:
         if os.geteuid():
             raise SkipTest("only root gives apps users of their own")
