@@ -104,6 +104,7 @@ class SettingsRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar serving: the settings with which workers last served.
     :ivar previous: those that served before them.
     :ivar failed: the changed values with which a worker has failed; None for a reset key.
+    :ivar mentioned: the changed values that such a worker's error has pointed to.
     :ivar has_home_page: whether the app's home page has worked on any server.
     :ivar salt: keeps an ID that is derived from values from revealing them.
     """
@@ -112,6 +113,7 @@ class SettingsRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     serving: SettingValues | None = None
     previous: SettingValues | None = None
     failed: Mapping[str, Any] = {}
+    mentioned: Mapping[str, Any] = {}
     has_home_page: bool = False
     salt: str = ""
 

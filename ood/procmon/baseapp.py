@@ -28,6 +28,7 @@ from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
 from ood.procmon.core.causes import NO_PORT, CrashCause
 from ood.procmon.core.ending import Ending
+from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.crashes.history import CrashHistory, explain_death
 from ood.procmon.crashes.last_good import LastGoodSettings
 from ood.procmon.crashes.record import CrashFacts, WorkerDeath, describe_seconds, signal_name
@@ -262,6 +263,8 @@ class BaseApp(ABC):
 
     def _explain(self, death: WorkerDeath) -> CrashCause:
         failed = death.evidence.settings
+        if death.ending is Ending.EXITED and death.uptime_seconds < LOOP_SECONDS:
+            self.context.serving.record_output(self.name, death.evidence.log)
         way_back = None if failed is None else self.last_good.way_back(failed)
         undo = self._undo(failed, True) if failed and way_back else None
         release = self.settings.release or ""

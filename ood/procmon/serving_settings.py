@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from secrets import token_hex
 from shlex import quote
@@ -19,6 +19,7 @@ from ood.model.remarks import FAILED_SETTINGS
 from ood.model.schema import APP_KEYS, changed_app
 from ood.model.settings.key import keys_where, names_by_key
 from ood.model.settings_history import ID_BYTES, Difference, SettingsRecord, SettingValues, head_of
+from ood.procmon.core.suspect_settings import final_error, is_malformed, is_mentioned
 from ood.store.settings_records import SettingsRecords
 
 FALLBACK_KEYS = (
@@ -73,7 +74,7 @@ class ServingSettings:
 
         def change(record: SettingsRecord) -> SettingsRecord:
             if record.serving is not None and values.changed_since(record.serving):
-                record = replace(record, previous=record.serving, failed={})
+                record = replace(record, previous=record.serving, failed={}, mentioned={})
             return replace(
                 record, serving=values, has_home_page=has_home_page, salt=record.salt or salt
             )
@@ -87,6 +88,19 @@ class ServingSettings:
             return replace(record, failed={key: values.values.get(key) for key in keys})
 
         self.records.update(name, change)
+
+    def record_output(self, name: str, log: Sequence[str]) -> None:
+        """Remember the changed values that the error of a failed start points to."""
+        if not (keys := self.changed(name)):
+            return
+        error, now = final_error(log), self.current(name)
+        old, new = (self.records.of(name).serving or now).values, now.values
+        found = {
+            key: new.get(key)
+            for key in filter(_is_free_text, keys)
+            if is_mentioned(error, key, old.get(key), new.get(key))
+        }
+        self.records.update(name, lambda one: replace(one, mentioned={**one.mentioned, **found}))
 
     def forget_failure(self, name: str) -> None:
         self.records.update(name, lambda record: replace(record, failed={}))
@@ -107,15 +121,27 @@ class ServingSettings:
     def _returning(self, name: str) -> dict[str, Any]:
         now = self.current(name)
         before = self.records.of(name).serving or now
-        keys = (key for key in now.changed_since(before) if head_of(key) in FALLBACK_KEYS)
+        keys = (key for key in self._suspects(name, before, now) if head_of(key) in FALLBACK_KEYS)
         return {key: before.values.get(key) for key in keys if self._is_safe(key, before, now)}
+
+    def _suspects(self, name: str, before: SettingValues, now: SettingValues) -> list[str]:
+        """Return the changed keys, but free text only with evidence: it may restrict access."""
+        keys, mentioned = now.changed_since(before), self.records.of(name).mentioned
+        return [
+            key
+            for key in keys
+            if len(keys) == 1
+            or not _is_free_text(key)
+            or (key, now.values.get(key)) in mentioned.items()
+            or is_malformed(before.values.get(key), now.values.get(key))
+        ]
 
     def _is_safe(self, key: str, before: SettingValues, now: SettingValues) -> bool:
         old, new = before.values.get(key), now.values.get(key)
-        return not APP_KEYS[head_of(key)].secret or self.is_ordinary(key, old, new)
+        return not _is_free_text(key) or self.is_ordinary(key, old, new)
 
     def _undos(self, name: str, before: SettingValues | None) -> Iterator[Difference]:
-        """Yield ever larger undos: the first keeps new secrets, the second the app's protection.
+        """Yield ever larger undos: the suspects, all but new secrets, all but protection, and all.
 
         An ID depends on the values, so an outdated remedy can't overwrite a later change.
         """
@@ -124,7 +150,9 @@ class ServingSettings:
         every = tuple(now.changed_since(before))
         most = tuple(key for key in every if key not in _PROTECTION_KEYS)
         few = tuple(key for key in most if key not in now.values or self._is_safe(key, before, now))
-        for keys in filter(None, dict.fromkeys((few, most, every))):
+        suspects = tuple(key for key in self._suspects(name, before, now) if key in most)
+        first = suspects if any(map(_is_free_text, suspects)) else few
+        for keys in filter(None, dict.fromkeys((first, few, most, every))):
             old, new = before.only(keys), now.only(keys)
             content = msgspec.json.encode((salt, old.values, new.values), order="sorted")
             yield Difference(hashlib.sha256(content).digest()[:ID_BYTES].hex(), old, new)
@@ -158,6 +186,11 @@ class ServingSettings:
             Remedy("if you have fixed another cause", f"ood restart {quote(name)}"),
             kind=FAILED_SETTINGS,
         )
+
+
+def _is_free_text(key: str) -> bool:
+    """Whether only the app knows what a setting means, as with variables and arguments."""
+    return APP_KEYS[head_of(key)].secret
 
 
 def undo_remedy(name: str, undo: Difference) -> Remedy:

@@ -22,6 +22,7 @@ ORDINARY = [
     ("args", ["serve", "--port", "{port}"], ["serv"]),
 ]
 SENSITIVE = [
+    ("env.PUBLIC", "true", "false"),
     ("env.PAYMENT_KEY", "old", None),
     ("env.ADMIN_PASSWORD", None, "new"),
     ("env.STRIPE", "sk_live_abc", "new"),

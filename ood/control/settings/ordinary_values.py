@@ -12,7 +12,7 @@ from ood.notify.core.secrets import SECRET_NAME
 _SENSITIVE_NAME = re.compile(
     r"allow|deny|whitelist|blacklist|blocklist|admin|access|permission|cors|csrf|trust|secur|hook"
     r"|sign_?up|registration|invite|captcha|inspect|crypt|hmac|jwt|licen[cs]e|ldap|oidc|saml"
-    r"|data|sqlite|storage|bucket|upload|supabase|^pg"
+    r"|data|sqlite|storage|bucket|upload|supabase|couch|elastic|influx|clickhouse|^pg"
     rf"|(?<![a-z])(?:{'|'.join(WORDS)}|dsn|s3|dir|tls|ssl|sso|user(?:name)?)(?![a-z])",
     re.IGNORECASE,
 )
@@ -21,6 +21,7 @@ _DATA = re.compile(
     r"|.*\.(?:db|sqlite3?)\b",
     re.IGNORECASE,
 )
+_SWITCH = re.compile(r"true|false|yes|no|on|off|[01]", re.IGNORECASE)
 _WORD = r"(?:[A-Z]?[a-z]{1,12}|[A-Z]{1,8}|v?\d{1,6})"
 _HOST = r"(?:localhost|\[[\da-f:]+\]|[\d.]{7,15}|(?:[a-z\d-]{1,30}\.)+[a-z]{2,12})(?::\d{1,5})?"
 _PLAIN = re.compile(
@@ -45,6 +46,8 @@ def is_ordinary_change(key: str, old: Any, new: Any) -> bool:
     options = (word for word in words if word.startswith("-") or "=" in word)
     names = [key.removeprefix("env."), *options]
     if any(SECRET_NAME.search(name) or _SENSITIVE_NAME.search(name) for name in names):
+        return False
+    if all(map(_SWITCH.fullmatch, words)) and new is not None:  # no typo, and it may protect
         return False
     is_path = isinstance(old, str) and old.startswith(("/", "."))  # the data may have moved
     return is_plain(old) and not is_path and not any(map(_DATA.match, words))

@@ -26,7 +26,7 @@ if (BROKEN === 'once' && !fs.existsSync(`${HOME}/failed`)) {
 }
 require('http').createServer((request, response) => {
   if (BROKEN === 'page') response.statusCode = 500;
-  response.end(`${api.host} ${PAYMENT_KEY}`);
+  response.end(`${api.host} ${PAYMENT_KEY}${process.env.EDITOR_NAME ?? ''}`);
 }).listen(process.env.PORT);
 """
 FILES = {"package.json": '{"scripts": {"start": "node server.js"}}', "server.js": SHOP}
@@ -108,6 +108,14 @@ class FallbackTests(ShopCase):
         self.follow_remedy("env.API_BASE")
         self.wait_for("api.example second")
 
+    def test_innocent_change_stays_in_the_fallback_and_in_the_first_remedy(self) -> None:
+        self.ood("env", "shop", TYPO, "EDITOR_NAME=ann")
+        self.assertIn("- it ran until env.API_BASE changed", self.refused("restart", "shop"))
+        self.reboot()
+        self.wait_for(f"{GOOD}ann")
+        self.follow_remedy("env.API_BASE")
+        self.assertEqual(self.page(), f"{GOOD}ann")
+
     def test_removed_secret_returns_only_by_the_remedy(self) -> None:
         self.ood("env", "shop", "--unset", "PAYMENT_KEY")
         self.assertNotIn("overlap", self.refused("restart", "shop"))
@@ -132,7 +140,9 @@ class FallbackTests(ShopCase):
         self.assertEqual(self.problems(), [])
 
     def test_failing_home_page_falls_back(self) -> None:
-        self.ood("config", "-a", "shop", "-s", "env.BROKEN", "page", "-s", "listenTimeout", "5s")
+        self.ood("config", "-a", "shop", "-s", "listenTimeout", "5s")
+        self.ood("restart", "shop")
+        self.ood("env", "shop", "BROKEN=page")
         self.reboot()
         self.wait_for(GOOD)
         self.follow_remedy("env.BROKEN")
