@@ -178,7 +178,9 @@ class ServingSettings:
             return
         keys, returning = self.changed(name), self._returning(name)
         staying = ", ".join(key for key in keys if key not in returning)
-        effect = f"keeps the change of {staying}" if staying else "uses the previous settings"
+        effect = "uses the previous settings"
+        if staying:
+            effect = f"keeps the change of {staying}, so the app may stay down"
         yield app_fault(
             f"a start failed after {', '.join(keys)} changed; "
             f"after a crash or reboot, ood {effect}",

@@ -167,6 +167,9 @@ class FailureRecords(Service):
         log = error.log[-EVIDENCE_LINES:] if isinstance(error, WorkerError) else ()
         if isinstance(error, ReleaseError):  # viewers see evidence, but no output of builds
             log = ()
+        app = self._store.document.app(name)
+        if work is DEPLOY and automatic and app.update_schedule and app.minimum_release_age:
+            error.with_details("a manual update doesn't wait for minimumReleaseAge")
         tries = before.tries_left if before and before.is_automatic else TRIES_MAX
         failure = Failure(
             cause=cause,
