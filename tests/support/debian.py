@@ -34,8 +34,6 @@ JOIN_GROUPS = 'for group in $1; do echo $$ >"$group/cgroup.procs"; done; shift; 
 NETWORK = """ip link set tap0 up mtu 65520; ip address add 10.0.2.100/24 dev tap0
     for address in {addresses}; do ip route replace $address via 10.0.2.2; done"""
 """slirp4netns's addresses, without a default route."""
-SYSTEM_CALLS = "@memlock landlock_create_ruleset landlock_add_rule landlock_restrict_self"
-"""MongoDB and the sandbox need these, which a container lacks by default."""
 ENVIRONMENT = {
     "PATH": SYSTEM_PATH,
     "HOME": "/root",
@@ -96,7 +94,7 @@ class Debian:
         self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n{known}")
         groups = self._running.enter_context(container.private_groups(self.name))
         boot = [*container.boot_command(self.name), "--resolv-conf=off", f"--directory={self.root}"]
-        boot.append(f"--system-call-filter={SYSTEM_CALLS}")
+        boot.append("--system-call-filter=@memlock")  # for MongoDB
         nspawn = self._start("unshare", "--mount", "sh", "-ec", JOIN_GROUPS, "sh", groups, *boot)
 
         def find_init() -> int:
