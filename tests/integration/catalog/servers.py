@@ -18,6 +18,7 @@ from typing import Any
 from ood.common.speed import SPEED, WAIT_SPEED
 from tests import FOR_REGISTRY
 from tests.support import debian
+from tests.support.apps import require_node
 from tests.support.hosts import enter_network
 from tests.support.http import ANSWER_SECONDS
 from tests.support.ood import RunningOod
@@ -86,7 +87,7 @@ class PlainServer(Server):
 
     def replace(self) -> None:
         self._stack.close()
-        self._service = RunningOod(environment=ENVIRONMENT)
+        self._service = RunningOod(require_node(22), ENVIRONMENT)
         self._service.http_port = self._port
         self._stack.enter_context(self._service)
         self._stack.callback(self._remove_users)
