@@ -11,7 +11,7 @@ settings:
   script: start.cjs
   nodeArgs: [--disable-proto=delete]
   env:
-    PUBLIC_URL: "{url}"
+    SERVER_URL: "{url}"
   shared: [meshcentral-data/, meshcentral-files/, meshcentral-recordings/]
   overlap: false # its database is a set of files
   listenTimeout: 5m # it first creates certificates and signs its agents
@@ -40,7 +40,7 @@ files:
     // Adds the app's address to its configuration, and starts it without its own supervisor.
     const { settings, domains } = require('./meshcentral-data/config.json');
 
-    const url = new URL(process.env.PUBLIC_URL);
+    const url = new URL(process.env.SERVER_URL);
     settings.port = Number(process.env.PORT);
     settings.cert ??= url.hostname;
     settings.aliasPort ??= Number(url.port || 443);

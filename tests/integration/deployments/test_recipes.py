@@ -45,6 +45,7 @@ class LocalRecipeTests(TestCase):
         self.assertEqual(service.json("releases", "notes")["releases"][0]["version"], "1.1.0")
         self.assertEqual(service.ood("run", "notes", "--", "printenv", "KEY"), key)
 
-        service.ood("clone", "notes", "copy", "--no-secrets", "--no-data", *local)
+        outgoing = ("-s", "allowOutgoing", registry.url.removeprefix("http://"))
+        service.ood("clone", "notes", "copy", "--no-secrets", "--no-data", *local, *outgoing)
         self.assertEqual(service.ood("run", "copy", "--", "printenv", "MODE"), "plain\n")
         self.assertNotEqual(service.ood("run", "copy", "--", "printenv", "KEY"), key)
