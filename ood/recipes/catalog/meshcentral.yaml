@@ -7,7 +7,7 @@ secrets: [SESSION_KEY]
 settings:
   node: "22"
   # It installs missing modules at its start, when its code is read-only. Older versions lack this one.
-  buildCommand: test -d node_modules/otplib || npm install --save-exact otplib@12.0.1
+  installCommand: npm install && (test -d node_modules/otplib || npm install -E otplib@12.0.1)
   script: start.cjs
   nodeArgs: [--disable-proto=delete]
   env:
