@@ -40,6 +40,8 @@ async def show_private_status(session: CommandContext, status: responses.AppStat
     found = await session.client.ask(routes.private_link(name))
     step = "Create your account" if found["needsAccount"] else "Open it"
     output.say(f"{name} is {shown_state(status)}, and private. {step}: {found['link']}")
+    if found["note"]:
+        output.say(f"  {found['note']}")
     if not found["ownLogin"]:
         output.say("It has no login of its own, so anyone with this link can administer it.")
     elif not status.get("cloneOf"):

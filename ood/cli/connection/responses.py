@@ -911,6 +911,7 @@ if TYPE_CHECKING:
         cookie: str
         needsAccount: bool
         ownLogin: bool
+        note: str
 
     class Renamed(TypedDict):
         app: AppStatus

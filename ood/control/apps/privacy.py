@@ -28,7 +28,7 @@ from ood.model.deployment.public_url import PublicUrl
 from ood.model.document import App, Document
 from ood.model.monitoring.findings import Finding
 from ood.model.status import AppStatus
-from ood.recipes.shipped import shipped_settings
+from ood.recipes.shipped import recipe_of, shipped_settings
 
 
 @implementer(IPrivacy)
@@ -63,12 +63,15 @@ class PrivacyCommands:
         app, front = document.app(name), name
         if not has_public_name(name, app):
             front, _ = next(mounts(document, name, app.setup_path or "/"), (name, ""))
-        probe = probe_of(app) if _has_login(app) else None
+        # An app from npm:NAME has neither the recipe's setup page nor its login.
+        probe = probe_of(app) if app.setup_path and _has_login(app) else None
+        recipe = recipe_of(app) if app.setup_path else None
         return PrivateLink(
             link=self.url_of(front, document.app(front)) + LINK_PREFIX + app.link_key,
             cookie=cookie_for(app.link_key),
             needs_account=bool(probe and await _succeeds(self.deps, name, probe)),
             own_login=_has_login(app),
+            note=recipe.note.replace("{app}", quote(name)) if recipe else "",
         )
 
     @deferred

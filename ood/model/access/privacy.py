@@ -30,12 +30,14 @@ class PrivateLink(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar cookie: the value of a Cookie header, for scripts.
     :ivar needs_account: whether the app still waits for its first account.
     :ivar own_login: whether the app has a login of its own.
+    :ivar note: what its recipe says about the first visit, such as how to log in; may be empty.
     """
 
     link: str
     cookie: str
     needs_account: bool
     own_login: bool
+    note: str
 
 
 def cookie_for(key: str) -> str:

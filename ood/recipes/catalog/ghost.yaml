@@ -3,7 +3,6 @@ package: ghost
 description: Blog, newsletter and memberships.
 website: https://docs.ghost.org/config
 memory: 1G
-note: Ghost's makers support only MySQL, which Debian replaces with MariaDB
 database: mariadb
 databases:
   mariadb:

@@ -2,6 +2,7 @@ title: MeshCentral
 description: Remote desktop and device management
 website: https://ylianst.github.io/MeshCentral/
 package: meshcentral
+note: 'it works only over HTTPS; if the link has http://, it needs a certificate: ood help https'
 memory: 300M
 secrets: [SESSION_KEY]
 settings:

@@ -46,9 +46,11 @@ export function publish(name) {
 /** @param {{ name: string }} app */
 function notice({ name }) {
   const entrance = h('span');
+  const hint = h('p.doc');
   async function showLink() {
     try {
-      const { link, needsAccount } = await request('POST', appPath(name, 'link'));
+      const { link, needsAccount, note } = await request('POST', appPath(name, 'link'));
+      hint.textContent = note;
       const label = needsAccount ? 'Create your account' : 'Open the private link';
       entrance.replaceChildren(
         h('a.btn', { href: link, target: '_blank', rel: 'noreferrer' }, label)
@@ -61,6 +63,7 @@ function notice({ name }) {
   return h(
     'div.card.notice',
     h('p', 'This app is private: only visitors who have opened its link get in.'),
+    hint,
     h(
       'div.actions',
       entrance,
