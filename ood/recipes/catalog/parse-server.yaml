@@ -14,6 +14,8 @@ files:
     // Your Cloud Code.
 settings:
   node: "24"
+  # It uses internals of router that 2.3 has changed, which breaks batches and Cloud Code's queries.
+  installCommand: npm install --omit=dev --save-exact router@2.2.0
   script: node_modules/parse-server/bin/parse-server
   env:
     PARSE_SERVER_URL: http://127.0.0.1:{port}/parse
