@@ -79,8 +79,8 @@ class LifeCycle:
         self._assert_data(self._owner())
 
     def update(self) -> None:
-        major = driver_for(self._recipe).next_major
-        change = ("--set", "ref", major) if major else ("--unset", "ref")
+        newer = driver_for(self._recipe).newer
+        change = ("--set", "ref", newer) if newer else ("--unset", "ref")
         self._server.ood("config", "-a", self._name, *change)
         self._server.ood("update", self._name)
         assert self._version() != driver_for(self._recipe).previous

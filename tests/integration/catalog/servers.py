@@ -134,6 +134,7 @@ class PackageServer(Server):
         self._mount(str(self._backups), "--bind", self._backups)
         self._add_programs()
         variables = "".join(f"Environment={name}={value}\n" for name, value in ENVIRONMENT.items())
+        variables += f"Environment=OOD_SHARED_MACHINE=/:/tmp:{COMPILED}:{self._backups}\n"
         host.write("/etc/systemd/system/ood.service.d/tests.conf", f"[Service]\n{variables}")
         for certificates in FOR_REGISTRY.values():
             host.write(certificates, Path(certificates).read_text())

@@ -15,14 +15,14 @@ class Driver(Visitor, ABC):
     """One visit to an app. Each step has a new driver, so all state must be in the app.
 
     :cvar previous: the version to install first.
-    :cvar next_major: the range to update to, if the newer version has another major number.
+    :cvar newer: the version or range to update to; by default the newest of the same major one.
     :cvar env: variables for tests only, which turn off telemetry.
     :cvar has_login: whether the app can be published without ``--force``.
     :cvar starts_open: whether its first visitor could administer it.
     """
 
     previous: str
-    next_major = ""
+    newer = ""
     env: Mapping[str, str] = {}
     has_login = True
     starts_open = True

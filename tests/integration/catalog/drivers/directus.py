@@ -12,7 +12,7 @@ ENDPOINT = "export default (router) => router.get('/', (_, response) => response
 
 
 class App(Driver):
-    previous = "12.3.1"
+    previous, newer = "12.3.1", "12.4.0"
     env = {"TELEMETRY": "false", "PROJECT_OWNER_ENABLED": "false"}
 
     def set_up(self) -> None:

@@ -8,7 +8,7 @@ FLAGS = "/api/admin/projects/default/features"
 
 
 class App(Driver):
-    previous, next_major = "7.6.5", "8.*"
+    previous, newer = "7.6.5", "8.*"
     env = {"CHECK_VERSION": "false", "SEND_TELEMETRY": "false"}
     starts_open = False
 
