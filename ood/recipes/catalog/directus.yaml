@@ -23,6 +23,8 @@ settings:
   releaseCommand: directus bootstrap
   env:
     PUBLIC_URL: "{url}"
+    # It answers 503 just after a start. ood queues requests instead.
+    PRESSURE_LIMITER_ENABLED: "false"
   shared: [uploads/, extensions/]
   listenTimeout: 2m
   healthPath: /server/ping
