@@ -63,6 +63,14 @@ class SettingsTests(SynchronousTestCase):
         env = {"HOOK": "https://h.example/s3cret?u={req.url}", "CACHE": "{redis.url}"}
         self.assertEqual(cloned({"env": env}, secrets=False).env.keys() & env, {"CACHE"})
 
+    def test_package_keeps_its_registry_but_not_the_login(self) -> None:
+        for url, kept in (
+            ("https://npm.example/private/", "https://npm.example/private/"),
+            ("https://me:s3cret@npm.example/t0ken/", "https://npm.example"),
+        ):
+            values = {"source": "npm:notes", "env": {"npm_config_registry": url}}
+            self.assertEqual(cloned(values, secrets=False).env.get("npm_config_registry"), kept)
+
     def test_clone_is_harmless_by_default(self) -> None:
         clone = cloned({"allowOutgoing": "25", "onPush": True, "user": "www-data", "cwd": "/srv"})
         self.assertEqual((clone.confine, clone.allow_outgoing), (True, ("none",)))

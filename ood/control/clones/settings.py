@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from dataclasses import replace as changed
 from functools import cached_property
@@ -18,6 +19,7 @@ from ood.control.clones.rewriting import (
     rewrite_database_variables,
 )
 from ood.control.settings.generated_secrets import generated_variables, new_secret_value
+from ood.control.settings.ordinary_values import is_plain
 from ood.control.settings.provenance import without_release
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
@@ -216,6 +218,7 @@ class CloneBlueprint:
         loses_env_file = not order.data and any(".env" in path for path in self.app.shared)
         from_files = self.from_files.keys() - self.app.env.keys() if loses_env_file else ()
         env = self._variables({name: self._env[name] for name in (*from_files, *own.env)})
+        env = dict(self._registry()) | env
         return {
             "env": {name: text for name, text in (env | self.overrides).items() if name != "PORT"},
             "confine": own.confine or not order.unisolated,
@@ -223,6 +226,13 @@ class CloneBlueprint:
             "allow_read": own.allow_read if order.secrets else (),
             "allow_write": tuple(path for path in own.allow_write if not path.startswith("/")),
         }
+
+    def _registry(self) -> Iterator[tuple[str, str]]:
+        """Yield a package's registry without secrets: on npm, its name may be a stranger's."""
+        for name, url in self.app.env.items() if (self.app.source or "").startswith("npm:") else ():
+            parts = re.match(r"(https?://)(?:[^/]*@)?([^/?#]+)", url)
+            if parts and name.lower() == "npm_config_registry":
+                yield name, url if is_plain(url) else "".join(parts.groups())
 
     def _requests(self, own: App) -> dict[str, Any]:
         # A rule without users would open its path.
