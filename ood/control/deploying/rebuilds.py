@@ -62,7 +62,7 @@ class PendingRebuilds:
         is_upload = UPLOADS_DIRECTORY in release.source
         origin = "" if is_upload else " from its latest source code"
         remedy = Remedy(f"to rebuild the app{origin}", f"ood update {quote(name)}")
-        if is_upload and not self._files.upload(name, release.name).exists():
+        if is_upload and not self._files.has_upload(name, release.name):
             remedy = Remedy(
                 "to rebuild the app, upload it again", f"ood deploy {quote(name)} SOURCE"
             )

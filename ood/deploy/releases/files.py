@@ -73,6 +73,9 @@ class ReleaseFiles:
         """Return the path of the uploaded archive that a release can be rebuilt from."""
         return self.apps / name / "releases" / f"{release}.upload"
 
+    def has_upload(self, name: str, release: str) -> bool:
+        return self.upload(name, release).exists()
+
     def keep_upload(self, name: str, release: str, archive: str) -> None:
         """Keep a copy of a release's uploaded source code, if there is room. This blocks."""
         kept = self.upload(name, release)

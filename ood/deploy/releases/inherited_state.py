@@ -86,8 +86,8 @@ class InheritedState:
         if current is None:
             return resolve_source(own, self.order.ref, account)
         for owner in filter(None, (self._name, self._app.clone_of)):
-            if (upload := self._files.upload(owner, current.name)).exists():
-                return ArchiveSource(str(upload))
+            if self._files.has_upload(owner, current.name):
+                return ArchiveSource(str(self._files.upload(owner, current.name)))
         commit = current.commit.name if current.commit else None
         with_ref = commit and not userfiles.exists(current.source)
         found = _WITH_REF.fullmatch(current.source) if with_ref else None
