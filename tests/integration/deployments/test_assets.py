@@ -141,11 +141,11 @@ class ProgramTests(AssetTestCase):
         self.assert_served("index", 1)
         self.assert_withheld(script("admin", 1))
         self.write(3, {"/assets/admin": 404})
-        self.deploy()
+        self.service.ood("deploy", HOST, "--no-verify")  # the home page links that script
         self.assert_served("index", 2)
         self.assert_withheld(script("admin", 2))
         self.service.ood("config", "-a", HOST, "-s", "env.CLOSED", "1")
-        self.service.ood("restart", HOST)
+        self.service.ood("restart", HOST, "--no-verify")
         for version in (1, 2, 3):
             self.assert_withheld(script("index", version))
 

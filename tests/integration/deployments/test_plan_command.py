@@ -37,7 +37,8 @@ class PlanCommandTests(SynchronousTestCase):
             self.assertIn("SESSION_SECRET", text)
             self.assertNotIn(secret, text)
         ood("env", "blog", "--unset", "SESSION_SECRET")
-        self.assertNotIn("SESSION_SECRET", ood("why", "blog"))
+        (line,) = (line for line in ood("why", "blog").splitlines() if "SESSION_SECRET" in line)
+        self.assertIn("changed after the release was built", line)
 
     def test_init_on_a_terminal_follows_the_corrected_plan(self) -> None:
         def answer(text: str, then: str) -> None:
