@@ -50,6 +50,8 @@ AFTER_TROUBLE = {
     "intrusion": '(await import("/ui/js/actions.js")).dismissSigns("blog")',
     "remedy": """(await (await import("/ui/js/remedy-buttons.js"))
         .remedyButton("ood restart blog")).click()""",
+    "setting": """(await (await import("/ui/js/remedy-buttons.js"))
+        .remedyButton("ood config -a blog -s listenTimeout 2m")).click()""",
 }
 """Scripts that open the dialogs which appear only when something has gone wrong."""
 NOT_OPENED = {
