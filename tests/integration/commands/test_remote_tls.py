@@ -140,7 +140,7 @@ class RemoteTlsTests(SynchronousTestCase):
         wait_until(lambda: self.upstreams()[0]["reason"], "it is looked at anew", SECONDS)
         reason = "caFile /nonexistent/ca.pem: No such file or directory"
         self.assertEqual(reason, self.upstreams()[0]["reason"])
-        self.assertIn(f"api: {reason}", self.doctor())
+        self.assertIn(f"api: upstream {address} gets no requests: {reason}", self.doctor())
         self.assertIn("caFile", self.service.ood("config", "-a", "api", "-g", "upstreams"))
 
     def doctor(self) -> str:
