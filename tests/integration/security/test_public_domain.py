@@ -167,7 +167,7 @@ class BrowserTests(PublicBrowserCase):
         self.addCleanup(self.service.run, "delete", "blog", "--purge")
         page = self.invited("--app", "blog")
         page.goto(f"{self.url}/ui/#/apps/blog/settings")
-        page.get_by_label("buildCommand", exact=True).fill("make")
+        page.get_by_label("Build command", exact=True).fill("make")
         page.get_by_role("button", name="Save", exact=True).click()
         page.locator(".toast.ok", has_text="Saved").wait_for()
         self.assertEqual(self.service.json("config", "-a", "blog", "-g")["buildCommand"], "make")
