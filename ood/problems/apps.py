@@ -31,6 +31,7 @@ from ood.model.monitoring.problems import (
 from ood.model.remedies import upstream_remedies
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
+from ood.notify.core.secrets import mask_excerpt
 from ood.problems.advice import LOOP_MILLISECONDS, advice_about
 from ood.problems.service import ProblemService
 
@@ -140,7 +141,7 @@ class AppStatusSource:
             yield replace(
                 crash,
                 cause=masked(crash.cause),
-                evidence=tuple(map(masked, crash.evidence)),
+                evidence=tuple(mask_excerpt(masked(line), ()) for line in crash.evidence),
                 remedies=(*remedies, pointer),
             )
 

@@ -111,18 +111,26 @@ class ErrorTests(WatchedTests):
         self.told("GET /silent/:id fails", "ood why shop", meanwhile=browse)
         wait_until(is_named, "the problem has the error")
 
-    def test_crash_is_shown_without_secrets_and_query_strings(self) -> None:
+    def crash_with_a_query(self, *options: str) -> None:
         script = """require('http').createServer(({ url }, response) => {
           if (url !== '/') throw new Error(`${process.env.API_KEY} failed for ${url}`);
           response.end();
         }).listen(process.env.PORT);"""
-        self.service.add_script("shop", script, "--env", "API_KEY=swordfish")
+        self.service.add_script("shop", script, "--env", "API_KEY=swordfish", *options)
         with contextlib.suppress(OSError):
             self.visit("shop", "/mail?to=ann")
+
+    def test_crash_is_shown_without_secrets_and_query_strings(self) -> None:
+        self.crash_with_a_query()
         wait_until(lambda: "last lines" in self.service.run("why", "shop").stdout, "it has crashed")
         why = self.service.run("why", "shop").stdout
         self.assertIn("*** failed for /mail?***", why)
         self.assertNotRegex(why, "swordfish|to=ann")
+
+    def test_problem_of_a_crash_has_no_secret_or_query_string(self) -> None:
+        self.crash_with_a_query("-s", "autorestart", "false")
+        wait_until(lambda: "failed for /mail" in str(self.problems()), "the problem is listed")
+        self.assertNotRegex(str(self.problems()), "swordfish|to=ann")
 
     def test_rejection_is_found_without_the_debugger(self) -> None:
         self.service.add_script(
