@@ -43,7 +43,8 @@ GROUPS = {
     "conformance": Group(
         """raft.oracle.test_oracle.OracleTests raft.test_spec.SpecificationTests certs.test_txacme
         cluster.test_etcd.NewerVersionTests proxy.attacks.test_llhttp *.test_promtool*
-        integration.proxy.test_varnishtest integration.suites"""
+        integration.proxy.test_varnishtest integration.suites""",
+        jobs=1,  # Node's suite runs five tests at once, some with deadlines of their own
     ),
     "debian": Group(
         "integration.package.test_debian integration.package.test_getting_started", jobs=1, weight=6

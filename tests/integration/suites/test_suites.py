@@ -24,6 +24,7 @@ from tests.integration.suites.downloads import KEYRING, NODE, SUITES, download
 from tests.support.http import Client
 from tests.support.machines import Machines, why_not
 from tests.support.ood import wait_until
+from tests.support.ports import SERVICE_PORTS, port_block
 
 HERE = Path(__file__).parent
 APPS = ("a", "b", "c", "d", "e")
@@ -96,7 +97,9 @@ class SuiteTests(SynchronousTestCase):
             machine.ood("init", app, str(runner), "--node", version, *access)
             machine.ood("start", app)
         self.start_by_hand(runner)
-        self.free_apps, self.free_ports = deque(APPS), deque(FIRST_PORTS)
+        of_apps = range(port_block() - FIRST_PORTS.step, port_block() + SERVICE_PORTS)
+        self.free_apps = deque(APPS)
+        self.free_ports = deque(first for first in FIRST_PORTS if first not in of_apps)
 
     def start_by_hand(self, runner: Path) -> None:
         nobody = ("setpriv", "--reuid=65534", "--regid=65534", "--clear-groups")
