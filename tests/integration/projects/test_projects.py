@@ -49,7 +49,7 @@ LOCKS: Mapping[str, tuple[str, str]] = {
     **{name: (name, "") for name in ("yarn-1", "yarn-2", "yarn-3", "yarn-4-13", "yarn-4")},
     **{name: (name, "") for name in ("pnpm-7", "pnpm-8", "pnpm-9", "pnpm-10")},
     "pnpm-11": ("pnpm-10", "pnpm@11.29.1"),
-    "pnpm-12": ("pnpm-10", "pnpm@12.30.1"),
+    "pnpm-12": ("pnpm-12", "pnpm@12.30.1"),
 }
 """For each package manager version, the lock file to use and the ``packageManager`` field."""
 PROJECTS: Mapping[str, Project] = {

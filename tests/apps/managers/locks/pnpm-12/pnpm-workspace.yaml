@@ -1,0 +1,2 @@
+overrides:
+  ms: 2.1.3
