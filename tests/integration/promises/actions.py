@@ -249,6 +249,7 @@ class Actions:
     def scheduled_update(self) -> Action:
         version = self._site.develop()
         self._schedule_until(lambda: self._serves(self._site.code(version)), "it is updated")
+        wait_until(lambda: self._terminal.is_current(self._name), "it is over", RECOVERY_SECONDS)
         yield from self._after_schedule(*self._running(version))
 
     def scheduled_failure(self) -> Action:

@@ -144,6 +144,11 @@ class Terminal:
         listed = json.loads(self._machine().run("--json", "problems").stdout)["problems"]
         return [problem for problem in listed if app in problem["apps"]]
 
+    def is_current(self, site: str) -> bool:
+        """Whether a site's apps have replaced all their old workers."""
+        apps = json.loads(self._machine().run("--json", "status").stdout)["apps"]
+        return not any(app["pendingRestart"] for app in apps if app["name"].startswith(site))
+
     def copies(self, app: str) -> list[str]:
         """Return the names of a site's copies, newest first."""
         return [copy["name"] for copy in self._listed("copies", "copies", app)]
