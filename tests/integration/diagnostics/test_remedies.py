@@ -136,7 +136,10 @@ class RemedyTests(WatchedTests):
             marker.touch()
             self.browse()
             marker.unlink()
-            return "froze" in self.service.run("problems").stdout
+            listed = self.service.run("problems").stdout
+            if "GET /pay sometimes takes" in listed:  # a trace has caught one of the freezes
+                listed = self.service.run("why", "shop").stdout
+            return "froze" in listed
 
         wait_until(is_listed, "the freezes are listed")
         why = self.service.run("why", "shop").stdout
