@@ -184,7 +184,8 @@ class SiteTests(WatchedTests):
         self.told("blog answers", meanwhile=lambda: self.visit("blog"))
         broken.unlink()
         self.told(OVER, "blog answers")
-        self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
+        problems = self.problems()
+        self.assertEqual([found["subject"] for found in problems], ["shop"], problems)
 
     def test_query_of_the_health_path_is_not_mailed_with_the_log(self) -> None:
         self.service.add_script("shop", LIMITED, "-s", "healthPath", "/up?key=Zq81hhT0")
