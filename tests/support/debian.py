@@ -9,13 +9,14 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from unittest import TestCase
 from urllib.parse import urlsplit
 
 import psutil
+from packaging.requirements import Requirement
 
 from ood.common.system import SYSTEM_PATH
 from ood.version import STAMP, version_of
@@ -185,10 +186,20 @@ def add_source(server: Debian, pythons: Iterable[str]) -> None:
     subprocess.run(["cp", "-r", *SOURCES.split(), clone], cwd=ROOT, check=True)
     (clone / STAMP).write_text(version_of(ROOT))
     pip = [sys.executable, "-m", "pip", "download", "-qq", "--no-deps"]
-    pip += ["-r", "package.txt", "-r", "build.txt", "-d", f"{server.root}/srv/wheels"]
+    pip += ["-d", f"{server.root}/srv/wheels"]
     for python in pythons:
-        subprocess.run([*pip, "--python-version", python], cwd=ROOT / "requirements", check=True)
+        subprocess.run([*pip, "--python-version", python, *_pinned_for(python)], check=True)
     server.write("/etc/pip.conf", "[global]\nno-index = 1\nfind-links = /srv/wheels\n")
+
+
+def _pinned_for(python: str) -> Iterator[str]:
+    """Yield a build's requirements. pip would apply their markers to the Python that it runs on."""
+    for name in ("package.txt", "build.txt"):
+        for line in (ROOT / "requirements" / name).read_text().splitlines():
+            if line[:1].isalnum():
+                pin = Requirement(line.removesuffix("\\"))
+                if not pin.marker or pin.marker.evaluate({"python_full_version": python}):
+                    yield f"{pin.name}{pin.specifier}"
 
 
 def with_little_memory(script: str) -> str:
