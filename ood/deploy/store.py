@@ -427,7 +427,9 @@ class ReleaseStore(TaskService):
         await remove_tree(self._runner, self._apps / name)
 
     async def _prune(self, name: str, current: str | None, spared: Collection[str]) -> None:
-        complete = [record.name for record in self.listed(name, current)]
+        records = self.listed(name, current)
+        complete = [record.name for record in records]
+        spared = {*spared, *(record.replaced for record in records if record.current)}
         unfinished = {*self._local(name)} - {*complete, current}
         oldest = (old for old in releases.releases_to_prune(complete, current) if old not in spared)
         for release in (*oldest, *sorted(unfinished)):

@@ -667,6 +667,7 @@ if TYPE_CHECKING:
         verdict: NotRequired[ReleaseVerdict]
         buildVariables: NotRequired[BuildVariables | None]
         prebuilt: NotRequired[bool]
+        replaced: NotRequired[str]
 
     class NodeChoice(TypedDict):
         version: str

@@ -137,7 +137,8 @@ class CloneBlueprint:
             env = {"env": self._variables(values["env"])} if "env" in values else {}
             return {**values, **texts, **env}
 
-        return replace(record, found=rewritten(record.found), config=rewritten(record.config))
+        found, config = rewritten(record.found), rewritten(record.config)
+        return replace(record, found=found, config=config, replaced="")
 
     def _variables(self, env: Mapping[str, str]) -> dict[str, str]:
         kept = (name for name in env if self.order.secrets or name not in self._private)

@@ -439,8 +439,7 @@ class Deployments:
         """
         check_has_files(name, self._app(name))
         await self._deps.snapshots.resumed(name)
-        names = [record.name for record in self.listed(name)]
-        wanted = choose_rollback_release(name, self._app(name), names, release)
+        wanted = choose_rollback_release(name, self._app(name), self.listed(name), release)
         retry = join(("ood", "rollback", name, wanted or OWN_DIRECTORY))
         with (
             publishing_outcome(self._deps, name, "rollback", "rollback", automatic=automatic),

@@ -6,22 +6,22 @@ from collections.abc import Sequence
 from shlex import quote
 
 from ood.errors import ConflictError, NoReleaseError, NotFoundError, Remedy
-from ood.model.deployment.release import OWN_DIRECTORY, Release
+from ood.model.deployment.release import OWN_DIRECTORY, Release, releases_before
 from ood.model.document import App
 
 
 def choose_rollback_release(
-    name: str, app: App, names: list[str], wanted: str | None
+    name: str, app: App, releases: Sequence[Release], wanted: str | None
 ) -> str | None:
     """Return the release to roll back to; None stands for the app's own directory.
 
-    :param names: the app's releases, newest first.
+    :param releases: the app's releases, newest first.
     :param wanted: the release that the user named, or ``cwd``; None selects the previous release.
     :raises OodError: there is no such release, or it is already active.
     """
-    current = app.release
+    current, names = app.release, [release.name for release in releases]
     if wanted is None:
-        return _before(name, current, names, has_directory=bool(app.cwd))
+        return _previous(name, app, releases, release_hint(name, names))
     target = None if wanted == OWN_DIRECTORY else wanted
     if target is None and not app.cwd:
         raise NotFoundError(
@@ -34,22 +34,15 @@ def choose_rollback_release(
     return target
 
 
-def _before(name: str, current: str | None, names: list[str], *, has_directory: bool) -> str:
-    """Return the newest release that is older than ``current``.
-
-    :param has_directory: whether the app can run without a release.
-    """
-    if current is None:
-        raise NoReleaseError(
-            f"{name} runs in its own directory, without a release", release_hint(name, names)
-        )
-    found = next((release for release in names if release < current), None)
-    if found is None:
-        hint = [release_hint(name, names)]
-        if has_directory:
-            hint.append(Remedy("for the app's own directory", f"ood rollback {quote(name)} cwd"))
-        raise NoReleaseError(f"{name} has no release before {current}", hint)
-    return found
+def _previous(name: str, app: App, releases: Sequence[Release], choose: Remedy) -> str:
+    if app.release is None:
+        raise NoReleaseError(f"{name} runs in its own directory, without a release", choose)
+    if earlier := releases_before(app.release, releases):
+        return earlier[0].name
+    hint = [choose]
+    if app.cwd:
+        hint.append(Remedy("for the app's own directory", f"ood rollback {quote(name)} cwd"))
+    raise NoReleaseError(f"{name} has no release before {app.release} to return to", hint)
 
 
 def release_hint(name: str, names: list[str]) -> Remedy:

@@ -21,7 +21,7 @@ from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.deploy.releases import failed_build_cache, reuse
 from ood.deploy.releases.files import remove_tree
-from ood.model.deployment.release import Release
+from ood.model.deployment.release import Release, releases_before
 from ood.store.log_file import rotated_files
 from ood.system.runner import Runner
 from ood.traffic import access
@@ -117,7 +117,7 @@ class DiskCleanup:
     def _older(self, name: str) -> list[Release]:
         """Return the releases before the current one, newest first."""
         current = self._deps.store.document.app(name).release or ""
-        return [record for record in self._deployments.listed(name) if record.name < current]
+        return releases_before(current, self._deployments.listed(name))
 
     async def _unused_nodes(self) -> AsyncIterator[str]:
         before = set(self._deps.nodes.present())

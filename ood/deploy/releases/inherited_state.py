@@ -321,7 +321,11 @@ class InheritedState:
             )
         notes = (*record.notes, *self._fixed.notes)
         return structs.replace(
-            record, build=self.order.build, fixes=self._fixed.fixes, notes=(*notes, *self._notes)
+            record,
+            build=self.order.build,
+            fixes=self._fixed.fixes,
+            notes=(*notes, *self._notes),
+            replaced=self._app.release or "",
         )
 
 

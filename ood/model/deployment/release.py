@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -277,6 +277,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar build_variables: what its build was given; always null for clients.
     :ivar verdict: that of its build; absent if it wasn't watched.
     :ivar prebuilt: whether it was installed and built elsewhere.
+    :ivar replaced: the release that the app ran when it was deployed; empty if none or unknown.
     """
 
     name: str
@@ -303,6 +304,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     verdict: ReleaseVerdict | msgspec.UnsetType = msgspec.UNSET
     build_variables: BuildVariables | None = None
     prebuilt: bool = False
+    replaced: str = ""
 
     @property
     def is_built(self) -> bool:
@@ -321,6 +323,15 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         if self.tables is not None:
             return engine in self.tables.engines and not self.tables.failure
         return any(f"{{{engine}." in value for value in self.found.get("env", {}).values())
+
+
+def releases_before(current: str, releases: Sequence[Release]) -> list[Release]:
+    """Return the release that ``current`` replaced, and the older ones, in the given order.
+
+    Any between those two had been rolled back, so no rollback returns to them unasked.
+    """
+    replaced = next((each.replaced for each in releases if each.name == current), "") or current
+    return [each for each in releases if each.name < current and each.name <= replaced]
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -12,6 +12,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.deploy.core.releases import RELEASES_KEPT
 from tests.support.apps import nodes
 from tests.support.http import Client, get
 from tests.support.ood import RunningOod, wait_until
@@ -180,6 +181,14 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual((load.failures, load.texts), ([], {"first"}))
         self.assertEqual(self.service.json("config", "--app", HOST), before)
         self.assertEqual(self.directories(), files)
+
+    def test_rollback_passes_over_releases_that_were_rolled_back(self) -> None:
+        self.run_app()
+        for attempt in range(RELEASES_KEPT):
+            write_site(self.site, f"attempt {attempt}")
+            self.service.ood("deploy", HOST)
+            self.service.ood("rollback", HOST)
+            self.assertEqual(self.said()["text"], "first")
 
     def test_deploys_and_rollbacks_fail_no_request(self) -> None:
         """Deploys and rollbacks, also to a named release, fail no request under load."""

@@ -42,14 +42,16 @@ async function snapshotOf(name, release) {
 
 /**
  * @param {string} name
- * @param {string} [wanted] a release or OWN_DIRECTORY; by default the release before the current one
+ * @param {string} [wanted] a release or OWN_DIRECTORY; by default the one that the current one replaced
  */
 export async function rollbackDialog(name, wanted) {
   /** @type {{ releases: Release[] }} */
   const { releases } = await request('GET', appPath(name, 'releases'));
   const from = releases.find(({ current }) => current);
   const to = releases.find((release) =>
-    wanted ? release.name === wanted : from && release.name < from.name
+    wanted
+      ? release.name === wanted
+      : from && release.name < from.name && release.name <= (from.replaced || from.name)
   );
   if (!to && wanted !== OWN_DIRECTORY)
     throw new Error(`${name} has no ${wanted ? `release ${wanted}` : 'earlier release'}`);

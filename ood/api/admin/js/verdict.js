@@ -17,7 +17,8 @@ const VERDICT_BADGES = {
 
 /**
  * @typedef {{ name: string, message: string }} Commit
- * @typedef {{ name: string, time: string, current: boolean, commit?: Commit }} Release
+ * @typedef {{ name: string, time: string, current: boolean, replaced?: string,
+ *   commit?: Commit }} Release
  */
 
 /** @param {Commit} [commit] */
