@@ -83,11 +83,11 @@ find_python() {
 # need_venv: install the venv module if it is missing. Debian packages it separately.
 need_venv() {
     "$python" -c 'import ensurepip, venv' 2>/dev/null && return
-    package=python3-venv
+    venv_package=python3-venv
     [ "$python" = "$(command -v python3)" ] ||
-        package=$("$python" -c 'import sys; print("python3.%d-venv" % sys.version_info[1])')
-    apt_install "$package" && return
-    die "this Python can't create virtual environments; run: sudo apt-get install $package"
+        venv_package=$("$python" -c 'import sys; print("python3.%d-venv" % sys.version_info[1])')
+    apt_install "$venv_package" && return
+    die "this Python can't create virtual environments; run: sudo apt-get install $venv_package"
 }
 
 # find_compiler: check for a C compiler and the headers of $python, and install them if possible.
@@ -100,14 +100,14 @@ find_compiler() {
 # install_ood DIRECTORY EXTRAS [LOCK]: install ood from this checkout, with EXTRAS ("[a,b]") and the
 # versions in requirements/LOCK, into the virtual environment DIRECTORY, unless that is up to date.
 install_ood() {
-    wanted=$(
+    venv_stamp=$(
         "$python" --version
         # Not the settings of linters: they change nothing that is installed.
         awk '/^\[/ { keep = /^\[(metadata|options)/ } keep' "$root/setup.cfg"
         cat "$root/pyproject.toml" ${3:+"$root/requirements/$3"}
         echo "$root $2"
     )
-    if [ -x "$1/bin/python" ] && [ "$(cat "$1/ood-installed" 2>/dev/null)" = "$wanted" ]; then
+    if [ -x "$1/bin/python" ] && [ "$(cat "$1/ood-installed" 2>/dev/null)" = "$venv_stamp" ]; then
         return
     fi
     need_venv
@@ -123,7 +123,7 @@ install_ood() {
             "$1/bin/python" -m pip install -q --disable-pip-version-check \
                 --config-settings editable_mode=compat --editable "$root$2"
     } >>"$log" 2>&1 || failed "pip install"
-    printf '%s\n' "$wanted" >"$1/ood-installed"
+    printf '%s\n' "$venv_stamp" >"$1/ood-installed"
 }
 
 # failed WHAT: print the end of the log and exit.

@@ -103,6 +103,20 @@ class BuildTests(SynchronousTestCase):
         self.assertEqual(self.files() - before, set())
 
 
+class ScriptTests(SynchronousTestCase):
+    def test_shared_functions_overwrite_no_variable_of_a_script(self) -> None:
+        """POSIX sh has no local variables."""
+
+        def assigned(script: Path) -> set[str]:
+            return set(re.findall(r"(?m)^ *(?:for |(?=\w+=))(\w+)", script.read_text()))
+
+        library = ROOT / "scripts/lib.sh"
+        private = assigned(library) - {"python"}
+        for script in library.parent.iterdir():
+            if script.is_file() and "/lib.sh" in script.read_text():
+                self.assertEqual(assigned(script) & private, set(), script.name)
+
+
 class LockTests(SynchronousTestCase):
     def pins(self, name: str) -> list[Requirement]:
         """Return a lock file's entries, which must be exact versions with hashes."""
