@@ -25,8 +25,8 @@ class DiskTests(WatchedTests):
         (site / "server.js").write_text(SITE)
         self.service.ood("init", HOST, str(site))
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
-        for _ in range(3):
-            self.service.ood("deploy", HOST)
+        for command in ("deploy", "deploy", "deploy", "rollback", "deploy"):
+            self.service.ood(command, HOST)
         self.service.ood("start", HOST)
         app, (cache,) = home / "apps" / HOST, (home / "apps" / HOST).glob("cache-*")
         own = [cache / "npm/x", app / "reuse/x", home / "logs" / HOST / "20260101T000000.0Z.log.gz"]

@@ -60,6 +60,20 @@ class DeploymentTests(CheckedCase):
         command = ["git", "-C", str(self.source), "rev-parse", "--short=7", "HEAD"]
         return subprocess.check_output(command, text=True).strip()
 
+    def test_rollback_dialog_passes_over_a_release_that_was_rolled_back(self) -> None:
+        self.add_app("blog")
+        self.commit("bad")
+        self.service.ood("update", "blog")
+        self.service.ood("rollback", "blog")
+        self.commit("new")
+        self.service.ood("update", "blog")
+        self.show("#/apps/blog")
+        self.page.evaluate(SHOW_ERROR, {"text": "go back", "command": "ood rollback blog"})
+        self.button("Roll back blog").click()
+        self.submit("Roll back")
+        self.said("blog now runs")
+        self.assertEqual(self.ask("/", "blog"), "old")
+
     def test_dialogs_name_the_pinned_commit_and_both_sides_of_a_rollback(self) -> None:
         self.add_app("blog")
         old = self.head()
