@@ -16,7 +16,8 @@ BREAKS = {"env.NODE_OPTIONS": "--require /no/such/module"}
 
 class FailureTests(CheckedCase):
     def failure(self, title: str, below: str) -> Locator:
-        notice = self.page.locator(below, has_text=title)
+        # A view is inert while the next one loads, and "Loading" may replace it meanwhile.
+        notice = self.page.locator(f"main:not([inert]) {below}", has_text=title)
         notice.wait_for()
         self.assertEqual(self.page.locator(".failure, .toast.bad").count(), 1)
         return notice
