@@ -7,13 +7,18 @@ from collections.abc import Callable
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.diagnostics.leaks.core.descriptors import DescriptorDetector
-from ood.diagnostics.slowness.core.freezes import Freeze, FreezeHistory
+from ood.diagnostics.slowness.core.findings import Finding
+from ood.diagnostics.slowness.core.freezes import Freeze, FreezeHistory, with_freezes
+
+
+def freezes(paths: dict[int, str], now: float) -> Finding | None:
+    history = FreezeHistory()
+    history.add((Freeze(time, 4000, [("GET", path)]) for time, path in paths.items()), now)
+    return history.finding(now, lambda _, path: path)
 
 
 def suspects(paths: dict[int, str], now: float) -> tuple[str, ...] | None:
-    history = FreezeHistory()
-    history.add((Freeze(time, 4000, [("GET", path)]) for time, path in paths.items()), now)
-    finding = history.finding(now, lambda _, path: path)
+    finding = freezes(paths, now)
     return finding.suspects if finding else None
 
 
@@ -30,6 +35,14 @@ class FreezeTests(SynchronousTestCase):
     def test_only_a_route_in_most_freezes_is_named(self) -> None:
         self.assertEqual(suspects({0: "/a", 60: "/b", 120: "/a"}, 170), ("/a",))
         self.assertEqual(suspects({0: "/a", 60: "/b", 120: "/c"}, 170), ())
+
+    def test_route_is_named_once_whichever_cause_a_trace_has_found(self) -> None:
+        frozen = freezes(dict.fromkeys((0, 60, 120), "/a"), 170)
+        for subject, suspect in (("/a", "/a"), ("load", "")):
+            traced = Finding(subject, f"{subject} is slow.", (), (suspect,), needs_profile=True)
+            (found,) = with_freezes([traced], frozen)
+            text = " ".join(map(str, (found.summary, *found.evidence)))
+            self.assertEqual((text.count("froze"), text.count("/a")), (1, 1), text)
 
     def test_one_pause_and_past_freezes_are_no_finding(self) -> None:
         self.assertIsNone(suspects(dict.fromkeys((0, 1, 2), "/"), 5))

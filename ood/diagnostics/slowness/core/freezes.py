@@ -70,6 +70,7 @@ def with_freezes(traced: Sequence[Finding], freezes: Finding) -> list[Finding]:
         blocks = cause.needs_profile or any(e.kind in ("cpu", "server") for e in cause.evidence)
         if blocks and (not freezes.suspects or cause.route in ("", *freezes.suspects)):
             note = DiagnosisEvidence(kind="note", text=freezes.summary.removesuffix("."))
-            noted = replace(cause, evidence=(*cause.evidence, note))
+            routes = () if cause.route else freezes.evidence
+            noted = replace(cause, evidence=(*cause.evidence, note, *routes))
             return [noted if one is cause else one for one in traced]
     return [*traced, freezes]
