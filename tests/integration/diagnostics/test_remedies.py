@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import resource
 import tempfile
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
@@ -42,6 +43,18 @@ class RemedyTests(WatchedTests):
         for path in ("/pay", "/", "/"):
             with contextlib.suppress(OSError, HTTPException):
                 self.visit("shop", path)
+
+    def keep_giving_up(self, path: str) -> None:
+        """Send visitors evenly until the test ends: a sped-up trace fits between two bursts."""
+        visitors, ended = ThreadPoolExecutor(20), threading.Event()
+        self.addCleanup(visitors.shutdown)
+        self.addCleanup(ended.set)
+
+        def send() -> None:
+            while not ended.wait(0.25):
+                visitors.submit(self.give_up, "shop", path)
+
+        visitors.submit(send)
 
     def assert_remedy_works(self, *words: str) -> None:
         self.follow(self.told(*words, meanwhile=self.browse))
@@ -85,10 +98,9 @@ class RemedyTests(WatchedTests):
             "let free = 1; exports.connect = () => new Promise((done) => free-- > 0 && done());"
         )
         self.visit("shop", "/pay")
+        self.keep_giving_up("/pay")
 
         def is_explained() -> bool:
-            with ThreadPoolExecutor() as visitors:
-                list(visitors.map(self.give_up, ["shop"] * 4, ["/pay"] * 4))
             return any("is exhausted" in problem["cause"] for problem in self.problems())
 
         wait_until(is_explained, "the problem names the pool")
