@@ -16,10 +16,10 @@ from ood.common.locks import check_locks_held
 from ood.databases.core.env_references import is_within
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.model.data.persistent_files import ASIDE, STAGING
-from ood.model.data.snapshots import ReplacementResult
+from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.document import App
 from ood.model.values import placeholders
-from ood.persistent_files.release_tree import AppFiles
+from ood.persistent_files.release_tree import AppFiles, format_paths
 from ood.snapshots.copying import sqlite
 from ood.snapshots.copying.tree_copier import is_multifile_database, quote_path
 from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
@@ -88,6 +88,7 @@ class PathRestorer(BackupSaver):
         source = _find(name, path, saved, place)
         swap = await self._in_thread(self._swap, name, place, saved, source)
         pause = await self._in_thread(_has_database, saved, source)
+        gaps = await self._in_thread(_linked_data_gaps, name, path, saved, source, place)
         try:
             prepare = partial(self._prepare, swap)
             is_at_home = Path(swap.aside).parents[1].stat().st_dev == directory.stat().st_dev
@@ -104,7 +105,7 @@ class PathRestorer(BackupSaver):
                 f"{name} can't write {place.real}: {error.strerror}", hint
             ) from None
         note = f"The previous version is in {swap.aside}; remove it when you no longer need it."
-        return ReplacementResult(notes=(note,) if is_kept else ())
+        return ReplacementResult(notes=(note,) if is_kept else (), gaps=gaps)
 
     def _swap(
         self, name: str, place: _PathLocation, saved: SavedAppDirectory, source: str
@@ -168,12 +169,17 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _PathLocation:
     path, data = os.path.normpath(path), trees[DATA]
     if path.startswith(f"{placeholders.DATA}/"):
         path = data + path.removeprefix(placeholders.DATA)
-    homes = [trees.get(CWD, data)]
+    homes, shortcuts = [trees.get(CWD, data)], []
     if RELEASE in trees:
         with AppFiles.opened(apps / name, find_account(app.user, app.group)) as app_files:
             release = app_files.current(app)
             homes = [
                 f"{trees[RELEASE]}/{top}" for top in (release.working_directory, release.directory)
+            ]
+            shortcuts = [
+                f"{data}/{key}"
+                for key, inner in release.handover.shortcuts.items()
+                if release.resolve(inner)[0] is release.tree
             ]
     named = [os.path.join(home, path) for home in homes]
     real = os.path.realpath(next(filter(os.path.lexists, named), named[0]))
@@ -182,6 +188,11 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _PathLocation:
             f"{path} isn't a file or directory inside the directories of {name}",
             "use a path relative to the app's directory, or one that begins with "
             f"{placeholders.DATA}/",
+        )
+    if any(shortcut.startswith(f"{real}/") for shortcut in shortcuts):
+        raise ConflictError(
+            f"{real} has symlinks in place of files that are in the release",
+            f"use the path in the app's directory: --path {quote(os.path.relpath(real, data))}",
         )
     named += (os.path.join(home, real.removeprefix(f"{data}/")) for home in homes)
     same = (os.path.normpath(other) for other in named if os.path.realpath(other) == real)
@@ -210,6 +221,25 @@ def _find(name: str, path: str, saved: SavedAppDirectory, place: _PathLocation) 
         + (", because of backupExclude" if is_excluded else ""),
         Remedy("choose an earlier backup with --at; to list them", "ood backup list"),
     )
+
+
+def _linked_data_gaps(
+    name: str, path: str, saved: SavedAppDirectory, source: str, place: _PathLocation
+) -> tuple[DataGap, ...]:
+    """Name the symlinks between release and data directory in a saved directory."""
+    tree, _, inner = source.partition("/")
+    if RELEASE not in place.trees:
+        return ()
+    other = place.trees[DATA] if tree == RELEASE else os.path.dirname(place.trees[RELEASE])
+    top, links = saved.path / source, []
+    for parent, directories, files in os.walk(top):
+        for link in filter(Path.is_symlink, map(Path(parent).joinpath, (*directories, *files))):
+            below = link.relative_to(top)
+            target = Path(place.trees[tree], inner, below.parent, link.readlink())
+            if is_within(os.path.normpath(target), other):
+                links.append(os.path.join(path, below))
+    text = f"the data behind the symlinks {format_paths(links)}; restore each with its own --path"
+    return (DataGap(app=name, text=text),) if links else ()
 
 
 def _has_database(saved: SavedAppDirectory, source: str) -> bool:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import shlex
+from functools import partial
 
 from ood.errors import DataLossRiskError, InvalidError, NotFoundError
 from tests.backups.quick import KEY, make_repository
 from tests.backups.support import AppBackupCase
 from tests.integration.backups.test_data_rollback import NotesCase
-from tests.integration.deployments.test_releases import HOST
+from tests.integration.deployments.test_releases import HOST, git
 from tests.snapshots.support import NEW, OLD
 
 
@@ -68,11 +69,37 @@ class SelectiveRestoreTests(AppBackupCase):
 
 
 class CommandTests(NotesCase):
-    def test_live_sqlite_database_and_uploads_are_restored_separately(self) -> None:
-        ood, place = self.service.ood, self.service.home / "backups/repository"
-        make_repository(place)
+    def back_up(self) -> None:
+        make_repository(place := self.service.home / "backups/repository")
         (place / "recovery.key").write_text(KEY)
-        ood("backup")
+        self.service.ood("backup")
+
+    def test_directory_is_not_called_restored_while_its_data_is_behind_symlinks(self) -> None:
+        ood = self.service.ood
+        shell = partial(ood, "run", HOST, "--", "sh", "-c")
+        restore = partial(self.service.run, "restore", HOST, "--yes", "--path")
+        (self.site / "pages").mkdir()
+        (self.site / "pages/about.md").write_text("committed")
+        git(self.site, "add", ".")
+        self.commit("v2")
+        ood("update", HOST)
+        shell("echo saved | tee pages/about.md pages/index.db")
+        ood("deploy", HOST)
+        self.back_up()
+        shell("echo damaged | tee pages/about.md pages/index.db")
+
+        self.assertIn("--path pages", restore("{data}/pages").stderr)
+        partly = restore("pages")
+        self.assertEqual(partly.returncode, 3, partly.stderr)
+        self.assertRegex(partly.stdout + partly.stderr, "Not restored: .* pages/index.db;")
+        self.assertEqual(shell("cat pages/*").split(), ["saved", "damaged"])
+        for path in ("pages/index.db", "uploads", "{data}/uploads"):
+            self.assertEqual(restore(path).returncode, 0, path)
+        self.assertEqual(shell("cat pages/*").split(), ["saved", "saved"])
+
+    def test_live_sqlite_database_and_uploads_are_restored_separately(self) -> None:
+        ood = self.service.ood
+        self.back_up()
         self.ask("/add")
         self.assertIn("--yes", self.service.run("restore", HOST, "--only", "files").stderr)
         self.assertIn("Restored the database", ood("restore", HOST, "--only", "database", "-y"))
