@@ -92,6 +92,17 @@ def caused_by(cause: Cause) -> Iterator[None]:
         causes.clear()
 
 
+@contextmanager
+def on_own_initiative() -> Iterator[None]:
+    """Attribute a block to ood, although it is part of a user's action."""
+    outer = _cause.get()
+    _cause.set([Cause(ITSELF, cause.text) for cause in outer])
+    try:
+        yield
+    finally:
+        _cause.set(outer)
+
+
 def current_cause() -> Cause | None:
     return next(iter(_cause.get()), None)
 

@@ -48,6 +48,7 @@ from ood.errors import (
     NotFoundError,
     OodError,
 )
+from ood.events.action_log import on_own_initiative
 from ood.model.access.changes import opened_access_warnings
 from ood.model.apps.site_port import with_port_entry
 from ood.model.conflicts import former_name_fault
@@ -422,7 +423,8 @@ class Deployments:
         if os.geteuid() != 0 or app.is_program or app.user is not None:
             return
         user = await self._data.make_user(name)
-        await self._store.update(lambda document: with_app_values(document, name, user=user))
+        with on_own_initiative():
+            await self._store.update(lambda document: with_app_values(document, name, user=user))
 
     async def roll_back_locked(
         self,

@@ -23,6 +23,7 @@ from ood.control.records.interruptions import BEFORE_START
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
 from ood.errors import DataLossRiskError, OodError, WorkerError
+from ood.events.action_log import on_own_initiative
 from ood.model.data.snapshots import SnapshotOccasion, rollback_command
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.release import OWN_DIRECTORY
@@ -173,7 +174,7 @@ class StartupSnapshotPolicy:
         app = self._store.document.apps.get(name)
         if not watch.found.rows or app is None or app.snapshot_at_start is not None:
             return
-        with warn_on_error("can't set snapshotAtStart", warn):
+        with warn_on_error("can't set snapshotAtStart", warn), on_own_initiative():
             await self._store.update(lambda now: with_app_values(now, name, snapshot_at_start=True))
             if app.snapshots != NEVER:
                 warn(

@@ -26,6 +26,7 @@ from ood.errors import (
     InvalidError,
     OodError,
 )
+from ood.events.action_log import on_own_initiative
 from ood.model.conflicts import check_change
 from ood.model.data.persistent_files import WrittenPaths
 from ood.model.deployment.release import DeployOrder, Release
@@ -156,11 +157,12 @@ class ReleaseSwitcher:
         """Store written paths before they are moved, so that a failure can't lose them."""
         new = tuple(path for path in dict.fromkeys(found) if path not in self._app(name).shared)
         if new:
-            await self._store.update(
-                lambda document: document.with_app(
-                    name, with_persistent_paths(document.app(name), new)
+            with on_own_initiative():
+                await self._store.update(
+                    lambda document: document.with_app(
+                        name, with_persistent_paths(document.app(name), new)
+                    )
                 )
-            )
             note(f"{name} has written to {', '.join(new)}; its next releases get these files too")
 
     async def switch_with_data(
