@@ -65,6 +65,7 @@ class HandoverRecord(msgspec.Struct):
     :ivar declared: configured persistent paths, in which all files are the app's.
     :ivar displaced: paths at which persistent files have replaced shipped ones.
     :ivar shortcuts: maps each persistent path in the data directory to its path in the release.
+    :ivar restored_ns: when a restore gave the app other files, in another release; 0 if none has.
     """
 
     carried: dict[str, FileVersion] = {}
@@ -79,6 +80,7 @@ class HandoverRecord(msgspec.Struct):
     declared: list[str] = []
     displaced: list[str] = []
     shortcuts: dict[str, str] = {}
+    restored_ns: int = 0
 
 
 class AttachmentRecord(msgspec.Struct):

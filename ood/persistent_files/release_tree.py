@@ -475,6 +475,8 @@ class ReleaseTree:
             is_missed = path not in self.changes.planted and not is_within(
                 path, self.changes.rebuilt
             )
+            if 0 < self.files[path][0] < self.handover.restored_ns:
+                why, is_missed = "because a restore has replaced them", False
             self.app_files.set_aside(self.tree, path, why, key=self.key(path) if is_missed else "")
             self.handover.aside[path] = self.files[path]
 
@@ -588,6 +590,18 @@ def ensure_manifest(home: Path, name: str) -> None:
         release = app_files.release(name)
         if release.is_complete and not release.has_manifest and not release.was_a_directory:
             release.write_manifest(release.shipped)
+
+
+def note_restore(path: Path) -> None:
+    """Record that a restore has replaced the data in a release, so that nobody will miss it."""
+    with (
+        suppress(OSError),  # a full disk must not keep the restore from freeing space
+        AppFiles.opened(path.parents[1], owner_of(path.stat())) as app_files,
+    ):
+        release = app_files.release(path.name)
+        if release.has_handover:
+            release.handover.restored_ns = time_ns()
+            release.save()
 
 
 def path_below(path: str, directory: str) -> str | None:

@@ -279,7 +279,7 @@ class FileHandover:
                 new.note_carried(place, version, new.tree.status(place))
             old.save()
         self._forget_refused()
-        new.handover.directory = new.directory
+        new.handover.directory, new.handover.restored_ns = new.directory, 0
         new.save()
 
     def _suggest_declaring(self, old: ReleaseTree, carried: Iterable[str]) -> None:

@@ -21,6 +21,7 @@ from ood.interfaces.data import IRetainingEngine
 from ood.model.data.dumps import DumpOptions
 from ood.model.data.snapshots import DataGap, Snapshot
 from ood.model.logins import Login
+from ood.persistent_files.release_tree import note_restore
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.interruption import Interruption
 from ood.snapshots.inventory import RELEASE, Inventory
@@ -79,6 +80,8 @@ class UndoSnapshots:
         if saved_app is not None and saved_app != _settled(saved_app):
             with self.snapshots.using(snapshot.path), track_progress("saving the old data"):
                 saved_app = await self.snapshots.with_room(lambda: self._fill(name, work, snapshot))
+        if (left := (work.trees or {}).get(RELEASE)) and left not in work.directories:
+            await self.saver.in_thread(note_restore, Path(left))
         with track_progress("removing the old data"):
             for login in self._logins(name, work):
                 notes += await self._drop(login, work.retained[login.engine], saved_app)

@@ -11,9 +11,12 @@ import random
 import subprocess
 import threading
 import time
+from functools import partial
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.deploy.core.releases import RELEASES_KEPT
+from ood.persistent_files.records import read_set_aside
 from tests.integration.deployments.test_releases import HOST, Load, git
 from tests.support.apps import nodes
 from tests.support.http import get
@@ -108,6 +111,27 @@ class DataRollbackTests(NotesCase):
         typed = told.splitlines()[-1].partition("ood ")[2].split()
         self.service.ood(*typed, "--yes")
         self.assertEqual(self.ask(), "v2 0 0")
+
+    def test_replaced_data_is_kept_but_not_missed_when_its_release_expires(self) -> None:
+        ood, home = self.service.ood, self.service.home / "apps" / HOST
+        self.commit("v2")
+        ood("update", HOST)
+        ood("run", HOST, "--", "sh", "-c", "echo damaged > state.json")
+        left = self.release()
+        ood("rollback", HOST, "--data", "--yes")
+        for _ in range(RELEASES_KEPT + 1):
+            ood("deploy", HOST)
+        wait_until(lambda: not (home / "releases" / left).exists(), "the release has expired")
+        self.assertEqual((home / f"data/.set-aside/{left}/state.json").read_text(), "damaged\n")
+        self.assertEqual(read_set_aside(home), {})
+
+    def test_undo_of_settings_passes_over_the_paths_that_an_update_has_found(self) -> None:
+        config = partial(self.service.ood, "config", "-a", HOST)
+        config("-s", "env.GREETING", "oops")
+        self.commit("v2")
+        self.service.ood("update", HOST)
+        self.assertIn("shared", config("--history"))
+        self.assertIn("env.GREETING", config("--undo"))
 
 
 class KilledTests(NotesCase):
