@@ -189,7 +189,8 @@ class ProxyContext:
         :param tries: number of waits so far, including this one.
         :raises UnavailableError: no worker appears in time, or none takes the request.
         """
-        if tries > limits.DISPATCH_TRIES_MAX:
+        is_remote = self.machines is not None and not self.apps.backends(app).workers()
+        if tries > (limits.MACHINE_TRIES_MAX if is_remote else limits.DISPATCH_TRIES_MAX):
             raise UnavailableError(
                 f"{app} is not accepting connections", Remedy("see", f"ood status {quote(app)}")
             )

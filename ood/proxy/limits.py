@@ -76,6 +76,10 @@ PENDING_MAX = 8192
 """Maximum of such connections over all clients; beyond it the oldest is closed."""
 DISPATCH_TRIES_MAX: Final = 3
 """How often a request waits for a worker again before it is answered with 503."""
+MACHINE_TRIES_MAX: Final = 10
+"""The same in a cluster, without a local worker. A member that is being upgraded refuses
+connections for up to 15 s, and is tried every two.
+"""
 RETRY_PAUSE_SECONDS: Final = 0.05
 """Pause before a request whose worker died is repeated: an exiting process still accepts
 connections for some milliseconds.

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 from twisted.internet import reactor
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.visitors import new_certificate
@@ -19,6 +20,7 @@ from ood.common.clock import wall_time
 from ood.interfaces import OnRefused
 from ood.model.document import App, Document
 from ood.proxy.ipc.state import ClusterState
+from ood.proxy.machines import registry
 from ood.proxy.machines.client import MachineConnection
 from tests.proxy.machines.support import CLOSING, OK, MachinesTestCase
 
@@ -97,6 +99,21 @@ class PassingOnTests(MachinesTestCase):
         await wire.until(b"hello")
         wire.send(OK)
         self.assertEqual(await client.response(), OK)
+
+    async def test_request_outlasts_the_refusals_of_a_slow_upgrade_but_not_forever(self) -> None:
+        self.one.app.why_none = None
+        self.two.proxy.unlisten(self.two.door)
+        client = await self.one.client()
+        client.send(POST)
+        known, refusals = self.one.proxy.context.machines, 0
+        response = Deferred.fromCoroutine(client.response())
+        while not response.called:
+            await self.eventually(lambda: response.called or not known.can_serve("site"))
+            refusals += 1
+            self.two.has = refusals + 1  # a new state ends the pause
+            self.tell()
+        self.assertIn(b"503 Service Unavailable", await response)
+        self.assertGreater((refusals - 2) * registry.REFUSED_SECONDS, 15)
 
     async def test_an_upload_that_is_declined(self) -> None:
         """An upload that a machine without workers declines is later delivered in full."""

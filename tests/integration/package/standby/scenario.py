@@ -215,8 +215,9 @@ class Scenario:
                 shutil.copy(package, host.root / "srv/ood.deb")
             else:
                 host.run(REPACK)
+        leader = self.leader
         with self.visited("upgrade of ood"):
-            for host in self.hosts:
+            for host in sorted(self.hosts, key=lambda host: host is leader):  # as the guide says
                 unit = host.run("systemctl cat ood")
                 output = host.run("dpkg -i /srv/ood.deb")
                 assert "ood is running" in output, output
