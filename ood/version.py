@@ -1,6 +1,6 @@
 """Derives ood's version from its commit, the same in a clone, a shallow clone and an archive.
 
-``0.2.20261226100828.1798279495+g5a8853c`` is the series, the commit time (UTC), the author's
+``1.0.20261226100828.1798279495+g5a8853c`` is the series, the commit time (UTC), the author's
 timestamp and the commit. The author's timestamp orders the commits of a rebase, which share their
 commit time. Counting commits would be shorter, but archives and shallow clones can't do it.
 
@@ -20,7 +20,7 @@ from datetime import datetime, timezone
 from pathlib import Path
 from typing import NamedTuple
 
-SERIES = "0.2"
+SERIES = "1.0"
 """Raised by hand, to mark a notable release."""
 STAMP = "ood/VERSION"
 GIT_SECONDS_MAX = 60
