@@ -16,10 +16,10 @@ import msgspec
 
 from ood.common.ports import first_port_to_try
 from ood.model.apps.types import HTTP_TYPES, LONG_RUNNING, NODE, PROGRAMS, PROXY
-from ood.model.http.rules import AuthServer, Maintenance, auth_server_of, headers_with
+from ood.model.http.rules import AuthServer, Maintenance, PathRule, auth_server_of, headers_with
 from ood.model.services import Service
 from ood.model.settings.app import AppSettings
-from ood.model.settings.key import keys_where, names_by_key
+from ood.model.settings.key import Restriction, keys_where, names_by_key
 from ood.model.settings.service import ServiceSettings
 from ood.model.values.hostnames import matching_domain
 from ood.model.values.names import unknown_app
@@ -162,6 +162,7 @@ class App(AppSettings, frozen=True, dict=True):
             keys = tuple(key for key in keys if key != "redirects")
         if isinstance(self.concurrency, str):  # only a fixed limit has to count every request
             keys = tuple(key for key in keys if key != "concurrency")
+        keys = tuple(key for key in keys if key != "basicAuthPaths")  # basicAuth is the reason
         return (*keys, "sticky") if self.sticky == "cookie" else keys
 
     @property
@@ -191,19 +192,35 @@ class App(AppSettings, frozen=True, dict=True):
         routed = [route.app for route in self.routes.values()]
         return routed + [server.app for server in self.auth_servers.values()]
 
+    @cached_property
+    def access_rules(self) -> Mapping[str, Any]:
+        """The access rules that are set, by key; ``rules`` has only its access rules, by path."""
+        values = {key: getattr(self, names_by_key(App)[key]) for key in ACCESS_RULE_KEYS}
+        by_path = ((path, access_rules_in(rule)) for path, rule in self.rules.items())
+        values["rules"] = {path: rule for path, rule in by_path if rule}
+        return {key: value for key, value in values.items() if value}
+
+    @property
+    def access_rule_keys(self) -> set[str]:
+        """The keys of the access rules that are on, for the whole app or for some path."""
+        by_path = self.access_rules.get("rules", {}).values()
+        scopes = (self.access_rules, *by_path)
+        return {key for scope in scopes for key, value in scope.items() if value} - {"rules"}
+
+    @property
+    def hides_content(self) -> bool:
+        """Whether some clients can't get some of its content."""
+        return not self.access_rule_keys.isdisjoint(HIDING_KEYS)
+
     @property
     def restricts_paths(self) -> bool:
         """Whether the app has access rules for specific paths."""
-        return bool(self.basic_auth_paths or self.forward_auth) or any(
-            rule.is_access_rule for rule in self.rules.values()
-        )
+        return not self.access_rules.keys().isdisjoint(BY_PATH_KEYS)
 
     @property
     def restricts_access(self) -> bool:
         """Whether the app may refuse a client."""
-        limits = (self.basic_auth, self.allow, self.deny, self.client_ca, self.rate_limit)
-        is_closed = self.private or self.maintenance is not None
-        return any(limits) or is_closed or self.uses_forward_auth or self.restricts_paths
+        return bool(self.access_rules) or self.maintenance is not None
 
     @property
     def has_private_clones(self) -> bool:
@@ -249,9 +266,20 @@ class App(AppSettings, frozen=True, dict=True):
 
 EVERY_REQUEST = keys_where(App, lambda key: key.proxied)
 """Keys that make ood proxy every request, so that no connection is handed off."""
+ACCESS_RULE_KEYS = keys_where(App, lambda key: key.is_access_rule)
+HIDING_KEYS = keys_where(App, lambda key: key.hides_content)
+BY_PATH_KEYS = keys_where(App, lambda key: key.restriction is Restriction.PATHS)
+PATH_RULE_KEYS = tuple(key for key in names_by_key(PathRule) if key in ACCESS_RULE_KEYS)
+"""The access rules that an entry of ``rules`` can override."""
 
 CLOSED = App(maintenance=Maintenance())
 """Stands in for an app whose access rules are unknown."""
+
+
+def access_rules_in(rule: PathRule) -> dict[str, Any]:
+    """Return the access rules that a path's rule overrides, by key; an empty value is off."""
+    values = ((key, getattr(rule, names_by_key(PathRule)[key])) for key in PATH_RULE_KEYS)
+    return {key: value for key, value in values if value is not None}
 
 
 class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Set
 from twisted.internet.defer import Deferred
 
 from ood.model.apps.types import NODE, STATIC
-from ood.model.document import App, Document
+from ood.model.document import Document
 from ood.proxy.core.assets.names import url_spellings
 from ood.proxy.core.assets.releases import AppAssets, url_paths
 
@@ -69,7 +69,9 @@ class AssetIndex:
             if app.running and app.type in (NODE, STATIC) and not app.cache
         }
         self.restricted = {
-            name for name, app in apps if _restricts(app) or document.inherits_access_rules(name)
+            name
+            for name, app in apps
+            if app.hides_content or app.restricts_paths or document.inherits_access_rules(name)
         }
 
     def use(self, assets: Mapping[str, AppAssets]) -> None:
@@ -87,7 +89,3 @@ class AssetIndex:
         """Whether ``target`` is a hashed file that a release has served without authentication."""
         index, path = self.by_app.get(app), target.partition(b"?")[0]
         return index is not None and (path in index.current or path in index.kept)
-
-
-def _restricts(app: App) -> bool:
-    return bool(app.basic_auth or app.allow or app.deny or app.client_ca or app.restricts_paths)

@@ -22,7 +22,7 @@ from ood.model.http.rules import PathRule
 from ood.model.http.upstreams import UPSTREAMS
 from ood.model.settings.key import fields_where
 
-KEPT = fields_where(App, lambda key: key.forwarded)
+KEPT = fields_where(App, lambda key: key.forwarded or (key.by_address and key.hides_content))
 """Settings of an app that remain effective while its requests are forwarded."""
 
 
@@ -39,8 +39,6 @@ def forwarding_settings(name: str, app: App, upstream: str) -> App:
     kept = {
         **{key: getattr(app, key) for key in KEPT},
         "domains": tuple(host for host in app.hosts(name) if host not in implicit),
-        "allow": app.allow,
-        "deny": app.deny,
         "rules": {
             path: PathRule(allow=rule.allow, deny=rule.deny)
             for path, rule in app.rules.items()

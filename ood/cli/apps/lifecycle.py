@@ -272,17 +272,15 @@ async def _confirm_delete(
 
 
 async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:
+    from ood.model.document import HIDING_KEYS
+
     query, changed = {"purge": "true"} if purge else {}, True
     access_rules: list[str] = []
     served_http = False
     try:
         settings = await session.client.ask(routes.get_app_config(app))
         served_http = settings["type"] in HTTP_TYPES
-        access_rules = [
-            key
-            for key in ("private", "basicAuth", "forwardAuth", "allow", "deny", "clientCa", "rules")
-            if settings.get(key)
-        ]
+        access_rules = [key for key in HIDING_KEYS if settings.get(key)]
         with session.waiting(f"stopping {app}"):
             await session.client.ask(routes.delete_app(app).with_query(query))
     except ApiError as error:

@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from ood.cluster.versions import APP_KEYS_0_1
 from ood.errors import ConflictError, InvalidError, StoreError
 from ood.model.document import CLOSED, App, Document, Settings, to_plain
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, check_settings, parse_document, parse_value
@@ -183,7 +184,7 @@ class DocumentCodec:
 
 
 def _encode_app(app: App) -> bytes:
-    if not (app.private or app.uses_forward_auth):
+    if app.access_rule_keys <= APP_KEYS_0_1:  # every version enforces these
         return msgspec.json.encode(app)
     plain = {"maintenance": CLOSED_IF_UNREAD, **to_plain(app)}
     if app.running and app.maintenance_allow:

@@ -22,7 +22,7 @@ from ood.model.access.weak_rules import weak_rule_warnings
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.data.engines import DIALECTS
 from ood.model.deployment.release import DeployOrder, Release
-from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
+from ood.model.document import BY_HAND, FOUND, HIDING_KEYS, App, Document, to_plain
 from ood.model.logins import DATABASE
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.key import stored_key
@@ -33,7 +33,7 @@ PERSISTENT_KEY = "shared"
 """Paths that releases share; the app's own files are added to them."""
 SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
-ACCESS_KEYS = frozenset({"basicAuth", "basicAuthPaths", "allow", "deny", "rules"})
+ACCESS_KEYS = frozenset(HIDING_KEYS) - {"clientCa"}  # its file comes with the release
 """The keys whose access rules apply as soon as, and as long as, a release may answer."""
 _UPLOAD = re.compile(rf"/{UPLOADS_DIRECTORY}/[0-9a-f]+/[^/]+\Z")
 OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.values()))
@@ -171,9 +171,9 @@ def _added_access_rule(app: App, key: str, old: Any, new: Any) -> Any:
         return list(dict.fromkeys((*(old or ()), *new)))
     if head == "rules":
         rule = tighten_value(app, key, new) or {}
-        access = {field: rule[field] for field in ("allow", "deny", "basicAuth") if field in rule}
+        access = {field: rule[field] for field in rule if field in ACCESS_KEYS}
         return {**(old or {}), **access}
-    if head in {"basicAuth", "basicAuthPaths", "allow"} and not old:
+    if head in ACCESS_KEYS and not old:
         return tighten_value(app, key, new)
     return None
 

@@ -100,6 +100,7 @@ def _gains(strict: PathAccess, loose: PathAccess) -> tuple[str, ...]:
         found.append("without a client certificate")
     if strict.has_rate_limit and not loose.has_rate_limit:
         found.append("without a rate limit")
+    found += (f"without its {key} rule" for key, _ in sorted(strict.opaque - loose.opaque))
     return tuple(found)
 
 

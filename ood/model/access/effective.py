@@ -7,10 +7,21 @@ from ipaddress import ip_network
 
 import msgspec
 
-from ood.model.document import App
+from ood.model.document import BY_PATH_KEYS, App
 from ood.model.http.rules import AuthServer
 from ood.model.http.urlpath import is_below
 from ood.model.values.networks import EVERYBODY, Network
+
+INTERPRETED_KEYS = frozenset(
+    {
+        *("rules", "basicAuth", "basicAuthPaths", "allow", "deny", "clientCa", "rateLimit"),
+        *("forwardAuth", "forwardAuthHeaders", "private"),
+    }
+)
+"""The access rules whose values this package can compare.
+
+Any other is opaque: every change of it counts as loosening, and it never makes an app safe.
+"""
 
 
 class AddressFilter:
@@ -44,6 +55,7 @@ class PathAccess(msgspec.Struct, frozen=True):
     """The access rules in effect at one URL path of an app.
 
     :ivar users: who may log in; empty if no password is needed.
+    :ivar opaque: key and JSON value of each rule outside :data:`INTERPRETED_KEYS`.
     """
 
     users: frozenset[str]
@@ -52,12 +64,13 @@ class PathAccess(msgspec.Struct, frozen=True):
     needs_certificate: bool
     has_rate_limit: bool
     auth_server: AuthServer | None
+    opaque: frozenset[tuple[str, bytes]]
 
 
 def access_rule_paths(app: App) -> set[str]:
     """Return the URL paths at which an app's access rules may change, without final slashes."""
-    ruled = (path for path, rule in app.rules.items() if rule.is_access_rule)
-    return {"", *(path.rstrip("/") for path in (*ruled, *app.basic_auth_paths, *app.forward_auth))}
+    paths = (path for key in BY_PATH_KEYS for path in app.access_rules.get(key, ()))
+    return {"", *(path.rstrip("/") for path in paths)}
 
 
 def is_within(path: str, prefix: str) -> bool:
@@ -72,8 +85,22 @@ def access_at(app: App, path: str) -> PathAccess:
         here = here.with_rule(prefix, app)
     paths = here.basic_auth_paths or ("/",)
     users = here.basic_auth if any(is_within(path, prefix) for prefix in paths) else ()
-    covering = (prefix for prefix in app.forward_auth if is_within(path, prefix))
-    server = app.auth_servers.get(max(covering, key=len, default=""))
     return PathAccess(
-        frozenset(users), here.allow, here.deny, bool(here.client_ca), bool(here.rate_limit), server
+        users=frozenset(users),
+        allow=here.allow,
+        deny=here.deny,
+        needs_certificate=bool(here.client_ca),
+        has_rate_limit=bool(here.rate_limit),
+        auth_server=app.auth_servers.get(auth_prefix(app, path)),
+        opaque=frozenset(
+            (key, msgspec.json.encode(value, order="deterministic"))
+            for key, value in here.access_rules.items()
+            if key not in INTERPRETED_KEYS
+        ),
     )
+
+
+def auth_prefix(app: App, path: str) -> str:
+    """Return the entry of ``forwardAuth`` that applies to a URL path; empty if none does."""
+    covering = (prefix for prefix in app.forward_auth if is_within(path, prefix))
+    return max(covering, key=len, default="")

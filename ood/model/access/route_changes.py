@@ -94,7 +94,7 @@ def stripped_prefix(prefix: str, route: Route) -> str:
 
 def _admits_more(loose: PathAccess, strict: PathAccess) -> bool:
     """Compare logins and addresses; a client certificate is for the whole app."""
-    if strict.auth_server not in (None, loose.auth_server):
+    if strict.auth_server not in (None, loose.auth_server) or strict.opaque - loose.opaque:
         return True
     if strict.users and not (loose.users and loose.users <= strict.users):
         return True

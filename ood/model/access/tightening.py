@@ -12,12 +12,12 @@ from typing import Any
 
 import msgspec
 
-from ood.model.access.effective import AddressFilter, networks_of
+from ood.model.access.effective import INTERPRETED_KEYS, AddressFilter, networks_of
 from ood.model.access.grants import is_admin_only_setting
-from ood.model.document import App
+from ood.model.document import App, access_rules_in
 from ood.model.http.rules import PathRule, rate_of
 from ood.model.http.urlpath import is_below
-from ood.model.settings.key import keys_where
+from ood.model.settings.key import keys_where, names_by_key
 
 LOOSENING_KEYS = frozenset(keys_where(App, lambda key: key.may_loosen))
 """The keys with which a release could loosen another key."""
@@ -37,7 +37,8 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
         (head in {"basicAuth", "basicAuthPaths"} and admin.basic_auth)
         or (admin.access_id and is_admin_only_setting(key, value))
         or head == "maintenanceAllow"  # an earlier ood accepted it
-        or (head == "errorPages" and _hides_content(admin))  # refused clients could get any file
+        # Clients whom the app or its parent refuses could get any file.
+        or (head == "errorPages" and (admin.hides_content or admin.part_of))
     ):
         return None
     if (head, value) == ("tls", "passthrough"):
@@ -60,13 +61,6 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
     return value
 
 
-def _hides_content(admin: App) -> bool:
-    """Whether the app, or possibly its parent, hides some content from some clients."""
-    by_path = any(rule.allow or rule.deny or rule.basic_auth for rule in admin.rules.values())
-    logins = admin.basic_auth or admin.basic_auth_paths or admin.private or admin.forward_auth
-    return any((logins, admin.allow, admin.deny, admin.client_ca, admin.part_of, by_path))
-
-
 def _rule(admin: App, path: str, rule: PathRule) -> PathRule:
     """Return a rule for ``path`` that only adds to the administrator's settings there."""
     above = [
@@ -84,6 +78,8 @@ def _rule(admin: App, path: str, rule: PathRule) -> PathRule:
         rules = (rule for rule in above if any(getattr(rule, name) is not None for name in fields))
         return next(rules, admin)
 
+    for key in (access_rules_in(rule).keys() & admin.access_rule_keys) - INTERPRETED_KEYS:
+        changes[names_by_key(PathRule)[key]] = None
     access = source("allow", "deny")
     if (rule.allow is not None or rule.deny is not None) and (access.allow or access.deny):
         changes |= _both(

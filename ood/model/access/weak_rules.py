@@ -11,9 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ood.errors import Fault, InvalidError
-
-RESTRICTING_KEYS = ("allow", "deny", "basicAuth", "rateLimit")
-"""The keys of a path's rule that refuse clients."""
+from ood.model.document import BY_PATH_KEYS, PATH_RULE_KEYS
 
 _PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
 """Syntax that other servers take for a wildcard, a placeholder, an anchor or a list."""
@@ -42,11 +40,12 @@ def check_new_access_rules(before: Mapping[str, Any], after: Mapping[str, Any]) 
 
 def _patterns(config: Mapping[str, Any]) -> dict[str, str]:
     """Return the protected paths that look like patterns, each with its key."""
-    keys = dict.fromkeys(config.get("basicAuthPaths") or (), "basicAuthPaths")
-    keys |= {path: f"forwardAuth.{path}" for path in config.get("forwardAuth") or ()}
-    for path, rule in (config.get("rules") or {}).items():
-        if any(map(rule.get, RESTRICTING_KEYS)):
-            keys[path] = f"rules.{path}"
+    keys = {}
+    for key in BY_PATH_KEYS:
+        paths: Any = config.get(key) or ()
+        for path in paths:
+            if key != "rules" or any(map(paths[path].get, PATH_RULE_KEYS)):
+                keys[path] = f"{key}.{path}" if isinstance(paths, Mapping) else key
     return {path: key for path, key in keys.items() if _PATTERN.search(path)}
 
 
@@ -57,7 +56,7 @@ def rule_change_warnings(config: Mapping[str, Any], changes: Mapping[str, Any]) 
     :param changes: as the user typed them.
     """
     heads = {key.partition(".")[0] for key in changes}
-    if heads.isdisjoint({"rules", "basicAuthPaths", "forwardAuth", "deny"}):
+    if heads.isdisjoint({*BY_PATH_KEYS, "deny"}):
         return []
     return [*weak_rule_warnings(config), *_star_warnings(changes)]
 
@@ -81,10 +80,10 @@ def _star_warnings(changes: Mapping[str, Any]) -> Iterator[str]:
     for key, value in changes.items():
         entries = value.items() if key == "rules" and isinstance(value, dict) else [(key, value)]
         ruled = (
-            name for name, rule in entries if any(word in str(rule) for word in RESTRICTING_KEYS)
+            name for name, rule in entries if any(word in str(rule) for word in PATH_RULE_KEYS)
         )
-        paths = json.dumps(value) if key == "basicAuthPaths" else " ".join(ruled)
-        if key.startswith("forwardAuth"):
+        paths = " ".join(ruled)
+        if key.partition(".")[0] in {*BY_PATH_KEYS} - {"rules"}:
             paths = f"{key} {json.dumps(value)}"
         for path in _CUT_STAR.findall(paths):
             yield f"Warning: {path}* protects {path} and everything below it, but not {path}.pdf."

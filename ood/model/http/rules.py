@@ -83,12 +83,6 @@ class PathRule(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     request_buffering: bool | None = None
     headers: Mapping[str, str] = {}
 
-    @property
-    def is_access_rule(self) -> bool:
-        """Whether it changes who has access."""
-        values = (self.allow, self.deny, self.basic_auth, self.rate_limit)
-        return any(value is not None for value in values)
-
 
 class Redirect(msgspec.Struct, frozen=True, omit_defaults=True):
     """The target and status code of an HTTP redirect."""

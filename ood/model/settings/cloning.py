@@ -1,6 +1,12 @@
-"""Classifies settings by how a clone inherits them. Unlisted settings are dropped."""
+"""Classifies settings by how a clone inherits them.
 
-COPIED = frozenset(
+An unlisted setting is copied if it restricts visitors, and dropped otherwise.
+"""
+
+from ood.model.document import App
+from ood.model.settings.key import keys_where
+
+_UNCHANGED = frozenset(
     {
         *("type", "script", "interpreter", "node", "nodeChoice", "directory", "shared"),
         *("handoff", "waitReady", "listenTimeout", "killTimeout", "stopSignal", "overlap"),
@@ -13,11 +19,10 @@ COPIED = frozenset(
         *("balance", "healthInterval", "maxFails", "failTimeout", "sticky", "https", "tls"),
         *("root", "index", "fallback", "precompressed", "cacheControl", "compress", "cache"),
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),
-        *("allow", "deny", "clientCa", "rateLimit", "rateLimitBurst", "rateLimitAllow"),
-        *("bodyLimit", "responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
-        *("releaseWatch", "autoRollback", "blockCrawlers", "concurrency", "concurrencyExempt"),
+        *("responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
+        *("releaseWatch", "autoRollback", "concurrency", "concurrencyExempt"),
         *("updateCheck", "updateChannel", "minimumReleaseAge", "deployPaths", "observedPorts"),
-        *("setupPath", "ownLogin", "adminProbe", "adminProbeAnswer", "forwardAuthHeaders"),
+        *("setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }
 )
@@ -64,6 +69,9 @@ CHANGED = frozenset(
     }
 )
 """Each has a rule in :mod:`ood.control.clones.settings`."""
+
+_RESTRICTIONS = frozenset(keys_where(App, lambda key: key.restricts_visitors))
+COPIED = _UNCHANGED | (_RESTRICTIONS - DROPPED - CHANGED)
 
 
 def clone_takes_from_release(key: str) -> bool:

@@ -9,7 +9,7 @@ from ood.model.apps.types import HTTP_TYPES, NODE, PROXY, STATIC
 from ood.model.http import rule_parsers
 from ood.model.http.rules import RATE_MAX, PathRule, Redirect, Route
 from ood.model.http.upstreams import UPSTREAMS, Upstream
-from ood.model.settings.key import BasicRow, Group, Key, Needs
+from ood.model.settings.key import BasicRow, Group, Key, Needs, Restriction
 from ood.model.settings.program import ProgramSettings
 from ood.model.values import kinds
 from ood.model.values.kinds import ValueType, checked_text
@@ -415,7 +415,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             for_proxy=True,
             in_project=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.PATHS,
             may_loosen=True,
             by_address=True,
             group=Group.REQUESTS,
@@ -432,7 +432,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             for_proxy=True,
             in_project=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.APP,
             may_loosen=True,
             group=Group.ACCESS,
             basic=BasicRow(
@@ -452,7 +452,8 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             in_project=True,
-            restricts_visitors=True,
+            proxied=True,
+            restriction=Restriction.PATHS,
             may_loosen=True,
             group=Group.ACCESS,
         ),
@@ -468,7 +469,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             for_proxy=True,
             in_project=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.APP,
             may_loosen=True,
             by_address=True,
             group=Group.ACCESS,
@@ -485,7 +486,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             for_proxy=True,
             in_project=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.APP,
             by_address=True,
             group=Group.ACCESS,
         ),
@@ -501,7 +502,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             for_proxy=True,
             in_project=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.APP,
             group=Group.ACCESS,
         ),
     ] = ""
@@ -515,7 +516,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             for_proxy=True,
             in_project=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.FILTER,
             by_address=True,
             group=Group.ACCESS,
         ),
@@ -530,7 +531,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             in_project=True,
-            restricts_visitors=True,
+            restriction=Restriction.MINOR,
             may_loosen=True,
             group=Group.ACCESS,
         ),
@@ -544,7 +545,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             in_project=True,
-            restricts_visitors=True,
+            restriction=Restriction.MINOR,
             may_loosen=True,
             group=Group.ACCESS,
         ),
@@ -560,7 +561,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             in_project=True,
             proxied=True,
             cacheable=True,
-            restricts_visitors=True,
+            restriction=Restriction.MINOR,
             group=Group.REQUESTS,
         ),
     ] = None
@@ -658,7 +659,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.MINOR,
             group=Group.ACCESS,
         ),
     ] = ()
@@ -683,7 +684,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.PATHS,
             group=Group.ACCESS,
         ),
     ] = {}
@@ -696,7 +697,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.FILTER,
             group=Group.ACCESS,
         ),
     ] = ()

@@ -25,6 +25,20 @@ class Needs(Flag):
     """A new release."""
 
 
+class Restriction(Enum):
+    """How a setting restricts visitors. ``FILTER``, ``APP`` and ``PATHS`` are access rules."""
+
+    NONE = auto()
+    MINOR = auto()
+    """An option of an access rule, or a limit that nothing relies on for protection."""
+    FILTER = auto()
+    """It hides no content, but no request may bypass it."""
+    APP = auto()
+    """It hides the app from some visitors."""
+    PATHS = auto()
+    """It hides content by URL path; its items or keys are those paths."""
+
+
 class Group(Enum):
     """Subjects of settings, in the order of the manual and the web interface."""
 
@@ -89,8 +103,8 @@ class Key:
     :ivar secret: its value may have a password, so the web page masks it until it is asked for.
     :ivar proxied: a value makes ood proxy every request, so that no connection is handed off.
     :ivar cacheable: it is ``proxied``, but doesn't make responses depend on the client.
-    :ivar restricts_visitors: it restricts visitors, so a user's change during a restore wins over
-        the backup.
+    :ivar restriction: how it restricts visitors. Components, caches, clones, deployments, restores
+        and older cluster members all follow from this.
     :ivar may_loosen: a release could loosen another key with it; see ``tightening``.
     :ivar by_address: its effect may depend on a visitor's address.
     :ivar has_paths: its values are paths, which a project must keep within its release.
@@ -120,7 +134,7 @@ class Key:
     secret: bool = False
     proxied: bool = False
     cacheable: bool = False
-    restricts_visitors: bool = False
+    restriction: Restriction = Restriction.NONE
     may_loosen: bool = False
     by_address: bool = False
     has_paths: bool = False
@@ -130,6 +144,22 @@ class Key:
     shape: bool = False
     forwarded: bool = False
     stays: bool = False
+
+    def __post_init__(self) -> None:
+        if self.is_access_rule and not (self.for_proxy and self.proxied):
+            raise TypeError(f"an access rule needs for_proxy and proxied: {self.doc}")
+
+    @property
+    def restricts_visitors(self) -> bool:
+        return self.restriction is not Restriction.NONE
+
+    @property
+    def is_access_rule(self) -> bool:
+        return self.restriction not in (Restriction.NONE, Restriction.MINOR)
+
+    @property
+    def hides_content(self) -> bool:
+        return self.is_access_rule and self.restriction is not Restriction.FILTER
 
     @property
     def internal(self) -> bool:

@@ -4,7 +4,7 @@ import re
 from typing import Annotated
 
 from ood.model.apps.types import HTTP_TYPES
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Key, Needs, Restriction
 from ood.model.settings.release_watch import ReleaseWatchSettings
 from ood.model.values.kinds import BOOLEAN, TEXT, ValueType, checked_text
 
@@ -41,7 +41,7 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
             for_proxy=True,
             proxied=True,
-            restricts_visitors=True,
+            restriction=Restriction.APP,
             group=Group.ACCESS,
             stays=True,
         ),
@@ -54,7 +54,7 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
             set_by="ood private",
             needs=Needs.NOTHING,
             for_proxy=True,
-            restricts_visitors=True,
+            restriction=Restriction.MINOR,
             secret=True,
         ),
     ] = ""

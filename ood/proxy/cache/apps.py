@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from ood.model.apps.types import STATIC
-from ood.model.document import App, Document
+from ood.model.document import BY_PATH_KEYS, App, Document
 from ood.model.settings.key import keys_where
 from ood.proxy.core.caching.sharing import BROWSER_FIELDS
 from ood.proxy.core.forward import keeps_forwarding_fields
@@ -119,7 +119,7 @@ def _fingerprint(name: str, app: App) -> bytes:
     headers = (app.headers, by_path, app.request_headers, app.hsts, app.private)
     has_files = app.type == STATIC or (bool(app.frontend) and not app.cache)
     # A front end's fallback is stored under URLs that its own access rules don't cover.
-    file_rules = (app.rules, app.basic_auth_paths, app.forward_auth) if app.frontend else ()
+    file_rules = (app.rules, *map(app.access_rules.get, BY_PATH_KEYS)) if app.frontend else ()
     files = (app.cwd, app.frontend, app.cache_control, app.restricts_access) if has_files else ()
     access = (file_rules, app.forward_auth_headers)
     shaping = (headers, access, files, app.compress, app.upstreams, _seconds(app))

@@ -44,6 +44,10 @@ from ood.proxy.core.rules.preflight import (
 )
 from ood.proxy.rules.crawlers import BlockedCrawlers
 
+CHECKED_BY_REQUEST = frozenset(
+    {"rules", "basicAuth", "basicAuthPaths", "forwardAuth", "forwardAuthHeaders", "private"}
+)
+"""The access rules that have a step of their own; :meth:`AppRules.admit` applies all others."""
 RETRY_SECONDS = 120
 """Retry-After during maintenance, whose duration is unknown."""
 
@@ -102,6 +106,7 @@ class AppRules:
     :ivar by_address: access depends on the client's address.
     :ivar every_request: some rule must see every request of the app.
     :ivar redirected_hosts: the host names whose requests ood answers itself.
+    :ivar checks_client: :meth:`admit` may refuse a client.
     :ivar uniform: no rule depends on the address, the path or the time, nor changes requests.
     :ivar response_seconds: timeout for the beginning of the app's response.
     :ivar rate: counts requests; shared with the paths that inherit the limit.
@@ -127,6 +132,7 @@ class AppRules:
         self.by_address = bool(
             app.allow or app.deny or app.rate_limit or (app.maintenance and app.maintenance_allow)
         )
+        self.checks_client = bool(app.maintenance or app.access_rules.keys() - CHECKED_BY_REQUEST)
         self._bypass = network_matcher(app.maintenance_allow)
         self._unlimited = network_matcher(app.rate_limit_allow)
         self._basic_auth = (
@@ -149,7 +155,7 @@ class AppRules:
             or app.redirects
             or app.redirects_file
             or app.rewrites
-            or app.basic_auth_paths
+            or app.restricts_paths
             or app.uses_forward_auth
             or app.rules
             or parent
@@ -157,14 +163,7 @@ class AppRules:
         hosts = (host for host in app.hosts(name) if not host.startswith("*"))
         self._own_host = next(hosts, name).encode()
         self.uniform = not (
-            self._paths
-            or self.by_address
-            or self._basic_auth
-            or self._request_change
-            or app.private
-            or app.client_ca
-            or app.maintenance
-            or app.request_id
+            self._paths or app.restricts_access or self._request_change or app.request_id
         )
 
     def _path_rules(self, before: AppRules | None) -> dict[str, AppRules]:

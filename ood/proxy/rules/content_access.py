@@ -149,7 +149,7 @@ def _access_checks(locations: Iterable[ContentLocation]) -> dict[Hashable, _Acce
         }
         for rules in app_rules.rules_at(path):
             app = rules.app
-            if rules.by_address or app.client_ca or app.maintenance:
+            if rules.checks_client:
                 found[app_rules.name, app.allow, app.deny, rules.rate] = _AccessCheck(rules)
             if rules.needs_password([path]):
                 found[app_rules.name, tuple(app.basic_auth)] = _AccessCheck(rules, path)

@@ -17,7 +17,7 @@ from ood.common.recordfile import RecordFile
 from ood.deploy.releases.files import ReleaseFiles
 from ood.model.apps.types import NODE, STATIC
 from ood.model.deployment.release import OWN_DIRECTORY
-from ood.model.document import App, Document
+from ood.model.document import HIDING_KEYS, PATH_RULE_KEYS, App, Document
 from ood.model.monitoring.notify import Event
 from ood.procmon.endpoints.base import Endpoint
 from ood.procmon.endpoints.pool import EndpointPool
@@ -34,7 +34,7 @@ from ood.proxysupervisor.assets.survey import AssetSurveyor
 
 RECORD_BYTES_MAX = 32 << 20
 """Longest file with an app's surveys: several times that of five of the largest releases."""
-ACCESS_KEYS = ("basicAuth", "basicAuthPaths", "allow", "deny", "clientCa")
+ACCESS_KEYS = frozenset(HIDING_KEYS) - {"rules"}
 """The keys with which a project refuses visitors, for the app or in a rule."""
 NO_ASSETS = AppAssets()
 
@@ -289,7 +289,11 @@ class AssetTracker:
         rules = config.get("rules", {}).items()
         access_rules = {
             **{key: config[key] for key in ACCESS_KEYS if key in config},
-            **{path: rule for path, rule in rules if any(key in str(rule) for key in ACCESS_KEYS)},
+            **{
+                path: rule
+                for path, rule in rules
+                if any(key in str(rule) for key in ACCESS_KEYS.intersection(PATH_RULE_KEYS))
+            },
         }
         return _digest((access_rules, state.in_force)) if access_rules or state.in_force else ""
 
@@ -309,6 +313,18 @@ def _rules_in_force(document: Document) -> dict[str, list[object]]:
 
 
 def _access_settings(app: App) -> tuple[object, ...]:
+    """Return the settings that hide content, in the layout that stored digests depend on."""
+    laid_out = {
+        "basicAuth",
+        "basicAuthPaths",
+        "allow",
+        "deny",
+        "clientCa",
+        "private",
+        "forwardAuth",
+    }
+    if app.access_rule_keys & (ACCESS_KEYS - laid_out):
+        return (app.access_rules,)
     rules = [
         (path, rule.allow, rule.deny, rule.basic_auth)
         for path, rule in sorted(app.rules.items())

@@ -46,7 +46,7 @@ from ood.snapshots.saved_app import SavedAppDirectory
 
 HELD = Maintenance(hold=HOLD_MS_MAX)
 """Maintenance mode that holds visitors' requests."""
-ACCESS_RULE_KEYS = keys_where(App, lambda key: key.restricts_visitors)
+RESTRICTING_KEYS = keys_where(App, lambda key: key.restricts_visitors)
 """Keys for which a user's change during a replacement wins over the restored release."""
 
 
@@ -74,7 +74,7 @@ def _with_access_rules(app: App, before: App, present: App) -> App:
     """Add the access rules that were changed since ``before``, with their origins."""
     changes: dict[str, Any] = {}
     changed: list[str] = []
-    for key in ACCESS_RULE_KEYS:
+    for key in RESTRICTING_KEYS:
         field = names_by_key(App)[key]
         old, new = getattr(before, field), getattr(present, field)
         if isinstance(new, Mapping):
