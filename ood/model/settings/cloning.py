@@ -3,7 +3,7 @@
 An unlisted setting is copied if it restricts visitors, and dropped otherwise.
 """
 
-from ood.model.document import App
+from ood.model.settings.app import AppSettings
 from ood.model.settings.key import keys_where
 
 _UNCHANGED = frozenset(
@@ -70,7 +70,7 @@ CHANGED = frozenset(
 )
 """Each has a rule in :mod:`ood.control.clones.settings`."""
 
-_RESTRICTIONS = frozenset(keys_where(App, lambda key: key.restricts_visitors))
+_RESTRICTIONS = frozenset(keys_where(AppSettings, lambda key: key.restricts_visitors))
 COPIED = _UNCHANGED | (_RESTRICTIONS - DROPPED - CHANGED)
 
 
