@@ -10,6 +10,7 @@ import re
 import shlex
 import sys
 from collections.abc import Sequence
+from itertools import pairwise
 
 import click
 
@@ -27,8 +28,6 @@ DONE, FAILED, USAGE, INTERRUPTED = 0, 1, 2, 130
 """Exit statuses; the last one as in shells after SIGINT."""
 WRITE_ERRORS = frozenset((errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EIO, errno.EBADF))
 """Output errors that aren't ood's fault."""
-
-_MAY_BE_SECRET = re.compile(r"(?i)--env|-e$|env\.|-*(?:args|\w*(?:auth|password|token))")
 
 ood = all_commands()
 
@@ -106,13 +105,25 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
     return DEGRADED if invocation.is_incomplete else DONE
 
 
+def _has_secret(arguments: Sequence[str]) -> bool:
+    """Whether the arguments of ``ood init`` give a setting a value that may be secret."""
+    from ood.model.schema import APP_KEYS  # slow to import
+    from ood.model.secrecy.settings import path_of, secrets_in
+
+    words = [part for word in arguments for part in re.split(r"(?<=^--env)=|(?<=^--args)=", word)]
+    for before, word in pairwise(words):
+        key = re.sub(r"^(?:--set=|--|-s)", "", before)
+        if secrets_in(key if path_of(key)[0] in APP_KEYS else "source", word):
+            return True
+    return False
+
+
 def _complete_init(error: OodError, arguments: Sequence[str]) -> None:
     """Put this ``ood init`` into the remedies that repeat it, unless it may contain a secret."""
     command = shlex.join(("ood", *arguments))
-    is_secret = command != mask_credentials(command) or any(map(_MAY_BE_SECRET.match, arguments))
     if "init" not in arguments or not any(REPEAT_INIT in each.command for each in error.remedies):
         return
-    if is_secret:
+    if _has_secret(arguments):
         error.with_details("NAME SOURCE stands for all the arguments that you gave")
     else:
         error.set_remedies(

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from urllib.parse import parse_qsl
 
 from ood.control.apps.registry import AppRegistry
 from ood.databases.service import Databases
@@ -13,7 +12,7 @@ from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.model.monitoring.notify import Event
 from ood.notify.core.message import LOG_LINES, AppDiagnostics
-from ood.notify.core.secrets import mask, secrets_to_mask
+from ood.notify.core.secrets import mask, secrets_of, secrets_to_mask
 from ood.notify.former_secrets import FormerSecrets
 from ood.procmon.logs import Logs
 from ood.procmon.sandbox_status import MonitoredApp
@@ -39,16 +38,15 @@ class SecretMasker:
     def _note_workers(self, name: str) -> None:
         program = self._programs.get(name)
         for worker in program.all_workers if program else ():
-            self._former.remember(name, worker.settings.env)
+            self._former.remember(name, worker.settings)
 
     def secrets(self, name: str) -> set[str]:
         self._note_workers(name)
         app = self._store.document.apps[name]
         logins = self._databases.placeholders(name).items()
         passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
-        query = parse_qsl((app.health_path or "").partition("?")[2])  # an app may log requests
-        variables = [*app.env.items(), *self._former.of(name), *passwords, *query]
-        return secrets_to_mask(variables, {name, *app.domains})
+        secrets = [*secrets_of(app), *self._former.of(name), *passwords]
+        return secrets_to_mask(secrets, {name, *app.domains})
 
     def masked(self, name: str, text: str) -> str:
         """Return a text without an app's secrets."""

@@ -13,6 +13,11 @@ OBSERVED = "observed"
 INFERRED = "inferred"
 """Concluded from source code or examples. It may be wrong."""
 
+YOUR_SETTING = "your setting"
+"""Begins the evidence of an entry that comes from the app's settings, not from its project."""
+FILES_IN = "the files in"
+"""Begins the start entry of a static site, which is no command."""
+
 NODE = "node"
 DIRECTORY = "directory"
 INSTALL = "install"

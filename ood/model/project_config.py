@@ -8,7 +8,6 @@ the app has.
 from __future__ import annotations
 
 import posixpath
-import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from shlex import quote
@@ -19,6 +18,8 @@ import msgspec
 from ood.errors import Fault, InvalidError
 from ood.model.apps.types import PROXY
 from ood.model.schema import APP_KEYS, parse_value
+from ood.model.secrecy.settings import secrets_in
+from ood.model.settings.key import Holds
 from ood.text.encoding import Position, TextError, position
 from ood.text.jsontext import parse_json, positions
 
@@ -30,10 +31,6 @@ PACKAGE_KEY = "ood"
 
 WITHIN_RELEASE = frozenset({"node", "npm", "none"})
 """Interpreters that ood provides, or that are part of the release."""
-SECRET_NAME = re.compile(r"SECRET|TOKEN|KEY|PASS|PWD|CREDENTIAL|PRIVATE|DSN|SALT", re.IGNORECASE)
-"""Names of variables with secret values."""
-_PASSWORD = re.compile(r"://[^/@\s]*:[^/@\s]+@")
-"""A URL with a password."""
 
 
 @dataclass(frozen=True)
@@ -161,14 +158,18 @@ def export_project_config(name: str, values: Mapping[str, Any]) -> tuple[dict[st
     :return: the configuration, and keys that were left out because they may be secret: the file is
         meant for a repository.
     """
-    config = {key: values[key] for key in APP_KEYS if key in values}
-    config = {key: value for key, value in config.items() if not _why_forbidden(name, key, value)}
-    env = config.pop("env", {})
-    secret = [
-        one for one, value in env.items() if SECRET_NAME.search(one) or _PASSWORD.search(value)
-    ]
-    omitted = [f"env.{one}" for one in secret]
-    if config.pop("basicAuth", None):
-        omitted.append("basicAuth")
-    plain = {one: value for one, value in env.items() if one not in secret}
-    return {**config, **({"env": plain} if plain else {})}, omitted
+    config: dict[str, Any] = {}
+    omitted: list[str] = []
+    for key in APP_KEYS:
+        if key not in values or _why_forbidden(name, key, values[key]):
+            continue
+        value = values[key]
+        if not secrets_in(key, value):
+            config[key] = value
+        elif APP_KEYS[key].kind.entries and APP_KEYS[key].holds is not Holds.CREDENTIALS:
+            kept = {one: value[one] for one in value if not secrets_in(f"{key}.{one}", value[one])}
+            config |= {key: kept} if kept else {}
+            omitted += (f"{key}.{one}" for one in value if one not in kept)
+        else:
+            omitted.append(key)
+    return config, omitted

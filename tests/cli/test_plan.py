@@ -75,7 +75,7 @@ class PlanTests(CliCase):
         self.ood("init", "blog", "/srv/blog", "-s", "startCommand", command)
         for options in (["--current"], ["-s", "startCommand", command]):
             self.assertIn(
-                "API_KEY=*** TOKEN=$(cat t) A=1 node b.js --password=*** redis://me:***@db",
+                "API_KEY='***' TOKEN=$(cat t) A=1 node b.js --password=*** redis://***@db",
                 self.ood("plan", "blog", *options).out,
             )
 

@@ -15,13 +15,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.clock import wall_time
 from ood.errors import InvalidError
 from ood.events.bus import EventBus
-from ood.model.document import Document, Settings
+from ood.model.document import App, Document, Settings
 from ood.model.monitoring.notify import NotifyTarget, mask_targets
 from ood.model.monitoring.problems import Problem
 from ood.model.schema import changed_settings, check_settings
 from ood.notify.core.coalesce import MESSAGES_PER_HOUR_MAX, WINDOW_SECONDS
 from ood.notify.core.message import AppDiagnostics
-from ood.notify.core.secrets import mask, secrets_to_mask
+from ood.notify.core.secrets import mask, secrets_of, secrets_to_mask
 from ood.notify.core.selection import HOLD_SECONDS
 from ood.notify.outages import TOLD_PER_HOUR_MAX, OutageDetector
 from ood.notify.senders import NotificationSender
@@ -233,6 +233,9 @@ class OutageTests(SynchronousTestCase):
 
 
 class SecretTests(SynchronousTestCase):
+    def secrets(self, env: dict[str, str]) -> set[str]:
+        return secrets_to_mask(secrets_of(App(env=env)), {"shop.example"})
+
     def test_variables_are_masked_unless_they_are_known_to_be_harmless(self) -> None:
         variables = {
             "DB_PASS": "hunter",
@@ -243,7 +246,7 @@ class SecretTests(SynchronousTestCase):
             "SITE": "shop.example",
             "DATA": "/srv/shop/data",
         }
-        secrets = secrets_to_mask(variables.items(), {"shop.example"})
+        secrets = self.secrets(variables)
         for line in ("hunter", "sk_live_51H", "p@ss-word", "p%40ss-word", "MIIEvQIBADAN"):
             self.assertEqual(mask(f"got {line}!", secrets), "got ***!")
         harmless = "shop.example runs in production from /srv/shop/data"
@@ -251,12 +254,12 @@ class SecretTests(SynchronousTestCase):
 
     def test_simple_password_is_masked_by_an_abbreviated_name(self) -> None:
         for name in ("DB_PW", "DBPW", "adminPin", "WIFI_PSK", "MAIL_LOGIN", "INVITE_CODE"):
-            self.assertEqual(secrets_to_mask([(name, "hunter2")]), {"hunter2"}, name)
+            self.assertEqual(self.secrets({name: "hunter"}), {"hunter"}, name)
         for name in ("PING_HOST", "MAPPING", "ENCODE", "PWA_NAME"):
-            self.assertEqual(secrets_to_mask([(name, "shop")]), set(), name)
+            self.assertEqual(self.secrets({name: "shop"}), set(), name)
 
     def test_secret_is_masked_as_javascript_encodes_it(self) -> None:
-        secrets = secrets_to_mask([("SMTP_PASS", "Summer 24!#~")])
+        secrets = self.secrets({"SMTP_PASS": "Summer 24!#~"})
         for spelling in ("Summer%2024!%23~", "Summer+24%21%23%7E"):
             self.assertEqual(mask(f"body: u=ann&p={spelling}", secrets), "body: u=ann&p=***")
 

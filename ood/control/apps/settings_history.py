@@ -15,15 +15,14 @@ from ood.common.background import deferred
 from ood.control.apps.configuration import ConfigCommands
 from ood.control.cluster import RemoteRequest
 from ood.control.machines import Machines
-from ood.control.settings.ordinary_values import is_ordinary_change, is_plain
 from ood.errors import ConcurrentChangeError, ConflictError, NotFoundError, Remedy
 from ood.events.action_log import ITSELF
 from ood.interfaces import IStore
 from ood.interfaces.settings_history import ISettingsHistory
-from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 from ood.model.schema.needs import needs_its_server
 from ood.model.schema.settings import MACHINE_SETTINGS
+from ood.model.secrecy.settings import HIDDEN, secrets_in
 from ood.model.settings_history import (
     NEWEST,
     ChangedSetting,
@@ -34,7 +33,6 @@ from ood.model.settings_history import (
     as_json,
     head_of,
 )
-from ood.notify.core.secrets import HIDDEN
 from ood.procmon.serving_settings import ServingSettings
 from ood.store.settings_records import SERVER, SettingsRecords
 
@@ -131,18 +129,12 @@ def _changed_again(change: Difference, now: SettingValues) -> list[str]:
 
 
 def _shown(change: Difference, key: str, is_readable: bool) -> ChangedSetting:
-    declared = APP_KEYS.get(head_of(key)) or SETTINGS_KEYS.get(head_of(key))
-
     def text(value: Any) -> str | None:
         if value is None:
             return None
-        if declared is None or not is_readable:
+        if not is_readable or secrets_in(key, value):
             return HIDDEN
-        if declared.secret or declared.kind.entries:
-            is_shown = key.startswith("env.") and is_ordinary_change(key, value, None)
-        else:
-            is_shown = isinstance(value, int | float) or is_plain(value)
-        return HIDDEN if not is_shown else value if isinstance(value, str) else json.dumps(value)
+        return value if isinstance(value, str) else json.dumps(value)
 
     old, new = change.before.values.get(key), change.after.values.get(key)
     return ChangedSetting(key, text(old), text(new))

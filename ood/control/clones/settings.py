@@ -19,7 +19,6 @@ from ood.control.clones.rewriting import (
     rewrite_database_variables,
 )
 from ood.control.settings.generated_secrets import generated_variables, new_secret_value
-from ood.control.settings.ordinary_values import is_plain
 from ood.control.settings.provenance import without_release
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
@@ -32,6 +31,7 @@ from ood.model.document import App, to_plain
 from ood.model.http.rules import headers_with
 from ood.model.logins import Login
 from ood.model.schema import changed_app, check_app
+from ood.model.secrecy.settings import secrets_in
 from ood.model.security import outgoing
 from ood.model.settings.cloning import COPIED, REWRITTEN, TASKS, clone_takes_from_release
 from ood.model.values import placeholders
@@ -233,7 +233,7 @@ class CloneBlueprint:
         for name, url in self.app.env.items() if (self.app.source or "").startswith("npm:") else ():
             parts = re.match(r"(https?://)(?:[^/]*@)?([^/?#]+)", url)
             if parts and name.lower() == "npm_config_registry":
-                yield name, url if is_plain(url) else "".join(parts.groups())
+                yield name, "".join(parts.groups()) if secrets_in("source", url) else url
 
     def _requests(self, own: App) -> dict[str, Any]:
         # A rule without users would open its path.

@@ -9,13 +9,14 @@ from typing import Any
 
 from ood.common.ports import first_port_to_try
 from ood.control.server_file.balancer import plain_services
-from ood.control.server_file.secrecy import Path, presentable
+from ood.control.server_file.secrecy import presentable
 from ood.control.server_file.state import OTHER_SOURCE, AppState, ServerState, Values, stored_values
 from ood.control.settings.provenance import is_upload
 from ood.control.settings.users import NEW
 from ood.model.apps.types import JOB
 from ood.model.document import FIRST_APP_PORT
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
+from ood.model.secrecy.settings import Path
 from ood.model.server_file import (
     ANSWERS,
     APPS,

@@ -10,12 +10,12 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from ood.control.server_file.secrecy import without_secrets
 from ood.control.server_file.state import Values, as_json, flatten
 from ood.errors import Fault, InvalidError
 from ood.model.http import passwords
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key, check_settable, parse_value
 from ood.model.schema.key import unknown_key_fault
+from ood.model.secrecy.settings import without_secrets
 from ood.model.server_file import FILE_ONLY, FROM_ENV, FROM_FILE, VALUE, is_reference
 from ood.model.settings_history import head_of
 

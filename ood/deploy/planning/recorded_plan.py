@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 
 from ood.detect.core.plan import Server, Site
@@ -20,6 +19,7 @@ from ood.model.plan import (
     PlanEntry,
     merge_plans,
 )
+from ood.model.secrecy.settings import mask_setting
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 EARLIER = "set up by an earlier version of ood"
@@ -48,10 +48,7 @@ def recorded_plan(release: Release) -> Plan:
 
 
 def _decisions(release: Release) -> Iterator[tuple[str, str, str, str]]:
-    """Yield the kind, name, value and setting of each plan entry of an old release.
-
-    Its record doesn't say which values are secret.
-    """
+    """Yield the kind, name, value and setting of each plan entry of an old release."""
     found = release.found
     if found.get("type") == STATIC:
         yield START, "", Site(found.get("root", "")).command(), "startCommand"
@@ -61,5 +58,4 @@ def _decisions(release: Release) -> Iterator[tuple[str, str, str, str]]:
     if release.tables is not None and release.tables.step in {"migrates", "adapts"}:
         yield RELEASE, "", "its migrations", "releaseCommand"
     for name, value in string_entries(found.get("env")).items():
-        is_placeholder = re.fullmatch(r"\{[a-z.]+\}", value)
-        yield VARIABLE, name, value if is_placeholder else "***", f"env.{name}"
+        yield VARIABLE, name, mask_setting(f"env.{name}", value), f"env.{name}"

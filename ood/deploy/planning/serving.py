@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import posixpath
-import re
 from dataclasses import replace
 from shlex import quote
 from typing import Any
@@ -51,14 +50,11 @@ from ood.model.plan import (
     merge_plans,
 )
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
+from ood.model.secrecy.settings import mask_setting
 
 OLD_OPENSSL = "--openssl-legacy-provider"
 """Node's option that enables old algorithms of OpenSSL, which webpack 4 needs."""
 START_KEYS = ("script", "interpreter", "args")
-_PLAIN_VARIABLES = re.compile(
-    r"NODE_(?:ENV|OPTIONS)|HOST|PORT|TZ|DEBUG|LOG_LEVEL|NG_\w+|\w+_HEADER"
-)
-"""Variables of a start whose values are certainly no secrets."""
 _AFTER_BUILD = (SETTING, f"{EDIT}:pages", f"{EDIT}:example-settings", LOCALHOST)
 """Beginnings of the keys of entries that may depend on the build."""
 
@@ -247,12 +243,11 @@ class ServingDecision:
         if name not in {*situation.app.env, *situation.configured} and not situation.app.is_removed(
             key
         ):
-            is_plain = for_sqlite or _PLAIN_VARIABLES.fullmatch(name) or re.match(r"\{\w+\}", value)
             self._entries.append(
                 PlanEntry(
                     kind=VARIABLE,
                     name=name,
-                    value=value if is_plain else "***",
+                    value=value if for_sqlite else mask_setting(key, value),
                     basis=DECLARED,
                     evidence=evidence,
                     setting=key,

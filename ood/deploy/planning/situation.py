@@ -15,7 +15,7 @@ from ood.detect.facts import Facts
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
-from ood.model.plan import COMMANDS, NONE, SECRET, SKIP
+from ood.model.plan import COMMANDS, NONE, SECRET, SKIP, YOUR_SETTING
 from ood.model.project_config import ProjectConfig
 
 FROM_RECIPE = "the recipe"
@@ -59,7 +59,7 @@ class Situation:
         if self.order.prebuilt and key in {INSTALL_COMMAND, BUILD_COMMAND}:
             return DeclaredSetting(NONE, "--prebuilt")
         if key in self._own:
-            evidence = FROM_RECIPE if self.is_from_recipe(key) else f"your setting {key}"
+            evidence = FROM_RECIPE if self.is_from_recipe(key) else f"{YOUR_SETTING} {key}"
             return DeclaredSetting(self._own[key], evidence)
         if key in self.project.config:
             return DeclaredSetting(self.project.config[key], f'{self.project.name}, "{key}"')

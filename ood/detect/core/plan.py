@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ood.errors import Choice, FrontendWithApi
+from ood.model.plan import FILES_IN
 
 FIRST_START_MS = 300_000
 """Time for a program that creates its database on the first start: minutes on a small machine."""
@@ -83,7 +84,7 @@ class Site:
 
     def command(self) -> str:
         """Describe what is served."""
-        return f"the files in {self.directory or 'it'}"
+        return f"{FILES_IN} {self.directory or 'it'}"
 
 
 Serving = Server | Site

@@ -1,20 +1,28 @@
-"""Hides credentials that are written into the commands of a plan."""
+"""Hides the secrets in a plan."""
 
 from __future__ import annotations
 
-import re
 from typing import TypeVar
 
 from msgspec import structs
 
 from ood.errors import mask_credentials
-from ood.model.plan import Plan, PlanChanges, PlanEntry
-from ood.model.project_config import SECRET_NAME
+from ood.model.plan import (
+    BUILD,
+    FILES_IN,
+    INSTALL,
+    RELEASE,
+    SETTING,
+    START,
+    YOUR_SETTING,
+    Plan,
+    PlanChanges,
+    PlanEntry,
+)
+from ood.model.secrecy.settings import mask_setting
+from ood.model.secrecy.values import Form
 
 P = TypeVar("P", bound=Plan)
-
-_ASSIGNMENT = re.compile(r"""\b(\w+)=('[^']*'|"[^"$`]*"|[^\s"'$`;&|{][^\s;&|$`]*)""")
-"""A variable or option with a literal value. Masking a substitution would hide a command."""
 
 
 def mask_plan(plan: P) -> P:
@@ -29,7 +37,10 @@ def mask_plan(plan: P) -> P:
 
 
 def _masked(entry: PlanEntry) -> PlanEntry:
-    value = _ASSIGNMENT.sub(
-        lambda match: f"{match[1]}=***" if SECRET_NAME.search(match[1]) else match[0], entry.value
-    )
+    is_own, value = entry.evidence.startswith(YOUR_SETTING), entry.value
+    if entry.kind in {INSTALL, BUILD, RELEASE, START} and not value.startswith(FILES_IN):
+        # A project's words are in its repository, and the administrator has to see what they do.
+        value = mask_setting(f"{entry.kind}Command", value, Form.WORD if is_own else Form.KEY)
+    elif entry.kind == SETTING and is_own:
+        value = mask_setting(entry.name, value)
     return structs.replace(entry, value=mask_credentials(value))

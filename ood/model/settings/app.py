@@ -8,7 +8,7 @@ from ood.model.apps.recipes import APPLIED_RECIPE, AppliedRecipe
 from ood.model.apps.site_port import OBSERVED_PORTS, ObservedPorts
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.settings.privacy import PrivacySettings
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, RELEASE
@@ -30,6 +30,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             MAINTENANCE,
             "Message and retry time shown in maintenance mode.",
+            holds=Holds.NAMES,
             set_by="ood maintenance",
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -51,6 +52,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             RELEASE,
             "The current release.",
+            holds=Holds.NAMES,
             set_by="ood deploy and ood rollback",
             needs=Needs.RESTART,
         ),
@@ -60,6 +62,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             NODE_CHOICE,
             "The Node.js version in use, and the file or setting that requires it.",
+            holds=Holds.NAMES,
             set_by="ood config -s node",
             needs=Needs.RESTART,
         ),
@@ -69,6 +72,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             kinds.TEXT,
             "Identifies the app to the users and tokens that are limited to it.",
+            holds=Holds.NAMES,
             set_by="ood user add and ood token add",
             needs=Needs.NOTHING,
         ),
@@ -78,6 +82,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             program.TEXTS,
             "Answers to the questions that ood asked about the source code.",
+            holds=Holds.LOCATION,
             set_by="ood init and ood deploy",
             needs=Needs.NOTHING,
             shape=True,
@@ -98,6 +103,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             APP,
             "The app that this app was cloned from.",
+            holds=Holds.NAMES,
             set_by="ood clone",
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -117,6 +123,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             kinds.TEXT,
             "Digest of the source and ref that a clone inherited from its original.",
+            holds=Holds.NAMES,
             set_by="ood clone",
             needs=Needs.NOTHING,
         ),
@@ -127,6 +134,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
             APPS,
             "Previous names of the app, recorded by ood rename. Their paths still lead to the "
             "app's files, so no other app can use these names.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.ADDRESSES,
@@ -138,6 +146,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             OBSERVED_PORTS,
             "The ports that the app listens on besides PORT, and which of them gets the visitors.",
+            holds=Holds.NAMES,
             set_by="ood start",
             needs=Needs.NOTHING,
         ),
@@ -147,6 +156,7 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         Key(
             program.TEXTS,
             "Where each value that no user has set came from.",
+            holds=Holds.NAMES,
             set_by="ood deploy",
             needs=Needs.NOTHING,
         ),

@@ -9,7 +9,7 @@ from ood.model.apps.types import HTTP_TYPES, NODE, PROXY, STATIC
 from ood.model.http import rule_parsers
 from ood.model.http.rules import RATE_MAX, PathRule, Redirect, Route
 from ood.model.http.upstreams import UPSTREAMS, Upstream
-from ood.model.settings.key import BasicRow, Group, Key, Needs, Restriction
+from ood.model.settings.key import BasicRow, Group, Holds, Key, Needs, Restriction
 from ood.model.settings.program import ProgramSettings
 from ood.model.values import kinds
 from ood.model.values.kinds import ValueType, checked_text
@@ -96,6 +96,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             UPSTREAMS,
             "Upstream servers that requests are forwarded to (type proxy).",
+            holds=Holds.LOCATION,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -172,6 +173,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             DIRECTORY,
             "Directory to serve (type static); by default the app's directory.",
+            holds=Holds.NAMES,
             types=(STATIC,),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -185,6 +187,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             _FILE_NAME,
             "File served for a directory (type static).",
+            holds=Holds.NAMES,
             types=(STATIC,),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -198,6 +201,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             _FILE_PATH,
             "File served for missing paths without an extension, for single-page applications "
             "(type static).",
+            holds=Holds.NAMES,
             types=(STATIC,),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -223,6 +227,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             _HEADER_VALUE,
             "Cache-Control header of files (type static).",
+            holds=Holds.NAMES,
             types=(STATIC,),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -251,6 +256,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             "Whether ood caches responses according to their Cache-Control header. With a "
             "duration, responses without that header are also cached, for anonymous visitors. All "
             "requests are then proxied.",
+            holds=Holds.NAMES,
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -308,6 +314,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             DIRECTORY,
             "Directory with a front end's build output, relative to the source code. ood serves "
             "these files, and falls back to index.html for pages that the app doesn't handle.",
+            holds=Holds.NAMES,
             types=(NODE,),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -324,6 +331,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.ROUTES,
             "Path prefixes that are routed to other apps; strip removes the prefix, and restore "
             "adds it back to redirects and cookies.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -336,6 +344,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.REDIRECTS,
             "Redirects for paths or domains. A domain redirect keeps the path and query string.",
+            holds=Holds.HTTP,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -351,6 +360,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.REDIRECTS_FILE,
             "File with redirects, relative to cwd: CSV, Netlify's _redirects, an nginx map or "
             "Apache's Redirect; the default status is 301.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -366,6 +376,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.REWRITES,
             "Paths that are rewritten before the request reaches the app. The query string is "
             "kept.",
+            holds=Holds.HTTP,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -379,6 +390,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.RESPONSE_HEADERS,
             "Headers that are set or removed in responses.",
+            holds=Holds.HTTP,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -401,7 +413,6 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             cacheable=True,
             may_loosen=True,
             group=Group.REQUESTS,
-            secret=True,
         ),
     ] = {}
     rules: Annotated[
@@ -410,6 +421,8 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.RULES,
             "Per-path overrides of access rules, limits and headers. Headers can also be set by "
             "file extension.",
+            fields={"headers": Holds.HTTP}
+            | dict.fromkeys(("allow", "deny", "basicAuth", "rateLimit"), Holds.NAMES),
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -419,7 +432,6 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             may_loosen=True,
             by_address=True,
             group=Group.REQUESTS,
-            secret=True,
         ),
     ] = {}
     basic_auth: Annotated[
@@ -427,6 +439,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.USERS,
             "Users who can log in with HTTP Basic authentication.",
+            holds=Holds.CREDENTIALS,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -440,7 +453,6 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
                 "Password for visitors",
                 "Visitors must log in as one of these users to see the app.",
             ),
-            secret=True,
         ),
     ] = {}
     basic_auth_paths: Annotated[
@@ -448,6 +460,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.PATHS,
             "Path prefixes that basicAuth protects; by default the whole app.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -464,6 +477,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.NETWORKS,
             "IP addresses that are allowed access; all others are denied. If deny also matches, "
             "the longer prefix wins.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -481,6 +495,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.NETWORKS,
             "IP addresses that are denied access. Takes precedence over allow for the same "
             "network.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -497,6 +512,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             kinds.TEXT,
             "File with CA certificates, relative to cwd. Clients must use HTTPS and present a "
             "certificate issued by one of these CAs.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -511,6 +527,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.RATE,
             "Maximum rate of requests from one client (an IPv4 address or IPv6 /64).",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -541,6 +558,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.NETWORKS,
             "IP addresses that are exempt from rateLimit.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -599,6 +617,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.PAGES,
             "HTML files that replace ood's error pages; relative to cwd.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -614,6 +633,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.NETWORKS,
             "IP addresses that bypass maintenance mode.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -641,6 +661,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             _CONCURRENCY,
             "How many requests the app gets at once on each server; the rest wait in ood. With "
             "auto, there is a limit only while the app is overloaded.",
+            holds=Holds.NAMES,
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -655,6 +676,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.CRAWLERS,
             "Crawlers that get status 403, except for /robots.txt: names as in ood traffic, or ai "
             "for all AI crawlers. All requests are then proxied.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -669,6 +691,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             rule_parsers.PATHS,
             "Path prefixes whose requests neither wait nor count towards concurrency, such as "
             "those of long polls.",
+            holds=Holds.NAMES,
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -680,6 +703,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.AUTH_SERVERS,
             "Authentication server that must admit each request, by path prefix.",
+            holds=Holds.HTTP,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -693,6 +717,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             rule_parsers.HEADER_NAMES,
             "Headers that the app gets from the authentication server, and never from visitors.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import KW_ONLY, dataclass
+from dataclasses import KW_ONLY, dataclass, field
 from enum import Enum, Flag, auto
 from functools import cache
 from types import MappingProxyType
@@ -37,6 +37,25 @@ class Restriction(Enum):
     """It hides the app from some visitors."""
     PATHS = auto()
     """It hides content by URL path; its items or keys are those paths."""
+
+
+class Holds(Enum):
+    """What a setting's text is, and so which parts of it :mod:`ood.model.secrecy` hides."""
+
+    NAMES = auto()
+    """Names, paths or numbers, which are never secret."""
+    LOCATION = auto()
+    """A file, or a URL, whose login, query and random parts are secret."""
+    HTTP = auto()
+    """A request, a URL or its path, or a response header: like a URL, and a body is secret."""
+    COMMAND = auto()
+    """Secret but for programs, options, files and harmless values."""
+    ARGUMENTS = auto()
+    """A command without its program."""
+    TEXT = auto()
+    """Anything, so it is secret unless its name and form show that it is harmless."""
+    CREDENTIALS = auto()
+    """Always secret."""
 
 
 class Group(Enum):
@@ -84,6 +103,7 @@ class Key:
 
     :ivar kind: type of the value.
     :ivar doc: its description, one sentence.
+    :ivar holds: decides what shared output, such as an export or a notification, shows of it.
     :ivar set_by: the commands that set it, if ``ood config`` doesn't.
     :ivar default_doc: describes a default that depends on the app or the machine.
     :ivar types: the types of app that accept it.
@@ -100,7 +120,7 @@ class Key:
 
     Few settings need the rest:
 
-    :ivar secret: its value may have a password, so the web page masks it until it is asked for.
+    :ivar fields: what the fields of its entries hold, where that differs from ``holds``.
     :ivar proxied: a value makes ood proxy every request, so that no connection is handed off.
     :ivar cacheable: it is ``proxied``, but doesn't make responses depend on the client.
     :ivar restriction: how it restricts visitors. Components, caches, clones, deployments, restores
@@ -120,6 +140,7 @@ class Key:
     kind: ValueType
     doc: str
     _: KW_ONLY
+    holds: Holds = Holds.TEXT
     set_by: str = ""
     default_doc: str = ""
     types: tuple[str, ...] = APP_TYPES
@@ -131,7 +152,7 @@ class Key:
     group: Group = Group.MORE
     basic: BasicRow | None = None
 
-    secret: bool = False
+    fields: Mapping[str, Holds] = field(default_factory=dict)
     proxied: bool = False
     cacheable: bool = False
     restriction: Restriction = Restriction.NONE
@@ -160,6 +181,20 @@ class Key:
     @property
     def hides_content(self) -> bool:
         return self.is_access_rule and self.restriction is not Restriction.FILTER
+
+    @property
+    def contents(self) -> Holds:
+        """What it holds; numbers, switches and choices needn't declare that."""
+        schema = self.kind.json_schema
+        is_fixed = "enum" in schema or schema.get("type") in ("integer", "number", "boolean")
+        return Holds.NAMES if is_fixed else self.holds
+
+    @property
+    def secret(self) -> bool:
+        """Whether the web page masks all of it until it is asked for."""
+        if self.contents is Holds.COMMAND:
+            return self.basic is None
+        return self.contents in {Holds.ARGUMENTS, Holds.TEXT, Holds.CREDENTIALS}
 
     @property
     def internal(self) -> bool:

@@ -3,7 +3,7 @@
 import re
 from typing import Annotated
 
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.settings.tasks import TaskSettings
 from ood.model.values import kinds
 from ood.model.values.kinds import BOOLEAN, TEXT, ValueType, checked_text
@@ -27,12 +27,12 @@ _FORGE_URL = checked_text(
 )
 
 
-def _option(kind: ValueType, doc: str, *, secret: bool = False, stays: bool = False) -> Key:
-    return Key(kind, doc, needs=Needs.NOTHING, group=Group.PREVIEWS, secret=secret, stays=stays)
+def _option(kind: ValueType, doc: str, holds: Holds = Holds.TEXT, *, stays: bool = False) -> Key:
+    return Key(kind, doc, holds=holds, needs=Needs.NOTHING, group=Group.PREVIEWS, stays=stays)
 
 
 def _record(kind: ValueType, doc: str) -> Key:
-    return Key(kind, doc, needs=Needs.NOTHING, set_by="ood preview")
+    return Key(kind, doc, holds=Holds.NAMES, needs=Needs.NOTHING, set_by="ood preview")
 
 
 class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
@@ -43,11 +43,13 @@ class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
         _option(
             _PATTERNS,
             "Branches that get a preview. Unsetting this removes all previews.",
+            Holds.NAMES,
             stays=True,
         ),
     ] = ()
     preview_from: Annotated[
-        str | None, _option(APP, "App that previews are cloned from; by default this app.")
+        str | None,
+        _option(APP, "App that previews are cloned from; by default this app.", Holds.NAMES),
     ] = None
     preview_data: Annotated[
         bool,
@@ -66,14 +68,15 @@ class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
         ),
     ] = False
     preview_domain: Annotated[
-        str | None, _option(DOMAIN, "Parent domain of the previews; by default the app's domain.")
+        str | None,
+        _option(DOMAIN, "Parent domain of the previews; by default the app's domain.", Holds.NAMES),
     ] = None
     preview_password: Annotated[
         str | None,
         _option(
             _SECRET,
             "Password of all previews. Unset it to generate a new one.",
-            secret=True,
+            Holds.CREDENTIALS,
             stays=True,
         ),
     ] = None
@@ -101,12 +104,14 @@ class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
         _option(
             _SECRET,
             "API token of the git server, used to report previews as commit statuses.",
-            secret=True,
+            Holds.CREDENTIALS,
         ),
     ] = None
     forge_url: Annotated[
         str | None,
-        _option(_FORGE_URL, "Base URL of the git server; by default the host in source."),
+        _option(
+            _FORGE_URL, "Base URL of the git server; by default the host in source.", Holds.LOCATION
+        ),
     ] = None
     preview_of: Annotated[str | None, _record(APP, "The app that this one is a preview of.")] = None
     preview_branch: Annotated[str, _record(TEXT, "The branch that this preview shows.")] = ""

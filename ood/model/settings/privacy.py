@@ -4,7 +4,7 @@ import re
 from typing import Annotated
 
 from ood.model.apps.types import HTTP_TYPES
-from ood.model.settings.key import Group, Key, Needs, Restriction
+from ood.model.settings.key import Group, Holds, Key, Needs, Restriction
 from ood.model.settings.release_watch import ReleaseWatchSettings
 from ood.model.values.kinds import BOOLEAN, TEXT, ValueType, checked_text
 
@@ -23,9 +23,17 @@ _ANSWER = checked_text(
 )
 
 
-def _option(kind: ValueType, doc: str, *, for_proxy: bool = False) -> Key:
+def _option(
+    kind: ValueType, doc: str, holds: Holds = Holds.TEXT, *, for_proxy: bool = False
+) -> Key:
     return Key(
-        kind, doc, types=HTTP_TYPES, needs=Needs.NOTHING, for_proxy=for_proxy, group=Group.ACCESS
+        kind,
+        doc,
+        holds=holds,
+        types=HTTP_TYPES,
+        needs=Needs.NOTHING,
+        for_proxy=for_proxy,
+        group=Group.ACCESS,
     )
 
 
@@ -51,11 +59,11 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
         Key(
             TEXT,
             "The secret in the link to a private app.",
+            holds=Holds.CREDENTIALS,
             set_by="ood private",
             needs=Needs.NOTHING,
             for_proxy=True,
             restriction=Restriction.MINOR,
-            secret=True,
         ),
     ] = ""
     setup_path: Annotated[
@@ -63,6 +71,7 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
         _option(
             _PATH,
             "Page that the private link leads to. Clones of an app that has one are private.",
+            Holds.HTTP,
             for_proxy=True,
         ),
     ] = ""
@@ -79,6 +88,7 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
             _REQUEST,
             "Harmless request that shows whether anyone can administer the app, such as GET "
             "/flows.",
+            Holds.HTTP,
         ),
     ] = ""
     admin_probe_answer: Annotated[
@@ -87,5 +97,6 @@ class PrivacySettings(ReleaseWatchSettings, frozen=True, kw_only=True):
             _ANSWER,
             "Response to adminProbe which means that anyone can: a status, and optionally text "
             "from the body.",
+            Holds.HTTP,
         ),
     ] = "200"

@@ -20,7 +20,7 @@ from ood.model.apps.types import (
 )
 from ood.model.security.outgoing import DESTINATIONS
 from ood.model.security.vulnerabilities import ADVISORIES
-from ood.model.settings.key import BasicRow, Group, Key, Needs
+from ood.model.settings.key import BasicRow, Group, Holds, Key, Needs
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
 from ood.model.values.node_versions import NODE_VERSION
@@ -59,6 +59,7 @@ class ProgramSettings(
         Key(
             kinds.ABSOLUTE_PATH,
             "Working directory.",
+            holds=Holds.NAMES,
             default_doc="set by `ood init`",
             needs=Needs.RESTART,
             for_proxy=True,
@@ -87,6 +88,7 @@ class ProgramSettings(
         Key(
             kinds.TEXT,
             "File to run, relative to cwd; with interpreter npm, a script in package.json.",
+            holds=Holds.NAMES,
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
@@ -102,12 +104,12 @@ class ProgramSettings(
         Key(
             program.ARGUMENTS,
             "Arguments for the script.",
+            holds=Holds.ARGUMENTS,
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
             shape=True,
             group=Group.PROGRAM,
-            secret=True,
         ),
     ] = ()
     node_args: Annotated[
@@ -115,13 +117,13 @@ class ProgramSettings(
         Key(
             program.ARGUMENTS,
             "Command-line options for Node.js itself.",
+            holds=Holds.ARGUMENTS,
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
             chooses_node=True,
             shape=True,
             group=Group.PROGRAM,
-            secret=True,
         ),
     ] = ()
     interpreter: Annotated[
@@ -130,6 +132,7 @@ class ProgramSettings(
             kinds.TEXT,
             "Program that runs the script: node, npm or another one; none if the script is "
             "executable.",
+            holds=Holds.NAMES,
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
@@ -145,6 +148,7 @@ class ProgramSettings(
             NODE_VERSION,
             "Node.js version or range of versions, such as 22; downloaded if it isn't installed. "
             "By default, the version that the app requires (in engines, .nvmrc or similar).",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.NOTHING,  # until it changes nodeChoice
             in_project=True,
@@ -167,7 +171,6 @@ class ProgramSettings(
                 "Environment variables",
                 "To add many at once, paste a whole .env file into a name field.",
             ),
-            secret=True,
         ),
     ] = {}
     instances: Annotated[
@@ -176,6 +179,7 @@ class ProgramSettings(
             program.INSTANCES,
             "Number of workers. A range turns on autoscaling; with 0-N, an idle app scales to "
             "zero.",
+            holds=Holds.NAMES,
             types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -214,6 +218,7 @@ class ProgramSettings(
         Key(
             DOMAINS,
             "Additional domains of the app.",
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -240,6 +245,7 @@ class ProgramSettings(
             USER,
             "System user that the app runs as; by default the owner of its directory. The value "
             "new creates a user for the app. Only root can change this.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.RESTART,
             for_proxy=True,
@@ -253,6 +259,7 @@ class ProgramSettings(
         Key(
             USER,
             "Primary group that the app runs as; by default the user's.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.RESTART,
             chooses_owner=True,
@@ -322,6 +329,7 @@ class ProgramSettings(
             URL_PATH,
             "Path for health checks of workers and of upstream servers; a status from 200 to 399 "
             "is healthy.",
+            holds=Holds.HTTP,
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
             for_proxy=True,
@@ -478,6 +486,7 @@ class ProgramSettings(
         Key(
             program.SCHEDULE_OR_OFF,
             "Schedule for graceful restarts of the workers.",
+            holds=Holds.NAMES,
             types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -489,6 +498,7 @@ class ProgramSettings(
         Key(
             program.SCHEDULE,
             "Schedule of the job (type job).",
+            holds=Holds.NAMES,
             types=(JOB,),
             needs=Needs.NOTHING,
             in_project=True,
@@ -501,6 +511,7 @@ class ProgramSettings(
         Key(
             program.TIMEZONE,
             "Time zone of schedule, cronRestart and updateSchedule.",
+            holds=Holds.NAMES,
             default_doc="the server's",
             types=PROGRAMS,
             needs=Needs.NOTHING,
@@ -514,6 +525,7 @@ class ProgramSettings(
             program.WATCH,
             "Whether to restart the workers gracefully when files in cwd change; or a list of the "
             "files and directories to watch.",
+            holds=Holds.NAMES,
             types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -527,6 +539,7 @@ class ProgramSettings(
             program.GLOBS,
             "Files that watch ignores, besides node_modules, logs, uploads, databases, editors' "
             "files and hidden files (except .env).",
+            holds=Holds.NAMES,
             types=LONG_RUNNING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -563,6 +576,7 @@ class ProgramSettings(
         Key(
             APPS,
             "Apps that must be responding before this app starts. After 30 s, it starts anyway.",
+            holds=Holds.NAMES,
             types=(NODE, WORKER, PROXY, STATIC),
             needs=Needs.NOTHING,
             group=Group.WORKERS,
@@ -575,6 +589,7 @@ class ProgramSettings(
             "Makes this app a component of another app, for example its API. A component is "
             "started, stopped, restarted and deleted with that app, and shares its access rules. "
             "If both have the same source, they are also updated and rolled back together.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.WORKERS,
@@ -587,6 +602,7 @@ class ProgramSettings(
             program.PORTS,
             "Ports that the app itself listens on and that are opened to the network. HTTPS and "
             "request rules don't apply to them.",
+            holds=Holds.NAMES,
             types=(NODE,),
             needs=Needs.NOTHING,
             group=Group.ACCESS,
@@ -597,6 +613,7 @@ class ProgramSettings(
         Key(
             MACHINES,
             "Cluster members that run the app; by default all except witnesses.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.WORKERS,
@@ -608,6 +625,7 @@ class ProgramSettings(
         Key(
             kinds.TEXT,
             "Default source of new releases for ood deploy and ood update, such as a git URL.",
+            holds=Holds.LOCATION,
             needs=Needs.BUILD,
             shape=True,
             basic=BasicRow(
@@ -626,6 +644,7 @@ class ProgramSettings(
             program.REF,
             "Branch, tag or commit to deploy, or a pattern such as v* for the highest stable tag; "
             "by default the repository's default branch.",
+            holds=Holds.NAMES,
             needs=Needs.BUILD,
             shape=True,
             basic=BasicRow(
@@ -676,6 +695,7 @@ class ProgramSettings(
         Key(
             ADVISORIES,
             "Security advisories that don't affect the app; added by ood audit APP --acknowledge.",
+            holds=Holds.NAMES,
             types=PROGRAMS,
             needs=Needs.NOTHING,
             group=Group.UPDATES,
@@ -686,6 +706,7 @@ class ProgramSettings(
         Key(
             program.DIRECTORY,
             "Subdirectory of the source code that contains the app, as in a monorepo.",
+            holds=Holds.NAMES,
             needs=Needs.RESTART | Needs.BUILD,
             in_project=True,
             shape=True,
@@ -699,6 +720,7 @@ class ProgramSettings(
             program.PERSISTENT_PATHS,
             "Persistent files and directories, such as uploads. A path that you add belongs to "
             "the app, including code, and later commits don't change it.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             in_project=True,
             group=Group.FILES,
@@ -723,6 +745,7 @@ class ProgramSettings(
         Key(
             program.GRANTED_PATHS,
             "Additional files and directories that a sandboxed app may read.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.SANDBOX,
@@ -733,6 +756,7 @@ class ProgramSettings(
         Key(
             program.GRANTED_PATHS,
             "Additional files and directories that a sandboxed app may read and write.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.SANDBOX,
@@ -744,6 +768,7 @@ class ProgramSettings(
             program.GRANTED_PATHS,
             "Additional programs, or directories of programs, that a sandboxed app may run, even "
             "if they are writable by the app.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.SANDBOX,
@@ -755,6 +780,7 @@ class ProgramSettings(
             APPS,
             "Other apps whose ports a sandboxed app may connect to, besides its components and "
             "the apps in dependsOn.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.NOTHING,
             group=Group.SANDBOX,
@@ -766,6 +792,7 @@ class ProgramSettings(
             DESTINATIONS,
             "The only destinations that a sandboxed app may connect to, besides DNS, its own "
             "ports, and the databases that ood runs for it.",
+            holds=Holds.NAMES,
             default_doc="anywhere; `none` for a clone",
             types=BUILT,
             needs=Needs.NOTHING,
@@ -789,6 +816,7 @@ class ProgramSettings(
             program.VARIABLE_NAMES,
             "Additional environment variables from env that are passed to the install scripts of "
             "a sandboxed app's dependencies.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.BUILD,
             group=Group.SOURCE,
@@ -800,6 +828,7 @@ class ProgramSettings(
             program.PACKAGE_NAMES,
             "Packages to install in every release because the app needs them but doesn't list "
             "them as dependencies in package.json.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.BUILD,
             group=Group.SOURCE,
@@ -810,6 +839,7 @@ class ProgramSettings(
         Key(
             kinds.TEXT,
             "Shell command that installs the dependencies; none skips that step.",
+            holds=Holds.COMMAND,
             default_doc="detected",
             types=BUILT,
             needs=Needs.BUILD,
@@ -824,6 +854,7 @@ class ProgramSettings(
         Key(
             kinds.TEXT,
             "Shell command that builds a release; none skips that step.",
+            holds=Holds.COMMAND,
             default_doc="detected",
             types=BUILT,
             needs=Needs.BUILD,
@@ -839,6 +870,7 @@ class ProgramSettings(
             kinds.TEXT,
             "Shell command that runs before each release goes live, after a snapshot, such as a"
             " migration; none skips that step.",
+            holds=Holds.COMMAND,
             default_doc="detected",
             types=BUILT,
             needs=Needs.BUILD,
@@ -857,6 +889,7 @@ class ProgramSettings(
         Key(
             kinds.TEXT,
             "Shell command that starts the app; none serves its files as a static site.",
+            holds=Holds.COMMAND,
             default_doc="detected",
             types=BUILT,
             needs=Needs.BUILD,
@@ -874,9 +907,9 @@ class ProgramSettings(
             program.ARGUMENTS,
             "The interpreter, script and arguments that the release's `startCommand` runs in place"
             " of your own.",
+            holds=Holds.COMMAND,
             set_by="ood deploy",
             needs=Needs.RESTART,
-            secret=True,
         ),
     ] = ()
     source_analysis: Annotated[
@@ -898,6 +931,7 @@ class ProgramSettings(
             program.PLAN_ENTRIES,
             "Detected entries of the deployment plan to skip, such as database:redis, "
             "secret:API_KEY or edit:localhost.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.BUILD,
             in_project=True,
@@ -920,6 +954,7 @@ class ProgramSettings(
         Key(
             kinds.list_of(URL_PATH.parse, "paths such as /login"),
             "Further paths that a new version must serve if the old one does; the first 30 count.",
+            holds=Holds.HTTP,
             types=(NODE, STATIC),
             needs=Needs.NOTHING,
             in_project=True,

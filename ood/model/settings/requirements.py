@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ood.model.apps.requirements import DEBIAN_PACKAGE, EXTENSION
 from ood.model.apps.types import BUILT
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.settings.updates import UpdateSettings
 from ood.model.values import kinds
 
@@ -34,6 +34,7 @@ class RequirementSettings(UpdateSettings, frozen=True, kw_only=True):
         Key(
             kinds.list_of(_package, "exact names without versions, such as ffmpeg,chromium"),
             "Debian packages that ood installs on each server of the app.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.NOTHING,
             group=Group.SOURCE,
@@ -44,6 +45,7 @@ class RequirementSettings(UpdateSettings, frozen=True, kw_only=True):
         Key(
             kinds.list_of(_extension, "names as in CREATE EXTENSION, such as postgis,vector"),
             "Extensions that ood installs, and creates in the app's PostgreSQL database.",
+            holds=Holds.NAMES,
             types=BUILT,
             needs=Needs.NOTHING,
             group=Group.SOURCE,

@@ -11,7 +11,7 @@ from ood.model.http.api_tls import API_TLS, ApiTls
 from ood.model.http.rule_parsers import COMMON_PAGES, NETWORKS
 from ood.model.monitoring.notify import NOTIFY, NotifyTarget
 from ood.model.settings.dns_options import DNS_OPTIONS
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.values import kinds
 from ood.model.values.names import CHALLENGES, DOMAIN, DOMAINS, EMAIL, HTTPS_URL
 
@@ -88,6 +88,7 @@ class ServiceSettings(
             API_TLS,
             "Address and certificates for remote access to the API (see: ood help api). Requires "
             "a restart of the service.",
+            holds=Holds.NAMES,
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -99,6 +100,7 @@ class ServiceSettings(
             DOMAIN,
             "Public domain that serves the web interface and the API over HTTPS. Logging in there "
             "requires a second factor (see: ood help access).",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.PORTS,
@@ -109,6 +111,7 @@ class ServiceSettings(
         Key(
             NETWORKS,
             "Addresses that can reach webDomain; by default all.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.PORTS,
         ),
@@ -139,9 +142,11 @@ class ServiceSettings(
             NOTIFY,
             "Notification channels, managed with ood notify. URLs and passwords are stored in "
             "full, but masked when shown.",
+            holds=Holds.CREDENTIALS,
+            fields={"command": Holds.COMMAND}
+            | dict.fromkeys(("email", "sender", "events", "apps", "host", "tls"), Holds.NAMES),
             needs=Needs.NOTHING,
             group=Group.NOTIFICATIONS,
-            secret=True,
         ),
     ] = ()
     error_pages: Annotated[
@@ -149,6 +154,7 @@ class ServiceSettings(
         Key(
             COMMON_PAGES,
             "Custom HTML error pages for unknown hosts, and for apps that have none of their own.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.REQUESTS,
@@ -160,6 +166,7 @@ class ServiceSettings(
             NETWORKS,
             "Proxies whose X-Forwarded-* and Forwarded headers are trusted; cloudflare stands for "
             "Cloudflare's networks.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.REQUESTS,
@@ -182,6 +189,7 @@ class ServiceSettings(
             DOMAINS,
             "Domains whose HTTPS a tunnel or another trusted proxy provides, so that ood needs no "
             "certificate (see: ood help tunnels).",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.REQUESTS,
@@ -192,6 +200,7 @@ class ServiceSettings(
         Key(
             NETWORKS,
             "Clients that send the PROXY protocol; they must do so on every connection.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             for_proxy=True,
             group=Group.REQUESTS,
@@ -246,6 +255,7 @@ class ServiceSettings(
         Key(
             EMAIL,
             "Contact email address for your account at the CA.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -255,6 +265,7 @@ class ServiceSettings(
         Key(
             HTTPS_URL,
             "URL of the CA's ACME directory.",
+            holds=Holds.LOCATION,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -264,6 +275,7 @@ class ServiceSettings(
         Key(
             CHALLENGES,
             "ACME challenge types, tried in this order.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -274,6 +286,7 @@ class ServiceSettings(
             kinds.TEXT,
             "DNS provider for dns-01 challenges, such as cloudflare. Set acmeDnsOptions first, or "
             "both together (see: ood help wildcard-certificates).",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -283,9 +296,9 @@ class ServiceSettings(
         Key(
             DNS_OPTIONS,
             "Credentials and other options of acmeDnsProvider. Their values are never shown.",
+            holds=Holds.CREDENTIALS,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
-            secret=True,
         ),
     ] = {}
     acme_dns_hook: Annotated[
@@ -294,9 +307,9 @@ class ServiceSettings(
             program.ARGUMENTS,
             "Command that sets DNS records for dns-01 challenges and wildcard certificates. Its "
             "arguments are add or remove, the record's name, and its value.",
+            holds=Holds.COMMAND,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
-            secret=True,
         ),
     ] = ()
     acme_profile: Annotated[
@@ -304,6 +317,7 @@ class ServiceSettings(
         Key(
             kinds.TEXT,
             "Certificate profile, if the CA offers several.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -313,6 +327,7 @@ class ServiceSettings(
         Key(
             kinds.TEXT,
             "Issuer of the last certificate in the chain, if the CA offers several chains.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -322,6 +337,7 @@ class ServiceSettings(
         Key(
             kinds.TEXT,
             "Key ID for external account binding (EAB), if the CA requires it.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -331,6 +347,7 @@ class ServiceSettings(
         Key(
             kinds.ABSOLUTE_PATH,
             "File that contains the EAB key; must be readable only by ood's user.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -340,6 +357,7 @@ class ServiceSettings(
         Key(
             kinds.ABSOLUTE_PATH,
             "File with the root certificates for verifying the CA's server.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -349,6 +367,7 @@ class ServiceSettings(
         Key(
             HTTPS_URL,
             "Mirror of https://nodejs.org/dist, for downloading Node.js.",
+            holds=Holds.LOCATION,
             needs=Needs.NOTHING,
             group=Group.SOURCE,
         ),
@@ -367,6 +386,7 @@ class ServiceSettings(
         Key(
             REPOSITORY,
             "Backup repository. Set it with ood backup --to, which also shows the recovery key.",
+            holds=Holds.LOCATION,
             default_doc="`/var/backups/ood` if the state directory is `/var/lib/ood`, otherwise "
             "inside the state directory",
             needs=Needs.NOTHING,

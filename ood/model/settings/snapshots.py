@@ -6,7 +6,7 @@ A project's ``ood.json`` can't set them: a release must not turn off the protect
 from typing import Annotated, Any
 
 from ood.model.apps.program import DIRECTORY
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.settings.previews import PreviewSettings
 from ood.model.values import kinds
 from ood.model.values.kinds import show_value
@@ -131,6 +131,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
             ),
             "Files and directories to exclude from snapshots and backups. A restore leaves them "
             "unchanged.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),

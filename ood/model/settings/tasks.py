@@ -6,7 +6,7 @@ from typing import Annotated
 from ood.model.apps.tasks import BACKGROUND_WORKERS, CRON_JOBS, CronJob
 from ood.model.apps.types import LONG_RUNNING
 from ood.model.settings.http import HttpSettings
-from ood.model.settings.key import Group, Key, Needs
+from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.values import kinds
 
 
@@ -19,11 +19,11 @@ class TaskSettings(HttpSettings, frozen=True, kw_only=True):
             CRON_JOBS,
             "Cron jobs, by name: shell commands that run on a schedule in the app's environment. "
             "Add one with ood cron add.",
+            fields={"command": Holds.COMMAND, "schedule": Holds.NAMES, "timezone": Holds.NAMES},
             types=LONG_RUNNING,
             needs=Needs.NOTHING,
             for_developers=True,
             group=Group.JOBS,
-            secret=True,
         ),
     ] = {}
     background_workers: Annotated[
@@ -32,11 +32,11 @@ class TaskSettings(HttpSettings, frozen=True, kw_only=True):
             BACKGROUND_WORKERS,
             "Background workers, by name: shell commands that are kept running in the app's "
             "environment. Add one with ood worker add.",
+            holds=Holds.COMMAND,
             types=LONG_RUNNING,
             needs=Needs.NOTHING,
             for_developers=True,
             group=Group.JOBS,
-            secret=True,
         ),
     ] = {}
     run_tasks: Annotated[

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from ood.model.apps import program
 from ood.model.apps.types import BUILT
-from ood.model.settings.key import BasicRow, Group, Key, Needs
+from ood.model.settings.key import BasicRow, Group, Holds, Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
 
@@ -36,6 +36,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
         Key(
             program.SCHEDULE_OR_OFF,
             "Schedule for automatic updates from git or npm. Each version is tried once.",
+            holds=Holds.NAMES,
             basic=BasicRow(
                 Group.UPDATES,
                 "Update schedule",
@@ -53,6 +54,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
             _DIST_TAG,
             "The dist-tag that marks an npm package's stable version. Updates never go above it, "
             "and stay within the deployed major version.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.UPDATES,
         ),
@@ -73,6 +75,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
         Key(
             program.TEXTS,
             "The versions that were rolled back, and whether automatic updates still skip them.",
+            holds=Holds.NAMES,
             set_by="ood rollback",
             needs=Needs.NOTHING,
         ),
@@ -83,6 +86,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
             program.REPOSITORY_PATHS,
             "Paths in a git repository whose changes are deployed by updates and pushes, as in a "
             "monorepo; by default all.",
+            holds=Holds.NAMES,
             needs=Needs.NOTHING,
             group=Group.SOURCE,
         ),

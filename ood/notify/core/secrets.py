@@ -8,24 +8,18 @@ from collections.abc import Collection, Iterable, Iterator
 from urllib.parse import quote, quote_plus, unquote
 
 from ood.errors import mask_credentials
+from ood.model.document import App
+from ood.model.secrecy.settings import HIDDEN, secrets_in
+from ood.model.secrecy.values import Form
+from ood.model.settings_history import SettingValues
 from ood.text.truncation import TRUNCATION_MARK
 
-HIDDEN = "***"
 SECRET_CHARACTERS_MIN = 4
 """Masking shorter values would garble every line."""
 QUERY_STRING = re.compile(r"(?<=[\w/]\?)[^\s'\".][^\s'\"]*")
 """The query of a URL in a text; not JavaScript's ``?.``."""
-_WORDS = r"pass|pwd|secret|token|key|auth|credential|salt|cookie|session|signature|private"
-_SHORT_WORDS = r"pin|psk|otp|code|seed|pepper|login|creds?"
-"""These count only as whole words of a name, unlike in ``MAPPING``."""
-SECRET_NAME = re.compile(
-    rf"(?i:{_WORDS})|(?:(?i:pw)|(?:(?<![A-Za-z])|(?<=[a-z])(?=[A-Z]))(?i:{_SHORT_WORDS}))(?![A-Za-z])"
-)
-_HARMLESS = re.compile(r".{,7}|[a-z]{,12}|[\d.:]{,21}|(/[a-z_.-]+)+/?|https?://[\w.:-]+/?")
-"""Values of variables with ordinary names: short ones, a word, an address, a path, an origin."""
-_PLACEHOLDER = re.compile(r"\{[a-z]+\.url\}")
-"""Stands for a database's URL, also in remedies."""
 _URL_PASSWORD = re.compile(r"://[^:/@\s]*:([^\s]+)@")
+_AFTER_USER = re.compile(r"^(?:Bearer |Basic |[\w.-]+:(?!/))(\S{8,})$")
 _KEY = re.compile(r"[A-Za-z0-9_-]{16,}")
 """If it has a digit, a key within a longer value, such as a URL or JSON; it may be logged alone."""
 _LABELLED = re.compile(
@@ -40,24 +34,23 @@ _CUT_LOGIN = re.compile(
 """The beginning of a password in a URL that was cut before its ``@``."""
 
 
-def secrets_to_mask(variables: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
-    """Return the strings to mask in notifications, given an app's environment variables.
+def secrets_of(app: App) -> list[tuple[str, str]]:
+    """Return the key and text of each secret in an app's settings that isn't an ordinary word."""
+    values = SettingValues.of(app).values
+    return [(key, text) for key in values for text in secrets_in(key, values[key], Form.PHRASE)]
 
-    This covers every value that isn't known to be harmless, in its usual encodings.
+
+def secrets_to_mask(secrets: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
+    """Return the strings to mask in messages: the texts of secrets, in their usual encodings.
 
     :param public: values that are no secret, such as the app's names.
     """
-    found: set[str] = set()
-    for name, value in variables:
-        if value in public or _PLACEHOLDER.fullmatch(value):
-            continue
-        if SECRET_NAME.search(name) or not _HARMLESS.fullmatch(value):
-            found.update(_spellings(value))
-    return {text for text in found if len(text) >= SECRET_CHARACTERS_MIN} - {"true", "false"}
+    found = (text for _, secret in secrets if secret not in public for text in _spellings(secret))
+    return {text for text in found if len(text) >= SECRET_CHARACTERS_MIN}
 
 
 def _spellings(value: str) -> Iterator[str]:
-    passwords = _URL_PASSWORD.findall(value)
+    passwords = _URL_PASSWORD.findall(value) + _AFTER_USER.findall(value)
     keys = (key for key in _KEY.findall(value) if any(map(str.isdigit, key)))
     for text in (value, *value.splitlines(), *passwords, *map(unquote, passwords), *keys):
         yield text.strip()

@@ -1,0 +1,104 @@
+"""Finds and hides the secrets in settings, according to their declarations."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS
+from ood.model.secrecy.commands import secrets_in_command
+from ood.model.secrecy.values import Form, Secret, form_of, secrets_in_address, suggests_secret
+from ood.model.settings.key import Holds, Key
+from ood.model.values import kinds
+
+HIDDEN = "***"
+
+Path = tuple[str, ...]
+"""A setting's key, and the names or indexes that lead to a part of its value."""
+
+_SERVICES = Key(
+    kinds.TEXT,
+    "Load balancer services.",
+    holds=Holds.HTTP,
+    fields={"script": Holds.COMMAND, "send": Holds.TEXT, "expect": Holds.TEXT},
+)
+_KEYS = {**SETTINGS_KEYS, **APP_KEYS, "services": _SERVICES}
+
+
+def path_of(key: str) -> Path:
+    """Return the path of ``KEY`` or ``KEY.ENTRY``."""
+    return tuple(key.split(".", 1))
+
+
+def without_secrets(path: Path, value: Any, replacement: Callable[[Path], object]) -> Any:
+    """Replace each string, or list of strings, that may contain a secret."""
+    if _is_text(value):
+        return replacement(path) if any(_found(path, value)) else value
+    parts = {
+        name: without_secrets((*path, name), part, replacement) for name, part in _parts(value)
+    }
+    return parts if isinstance(value, Mapping) else [*parts.values()] or value
+
+
+def secrets_in(key: str, value: Any, least: Form = Form.WORD) -> list[str]:
+    """Return the possible secrets in the value of ``KEY`` or ``KEY.ENTRY``.
+
+    :param least: leaves out those of a more ordinary form.
+    """
+    return [text for text, form in _found(path_of(key), value) if form >= least]
+
+
+def mask_setting(key: str, text: str, least: Form = Form.WORD) -> str:
+    """Return a setting's value with ``***`` in place of each of :func:`secrets_in`."""
+    pieces, shown_from = list[str](), 0
+    for start, end, form in sorted(_in_text(path_of(key), text)):
+        if form >= least:
+            pieces += (text[shown_from:start], HIDDEN) if start >= shown_from else ()
+            shown_from = max(shown_from, end)
+    return "".join(pieces) + text[shown_from:]
+
+
+def _is_text(value: Any) -> bool:
+    words = value if isinstance(value, list | tuple) else [value]
+    return all(isinstance(word, str) for word in words)
+
+
+def _parts(value: Any) -> Iterator[tuple[str, Any]]:
+    if isinstance(value, Mapping):
+        yield from value.items()
+    elif isinstance(value, list | tuple):
+        yield from ((str(number), item) for number, item in enumerate(value, 1))
+
+
+def _found(path: Path, value: Any) -> Iterator[tuple[str, Form]]:
+    if not _is_text(value):
+        for name, part in _parts(value):
+            yield from _found((*path, name), part)
+        return
+    join = shlex.join if _holds(path) in {Holds.COMMAND, Holds.ARGUMENTS} else " ".join
+    text = value if isinstance(value, str) else join(value)
+    yield from ((text[start:end], form) for start, end, form in _in_text(path, text))
+
+
+def _holds(path: Path) -> Holds:
+    key = _KEYS.get(path[0])
+    if key is None:
+        return Holds.CREDENTIALS
+    return next((key.fields[name] for name in path[2:] if name in key.fields), key.contents)
+
+
+def _in_text(path: Path, text: str) -> Iterator[Secret]:
+    holds, name = _holds(path), path[-1] if len(path) > 1 else ""
+    is_secret_header = holds is Holds.HTTP and suggests_secret(name) and not {"/", "."} & {*name}
+    if holds in {Holds.COMMAND, Holds.ARGUMENTS} or path == ("env", "NODE_OPTIONS"):
+        yield from secrets_in_command(text, has_program=holds is Holds.COMMAND)
+    elif holds is Holds.TEXT or is_secret_header:
+        if form := form_of(name, text):
+            yield Secret(0, len(text), form)
+    elif holds is Holds.HTTP or (holds is Holds.LOCATION and not text.startswith("/")):
+        yield from secrets_in_address(text)
+        if text.startswith(("POST /", "PUT /")) and (body := "".join(text.split(" ", 2)[2:])):
+            yield Secret(len(text) - len(body), len(text), Form.PHRASE)
+    elif holds is Holds.CREDENTIALS and text:
+        yield Secret(0, len(text), Form.KEY)
