@@ -6,6 +6,8 @@ settings with their accepted values, Python names with their arguments, metrics,
 second), ``member.tar.xz`` (a cluster member from the second), ``data-3.tar.xz`` (a home from the
 third, with databases, a copy and its backups), ``data-4.tar.xz`` (a home from the fourth, with a
 sandboxed site and its backups), ``problems-4.json`` (a list of problems from the fourth),
-``data-5.tar.xz`` (a home from the fifth, with tasks, a token, a clone and backups) and
-``data-6.tar.xz`` (a home from the sixth, with files inside its release, statistics and backups).
+``data-5.tar.xz`` (a home from the fifth, with tasks, a token, a clone and backups),
+``data-6.tar.xz`` (a home from the sixth, with files inside its release, statistics and backups),
+``data-7.tar.xz`` (a home from the seventh, with prebuilt and private apps, backups and its export)
+and ``recipe-7.tar.xz`` (a home from the seventh, with an app from a recipe).
 """

@@ -20,6 +20,7 @@ NAMED_FILES = (
     "cluster.backup",
     "keepalived.conf",
     "example.com.pfx",
+    "server.yaml",
 )
 
 

@@ -77,7 +77,7 @@ GROUPS = {
     "backups": Group(
         """integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site
         compat.test_cloned_site compat.test_clone_move compat.test_tagged_site
-        backups.test_extras.*.test_every_change*"""
+        compat.test_exported_server backups.test_extras.*.test_every_change*"""
     ),
     "promises": Group(
         "integration.promises integration.guarded integration.commands.test_random_commands", jobs=3

@@ -27,7 +27,7 @@ APPS = {
 }
 """One app of each type; ``site`` gets port 3001."""
 KEEP_ALIVE, SHORT = 0, 4
-PACKAGED = ("34c36461", "fe049873", "595ee532", "c100ead8")
+PACKAGED = ("34c36461", "595ee532", "c100ead8", "52b5ec96")
 """Releases that were Debian packages: the first and the latest three."""
 
 
