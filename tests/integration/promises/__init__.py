@@ -16,5 +16,5 @@ It plays the seeds 1000, 1001 and so on, each on a new machine, which bounds its
 Where MongoDB is installed, every fourth is negative, which gives it a site with that engine.
 Without ``OOD_PROMISES_SECONDS``, it plays only the given seed: that replays a failure's commands,
 though not its timing. ``OOD_TEST_PYTHON`` names the interpreter of another ood to test.
-:mod:`.cluster` plays the same model on three machines.
+:mod:`.cluster` plays the same model on three machines, and :mod:`.sources` with changing sources.
 """

@@ -62,10 +62,7 @@ class Player:
         self._plan = self.plan(transcript.seed)
         self._threads = ThreadPoolExecutor()
         self._server = self._new_server()
-        self._sites = {
-            shape.name: Site(self._server, shape, self._first_machine(shape))
-            for shape in self._plan.shapes
-        }
+        self._sites = {shape.name: self._new_site(shape) for shape in self._plan.shapes}
         self._world = World(self._server, self._sites)
         self._durations: dict[str, float] = {}
         self._step = "setting up"
@@ -86,6 +83,9 @@ class Player:
 
     def _new_server(self) -> Server:
         return Server()
+
+    def _new_site(self, shape: Shape) -> Site:
+        return Site(self._server, shape, self._first_machine(shape))
 
     def _first_machine(self, shape: Shape) -> Machine:
         return self._server.machine

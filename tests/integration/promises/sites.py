@@ -68,12 +68,15 @@ class Site:
             (target / name).parent.mkdir(exist_ok=True)
             (target / name).write_text(content)
         if in_place:
-            self.machine.shell("chown", "-R", f"{OWNER}:", str(self.directory))
+            self._give_to_owner()
         elif self.shape.from_git:
             git = ("git", "-C", str(target), "-c", "user.name=Dev", "-c", "user.email=d@example")
             for command in (("init",), ("add", "."), ("commit", "-m", f"Version {version}")):
                 self.machine.shell(*git, *command)
         return version
+
+    def _give_to_owner(self) -> None:
+        self.machine.shell("chown", "-R", f"{OWNER}:", str(self.directory))
 
     def _files(self, version: int, fault: str) -> dict[str, str]:
         if self.shape.static:
@@ -95,10 +98,7 @@ class Site:
     def add(self) -> None:
         """Add the site to ood, start it, and give each of its stores a first write."""
         shape = self.shape
-        self.develop(in_place=bool(shape.directory))
-        if LINKED in shape.stores:
-            self.make_link_target()
-            self.machine.reach(self.directory / LINKED).symlink_to(self.link_target)
+        self._create_files()
         self.register()
         self.create_tables()
         ask = partial(self._server.ask, self.machine)
@@ -108,6 +108,12 @@ class Site:
         if shape.large and shape.database:
             assert self._write(ask, *shape.database, 0), f"{self.name} can't write a large value"
         self.data = self.read()
+
+    def _create_files(self) -> None:
+        self.develop(in_place=bool(self.shape.directory))
+        if LINKED in self.shape.stores:
+            self.make_link_target()
+            self.machine.reach(self.directory / LINKED).symlink_to(self.link_target)
 
     def register(self) -> None:
         """Add and start the apps, whose files exist."""

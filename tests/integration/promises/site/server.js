@@ -3,6 +3,8 @@
 // GET  /APP/data            {"version": 1, "stores": {STORE: {NUMBER: MD5}}}
 // GET  /APP/credentials     the variables for its databases
 // POST /APP/read-with?store=S   reads a database with the variables in the body
+// GET  /APP/dotenv          its .env file
+const fs = require("fs");
 const http = require("http");
 const { buffer } = require("stream/consumers");
 const { claim } = require("./claim");
@@ -29,6 +31,7 @@ const routes = {
     const read = stores.map(async (name) => [name, Object.fromEntries(await open(name).read())]);
     return JSON.stringify({ version, stores: Object.fromEntries(await Promise.all(read)) });
   },
+  [`/${app}/dotenv`]: async () => (fs.existsSync(".env") ? fs.readFileSync(".env") : ""),
   [`/${app}/credentials`]: async () =>
     JSON.stringify(Object.entries(process.env).filter(([key]) => /^PG|^SITE_(?!APP)/.test(key))),
   [`/${app}/read-with`]: async (query, request) => {
