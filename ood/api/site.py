@@ -63,6 +63,7 @@ from ood.api.users import UserStore
 from ood.common.background import InThread
 from ood.events.action_log import ActionLog
 from ood.events.bus import EventBus
+from ood.events.consent import on_request
 from ood.interfaces import IBuilds, ICertificateAdmin, IController, IStatsHistory, IStore
 from ood.interfaces.backups import IBackups, IMoves
 from ood.interfaces.clones import IClones
@@ -77,6 +78,7 @@ from ood.interfaces.server_file import IServerFile
 from ood.interfaces.settings_history import ISettingsHistory
 from ood.interfaces.storage import ISnapshotCommands, IStorageReports
 from ood.model.monitoring.resources import MachineUsage
+from ood.model.remarks import LOSSES_HEADER
 
 IDLE_SECONDS = 60
 """Idle timeout of connections, because reconnecting is cheap."""
@@ -260,9 +262,10 @@ class Api:
     def _with_dispatch(self, operation: Operation, handler: Handler) -> Handler:
         async def handle(request: WebRequest, **parameters: str) -> object:
             here = partial(handler, request, **parameters)
-            if self.dispatcher is None:
-                return await here()
-            return await self.dispatcher.dispatch(operation, request, parameters, here)
+            with on_request(request.getHeader(LOSSES_HEADER) or ""):
+                if self.dispatcher is None:
+                    return await here()
+                return await self.dispatcher.dispatch(operation, request, parameters, here)
 
         return with_transcript(operation, handle)
 

@@ -16,7 +16,7 @@ from ood.api.router import Handler
 from ood.api.status_changes import Plain
 from ood.api.types import TEXT_TYPE
 from ood.errors import Remedy, advice_lines
-from ood.model.remarks import NOT_READY, trouble_with
+from ood.model.remarks import LOSS, NOT_READY, trouble_with
 
 LINGER_SECONDS = 2.0
 """Time for the end of the log to arrive: the proxy then resets, which drops unsent data."""
@@ -74,8 +74,10 @@ class _Transcript:
             else:  # from an older cluster member
                 yield error["hint"]
         elif app := event.get("app"):
-            yield from app["trouble"]
+            losses = trouble_with(app, LOSS)
+            yield from (text for text in app["trouble"] if text not in losses)
             yield f"Deployed: {app['name']} is {app['state']} with release {app['release']}"
+            yield from (f"Warning: {text}" for text in losses)
         else:
             if event["step"] != self._step:
                 self._step = event["step"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from shlex import quote
 
@@ -23,7 +24,8 @@ from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
-from ood.errors import DataLossRiskError, Fault, InvalidError, LossyRemedy, OodError
+from ood.errors import DataLossRiskError, Fault, InvalidError, LossyRemedy, OodError, QuestionError
+from ood.events.consent import on_request
 from ood.model.data.backups import (
     AppToRestore,
     RestoreOrder,
@@ -286,9 +288,11 @@ class _Restore:
                 )
                 raise error
             missing += tuple(await context.files_elsewhere(name))
-            self._results[name] = await context.data.load(
-                name, directory, spent=True, occasion=occasion, overwrite=overwrite
-            )
+            # Of several apps, one with a question counts as unsafe, which ``overwrite`` answers.
+            with on_request() if overwrite else nullcontext():
+                self._results[name] = await context.data.load(
+                    name, directory, spent=True, occasion=occasion, overwrite=overwrite
+                )
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
             if is_remote_repository(self._repository) and not (missing or saved.is_partial):
                 context.inherit(name, saved.time)
@@ -403,7 +407,11 @@ class _Restore:
             other_parts=self._other_components(list(results)),
             down=dict(down),
             causes={name: error.message for name, error in errors.items()},
-            unsafe=tuple(name for name in errors if isinstance(errors[name], DataLossRiskError)),
+            unsafe=tuple(
+                name
+                for name in errors
+                if isinstance(errors[name], DataLossRiskError | QuestionError)
+            ),
             packages=_packages(errors),
         )
 

@@ -105,6 +105,7 @@ def make_api(
         incidents=IncidentCommands(
             controller.machines,
             subsystems.state.intrusions,
+            subsystems.records.losses,
             SecretRotation(
                 store,
                 controller,

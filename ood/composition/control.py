@@ -125,7 +125,9 @@ class ControlSubsystem:
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,
                 amend_remedies=runtime.monitor.amend_remedies,
-                with_undo=runtime.monitor.with_undo,
+                with_undo=lambda name, *failure: records.rollback_advice(
+                    name, runtime.monitor.with_undo(name, *failure)
+                ),
                 inspect_storage=runtime.monitor.inspect_storage,
                 overlap_objection=runtime.monitor.overlap_objection,
                 commands=runtime.commands,
@@ -141,6 +143,8 @@ class ControlSubsystem:
                     base.home.apps, runtime.databases, base.clock, deferToThread
                 ).watch,
                 failures=records.failures,
+                losses=records.losses,
+                columns=records.columns,
                 interruptions=self.interruptions,
                 facts=runtime.analyzer.of,
             )

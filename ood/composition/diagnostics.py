@@ -38,6 +38,7 @@ class DiagnosticsSubsystem:
 
     def __init__(self, subsystems: Subsystems) -> None:
         self.service = DiagnosticsService(subsystems.store)
+        self.service.reconsider = subsystems.records.rollback_advice
         self.service.problems_of = subsystems.records.problems.of_app
         self.sources: dict[str, ProblemSource] = {}
         self.locations = LocationResolver(

@@ -10,6 +10,7 @@ from ood.common.paths import (
     ACTIONS_FILE,
     FAILURES_FILE,
     HOME_PAGES_FILE,
+    LOSSES_FILE,
     PROBLEMS_FILE,
     RENAMES_FILE,
 )
@@ -17,7 +18,10 @@ from ood.common.speed import monitoring_clock
 from ood.composition.foundation import SharedResources
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
+from ood.control.deploying.rollback_advice import RollbackAdvice
+from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
+from ood.control.records.losses import LossRecords
 from ood.control.renames.journal import RenameJournal
 from ood.control.verification.history import HomePageHistory
 from ood.events.action_log import ActionLog
@@ -48,6 +52,10 @@ class RecordsSubsystem:
         self.routes = RouteStatistics(monitoring_clock(base.clock), secrets)
         self.traffic = Traffic(base.clock, self.access.of, self.routes.count)
         self.unfinished_clones = UnfinishedClones(base.home.path, deferToThread)
+        self.losses = LossRecords(base.home.path / LOSSES_FILE, store)
+        store.subscribe(self.losses.converge)
+        self.columns = ColumnRecords(base.home.apps)
+        self.rollback_advice = RollbackAdvice(store, self.losses, self.columns)
         self.problems = ProblemService(
             base.home.path / PROBLEMS_FILE,
             base.clock,
@@ -55,6 +63,7 @@ class RecordsSubsystem:
             self._is_at_rest,
             closed=self._closed,
             temporary=self.unfinished_clones,
+            reconsider=self.rollback_advice,
         )
         self.failures = FailureRecords(
             base.home.path / FAILURES_FILE, store, lambda app, text: mask(text, secrets(app))

@@ -24,6 +24,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.core import releases
 from ood.deploy.planning.advice import explain_unmet_requirement, suggest_prebuilt
+from ood.deploy.planning.carried_settings import with_carried_settings
 from ood.deploy.planning.known_apps import with_known_database
 from ood.deploy.planning.orms import explain_failed_migration
 from ood.deploy.planning.recipes import with_recipe_entries
@@ -65,6 +66,7 @@ from ood.errors import ReleaseError, mask_credentials
 from ood.interfaces import IReleaseDraft
 from ood.model.apps.types import STATIC
 from ood.model.deployment.build_variables import build_variables_digest, with_variables
+from ood.model.deployment.origins import ARCHIVE, ARTIFACT, origin_of, without_ref
 from ood.model.deployment.release import (
     HELD_BACK,
     PLANNING,
@@ -178,11 +180,33 @@ class Draft:
         )
         if app.clone_of and not app.cloned_secrets and databases is not None:
             await self._redact(databases.withheld_passwords(app.clone_of))
-        app, order = _with_project_config(app, _in_same_package(inherited), project)
         current = inherited.current or next((one for one in situation.records if one.current), None)
         self._situation = replace(
-            situation, app=app, order=order, project=project, current=current, engines=engines
+            situation,
+            order=_in_same_package(inherited),
+            project=project,
+            current=current,
+            engines=engines,
         )
+
+    def _origin(self) -> str:
+        source, order, current = self._source, self._inherited.order, self._situation.current
+        if current and (order.repeat or order.security):
+            return origin_of(current)
+        if order.prebuilt:
+            return ARTIFACT
+        if isinstance(source, releases.ArchiveSource) and (source.certain or not self._commit):
+            return ARCHIVE
+        return without_ref(_shown(source, ""))
+
+    async def _settle_project_config(self) -> None:
+        situation = replace(self._situation, current_facts=await self._current_facts())
+        files = DiskFiles(self._target, inside_only=True)
+        project = with_carried_settings(
+            situation, self._origin(), lambda path: files.has(path) or files.has_directory(path)
+        )
+        app, order = _with_project_config(situation.app, situation.order, project)
+        self._situation = replace(situation, app=app, order=order, project=project)
 
     def _artifact_commit(self) -> Commit | None:
         """Return the ordered commit, or else the one that is known for these files."""
@@ -267,11 +291,12 @@ class Draft:
     async def plan(self) -> Plan:
         deps, steps = self._deps, self._steps
         steps.begin(PLANNING)
+        await self._settle_project_config()
         request = structs.replace(
             sources_request(self._situation, steps), hidden=tuple(self._added)
         )
         facts = await deps.analyzer.analyse(request, steps.context.account)
-        situation = replace(self._situation, facts=facts, current_facts=await self._current_facts())
+        situation = replace(self._situation, facts=facts)
         self._situation = situation = with_known_database(situation)
         self._free_bytes = free_bytes()
         self._build = BuildStage(deps, situation, steps)
@@ -360,6 +385,10 @@ class Draft:
     def _env(self) -> dict[str, str]:
         return {**self._variables.env, **self._databases.provided.env}
 
+    def expected(self) -> Release:
+        current = self._situation.current
+        return structs.replace(self._record(), found=current.found if current else {})
+
     async def build(self) -> Release:
         with (
             suggest_prebuilt(self._situation) if self._is_from_files() else nullcontext(),
@@ -434,6 +463,8 @@ class Draft:
             found=_with_variables(self._build.found, self._env()),
             config=project.config,
             config_file=project.name,
+            carried=project.carried,
+            origin=self._origin(),
             notes=(
                 *sorted(self._steps.notes),
                 *self._build.notes,

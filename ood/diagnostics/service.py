@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import Protocol, TypeVar
 
+from msgspec.structs import replace
 from twisted.application.service import MultiService, Service
 from zope.interface import implementer
 
@@ -14,6 +15,7 @@ from ood.interfaces import IStore
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.model.monitoring.diagnostics import AppDiagnostics, Diagnosis, ErrorGroup
 from ood.model.monitoring.problems import Problem, Trouble
+from ood.model.remedies import Reconsider
 
 APPS_PER_LOOK = 50
 """Apps to ask for new diagnoses in one poll, in about 1 ms. With more apps, they take turns."""
@@ -43,6 +45,7 @@ class DiagnosticsService(MultiService):
         self._turn = 0
         self.error_groups: Callable[[str], Sequence[ErrorGroup]] = lambda _name: ()
         self.problems_of: Callable[[str], Sequence[Problem]] = lambda _name: ()
+        self.reconsider: Reconsider = lambda _name, remedies: remedies
 
     def add(self, source: SourceT) -> SourceT:
         """Register a monitor. If it is a service without a parent, it becomes a child."""
@@ -78,4 +81,10 @@ class DiagnosticsService(MultiService):
 
     def _of(self, name: str) -> tuple[Diagnosis, ...]:
         sources = self._sources if self.is_enabled(name) else ()
-        return merge_diagnoses([one for source in sources for one in source.diagnoses(name)])
+        found = merge_diagnoses([one for source in sources for one in source.diagnoses(name)])
+        return tuple(
+            replace(each, remedies=()).with_remedies(*self.reconsider(name, each.remedies))
+            if each.kind in {"failing", "regression"}
+            else each
+            for each in found
+        )

@@ -155,6 +155,9 @@ class IReleaseDraft(Interface):
     def provision() -> Awaitable[None]:
         """Provide Node, databases and variables."""
 
+    def expected() -> Release:
+        """Return the release's record before its build, as if it were served like the last one."""
+
     def build() -> Awaitable[Release]:
         """Install and build; return the release's record as far as it is known."""
 

@@ -20,6 +20,9 @@ class IIncidentCommands(Interface):
         :param everywhere: whether other machines of the cluster do so too.
         """
 
+    def dismiss_losses(name: str) -> None:
+        """Accept what commands have taken from an app as a side effect."""
+
     def rotate_secrets(name: str, keep: Collection[str]) -> Deferred[RotationResult]:
         """Replace the secrets that ood has made for an app and its components.
 

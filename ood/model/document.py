@@ -39,6 +39,8 @@ FOUND = "found"
 """Origin of a value that was detected in the release."""
 
 
+KEPT = "a later release"
+"""Origin of an access rule that has outlasted its release in a rollback or restore."""
 BY_HAND = "set"
 """Origin of a default that a user set, or a variable that a user removed: releases leave both."""
 

@@ -45,6 +45,17 @@ SUGGESTIONS_PRINTED = 3
 """Suggestions that a deployment prints; nobody reads more, and ``ood plan`` has them all."""
 
 
+class Declaration(msgspec.Struct, frozen=True):
+    """The place where a project has declared a setting.
+
+    :ivar origin: the source, without its version.
+    :ivar file: such as ``ood.json`` or ``Procfile``.
+    """
+
+    origin: str
+    file: str
+
+
 class PlanEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An entry in a deployment plan, such as a command or variable, with its evidence.
 

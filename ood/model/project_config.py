@@ -17,6 +17,7 @@ import msgspec
 
 from ood.errors import Fault, InvalidError
 from ood.model.apps.types import PROXY
+from ood.model.plan import Declaration
 from ood.model.schema import APP_KEYS, parse_value
 from ood.model.secrecy.settings import secrets_in
 from ood.model.settings.key import Holds
@@ -40,11 +41,13 @@ class ProjectConfig:
     :ivar name: the file's name; empty if there is none.
     :ivar config: the accepted configuration, as it would be stored.
     :ivar notes: what was ignored, and why.
+    :ivar carried: the keys that it takes over from an earlier release.
     """
 
     name: str = ""
     config: Mapping[str, Any] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
+    carried: Mapping[str, Declaration] = field(default_factory=dict)
 
 
 def read_project_config(app: str, text: Callable[[str], str | None]) -> ProjectConfig:

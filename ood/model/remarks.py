@@ -42,6 +42,12 @@ PENDING_REBUILD = "pending_rebuild"
 """Kind of the advice that variables have changed since the release was built."""
 UNREADY = "unready"
 """Kind of the problem of an app that is not ready."""
+LOSS = "loss"
+"""Kind of the problem that a command has taken something from an app as a side effect."""
+LOSSES = "losses"
+"""The ``option`` of the question that comes first if the client can ask its user."""
+LOSSES_HEADER, ASK = "Ood-Losses", "ask"
+"""Such a client sends this header: ``ask``, then the accepted choices, separated by commas."""
 
 _LEGACY_PREFIXES = {
     "runs with older settings: a restart is pending": OLDER_SETTINGS,

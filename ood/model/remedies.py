@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from shlex import join, quote
 
-from ood.errors import Remedy
+from ood.errors import LossyRemedy, Remedy
 
 REPEAT_INIT = "ood init NAME SOURCE"
 """Stands for the command that has failed to create an app, which only the CLI knows."""
@@ -14,6 +14,8 @@ INIT = "init"
 _THEN = " && "
 
 RemedyChange = Callable[[Iterable[Remedy]], tuple[Remedy, ...]]
+Reconsider = Callable[[str, tuple[Remedy, ...]], tuple[Remedy, ...]]
+"""Takes an app and the remedies of its failure; returns those that suit its last switch."""
 WithUndo = Callable[[str, tuple[Remedy, ...], str], tuple[Remedy, ...]]
 """Takes an app, a failure's remedies and its start in RFC 3339; may add an undo of settings."""
 
@@ -40,6 +42,14 @@ def with_retry(
         return replace(remedy, command=head + separator + command) if last in steps else remedy
 
     return tuple(map(change, remedies))
+
+
+def risky_rollback_remedies(app: str, rollback: str, risk: str) -> tuple[Remedy, Remedy]:
+    """Return the remedies of a failing release whose ``rollback`` isn't safe."""
+    return (
+        Remedy("have its developer fix the error, then", f"ood update {quote(app)}"),
+        LossyRemedy(f"to go back, although {risk}", rollback),
+    )
 
 
 def see_why(app: str) -> Remedy:

@@ -28,6 +28,7 @@ from ood.model.monitoring.problems import (
     faults_by_topic,
     with_full_stop,
 )
+from ood.model.remarks import LOSS
 from ood.model.remedies import upstream_remedies
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
@@ -252,6 +253,7 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
         fault
         for fault in status.remarks
         if fault.severity == PROBLEM
+        and fault.kind != LOSS
         and str(fault) not in elsewhere
         and not fault.cause.startswith(upstreams)
     ]

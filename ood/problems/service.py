@@ -35,6 +35,7 @@ from ood.model.monitoring.problems import (
     Trouble,
     TroubleRelation,
 )
+from ood.model.remedies import Reconsider
 from ood.problems.ledger import ClockReading, LedgerRecord, ProblemLedger
 from ood.problems.wording import display_name, resolution_text
 
@@ -71,12 +72,13 @@ class ProblemService(MultiService):
         *,
         closed: Callable[[str], str] = lambda _: "",
         temporary: Container[str] = (),
+        reconsider: Reconsider = lambda _name, remedies: remedies,
     ) -> None:
         super().__init__()  # type: ignore[no-untyped-call]
         self.clock = monitoring_clock(clock)
         self._path = path
         self._events = events
-        self._now = now
+        self._now, self._reconsider = now, reconsider
         self._closed, self._temporary = closed, temporary
         record = RecordFile(path, LedgerRecord, LIST_BYTES_MAX).record
         self._ledger = ProblemLedger(
@@ -203,11 +205,17 @@ class ProblemService(MultiService):
         """Return the unexpected troubles, printable. Sources repeat most objects in each poll."""
         before = self._prepared.get(source, {})
         self._prepared[source] = {
-            (key := id(trouble)): before.get(key) or (trouble, _printable(trouble))
+            (key := id(trouble)): before.get(key) or (trouble, _printable(self._advised(trouble)))
             for trouble in found
             if not self._is_expected(trouble)
         }
         return [printable for _, printable in self._prepared[source].values()]
+
+    def _advised(self, trouble: Trouble) -> Trouble:
+        if trouble.relation is TroubleRelation.NONE:  # no app fails because of it
+            return trouble
+        remedies = self._reconsider(trouble.subject, trouble.remedies)
+        return msgspec.structs.replace(trouble, remedies=remedies)
 
     def _is_expected(self, trouble: Trouble) -> bool:
         """Whether a trouble is of a temporary clone, or a symptom of an app out of service."""

@@ -191,6 +191,9 @@ class _MemoryDraft:
     async def plan(self) -> Plan:
         return Plan()
 
+    def expected(self) -> Release:
+        return Release(name="", time="", source="")
+
     async def build(self) -> Release:
         self._release = await self._build()
         return self._release

@@ -249,6 +249,7 @@ class Machine:
             certificates=self.certificates,
             secrets=self.secrets,
             alert=lambda _, text: self.alerts.append(text),
+            restored=lambda *_: None,
             merged=lambda name, app, release: configure_for_release(name, app, release)[0],
             workers=lambda _: (),
             nodes=MemoryNodeVersions(),

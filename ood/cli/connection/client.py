@@ -49,6 +49,7 @@ from ood.cli.connection.access import (
 from ood.cli.connection.requests import ProgressRequest, Request
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, Remedy, UnavailableError
+from ood.model.remarks import LOSSES_HEADER
 from ood.net.responses import receive_body, unwrap_errors
 
 if TYPE_CHECKING:
@@ -149,6 +150,7 @@ class ApiClient:
     :ivar clock: the clock of its connections.
     :ivar effects: in a cluster, API paths that report which members haven't applied this client's
         changes.
+    :ivar accepted_losses: see :mod:`ood.cli.side_effects`.
     """
 
     def __init__(self, http: Any, access: ApiAccess, clock: IReactorTime, user: str = "") -> None:
@@ -159,6 +161,7 @@ class ApiClient:
         self.port = access.port
         self.clock = clock
         self.effects: set[str] = set()
+        self.accepted_losses: tuple[str, ...] = ()
 
     async def ask(
         self, request: Request[T], body: object = None, timeout: float | None = None
@@ -261,6 +264,8 @@ class ApiClient:
         headers = {"Authorization": f"Bearer {self._token}", "User-Agent": "ood-cli"}
         if self._user:
             headers[USER_HEADER] = self._user
+        if self.accepted_losses:
+            headers[LOSSES_HEADER] = ",".join(self.accepted_losses)
         if isinstance(body, bytes):
             options["data"] = body
         elif body is not None:

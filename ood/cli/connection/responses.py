@@ -668,6 +668,8 @@ if TYPE_CHECKING:
         buildVariables: NotRequired[BuildVariables | None]
         prebuilt: NotRequired[bool]
         replaced: NotRequired[str]
+        origin: NotRequired[str]
+        carried: NotRequired[dict[str, Declaration]]
 
     class NodeChoice(TypedDict):
         version: str
@@ -723,6 +725,10 @@ if TYPE_CHECKING:
         key: str
         digests: dict[str, str]
         url: str
+
+    class Declaration(TypedDict):
+        origin: str
+        file: str
 
     class Deployed(TypedDict):
         app: AppStatus

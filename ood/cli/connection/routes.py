@@ -439,6 +439,10 @@ def dismiss_signs(app: str) -> Request[responses.Dismissed]:
     return Request("POST", app_path(app, "dismiss"))
 
 
+def dismiss_losses(app: str) -> Request[None]:
+    return Request("DELETE", app_path(app, "losses"))
+
+
 def renew_secrets(app: str) -> Request[responses.Renewal]:
     return Request("POST", app_path(app, "renew-secrets"))
 

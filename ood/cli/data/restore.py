@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any
 
 import click
@@ -17,6 +18,7 @@ from ood.cli.data.rollback import show_replacement_notes
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.packages import install_first_available
 from ood.cli.session import CommandContext
+from ood.cli.side_effects import asking_about_losses, show_losses
 from ood.cli.status.problems import ask_findings
 from ood.common.clock import wall_time
 from ood.errors import DataLossRiskError, OodError
@@ -62,7 +64,8 @@ class RestoreRunner:
         what = f"the {part} of {app['name']} {_as_of(app['time'])}"
         self._confirm_part(what, "The app restarts, and ood keeps the replaced data.", yes=yes)
         self._order["overwrite"] = [app["name"]] if overwrite else []
-        self._show_part(what, await self._attempt())
+        self._show_part(what, await self._attempt(yes=yes))
+        show_losses(self._session, await self._session.client.ask(routes.get_app(app["name"])))
 
     def _confirm_part(self, what: str, effect: str, *, yes: bool) -> None:
         if not yes and not is_interactive(self._output):
@@ -90,12 +93,12 @@ class RestoreRunner:
         self._order["overwrite"] = [app["name"] for app in plan["sites"] if overwrite]
         while await self._install(plan["packages"]):
             plan = await self._plan()
-        result = await self._attempt()
+        result = await self._attempt(yes=yes)
         try:
             while await self._install(result["packages"]) or self._ask_to_overwrite(
                 {name: result["failed"][name] for name in result["unsafe"]}
             ):
-                result = _merged(result, await self._attempt())
+                result = _merged(result, await self._attempt(yes=yes))
         finally:
             await self._show(result)
         _raise_problems(result)
@@ -124,11 +127,12 @@ class RestoreRunner:
         if not confirm(f"Restore now?{kept}", default=True):
             raise click.Abort
 
-    async def _attempt(self) -> responses.Restored:
+    async def _attempt(self, *, yes: bool) -> responses.Restored:
         """Run the restore, retrying after installing a package or confirming an overwrite."""
+        restore = partial(run_with_progress, self._session, routes.restore_backup(), self._order)
         while True:
             try:
-                return await run_with_progress(self._session, routes.restore_backup(), self._order)
+                return await asking_about_losses(self._session, restore, yes=yes)
             except ApiError as error:
                 packages = error.error.get("packages")
                 unsafe = self._order["sites"] if error.code == DataLossRiskError.code else ()

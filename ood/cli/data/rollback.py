@@ -20,6 +20,7 @@ from ood.cli.names import APP
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.root import command
 from ood.cli.session import CommandContext
+from ood.cli.side_effects import asking_about_losses, show_losses
 from ood.common.clock import wall_time
 from ood.errors import DataLossRiskError, NotFoundError, Remedy
 from ood.model.data.snapshots import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
@@ -50,7 +51,7 @@ OVERWRITE = click.option(
     "--snapshot", "--copy", metavar="NAME", help="Restore this snapshot; see ood snapshots."
 )
 @OVERWRITE
-@click.option("--yes", is_flag=True, help="Don't ask for confirmation of --data or --snapshot.")
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 async def rollback_command(
     session: CommandContext,
     app: str,
@@ -77,7 +78,9 @@ async def rollback_command(
                 session, app, {"release": release} | ({"overwrite": True} if anyway else {})
             )
 
-        await retry_with_overwrite(session, overwrite, go_back)
+        await asking_about_losses(
+            session, lambda: retry_with_overwrite(session, overwrite, go_back), yes=yes
+        )
         return
     snapshots = await ask_snapshots(session, app)
     chosen = _chosen(app, snapshots, release, snapshot)
@@ -88,7 +91,9 @@ async def rollback_command(
             with session.unstoppable("The rollback", app):
                 await _rollback(session, app, {**body, "overwrite": True} if anyway else body)
 
-        await retry_with_overwrite(session, overwrite, attempt)
+        await asking_about_losses(
+            session, lambda: retry_with_overwrite(session, overwrite, attempt), yes=yes
+        )
 
 
 async def _rollback(session: CommandContext, app: str, body: Mapping[str, object]) -> None:
@@ -100,6 +105,7 @@ async def _rollback(session: CommandContext, app: str, body: Mapping[str, object
     show_release(session, status)
     if replaced := status.get("replaced"):
         show_replacement_notes(session, replaced)
+    show_losses(session, status)
 
 
 async def retry_with_overwrite(

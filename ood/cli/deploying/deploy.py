@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
+from functools import partial
 from shlex import quote
 from typing import Any, TypeVar
 
@@ -25,6 +26,7 @@ from ood.cli.packages import install_missing
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.settings.config import degrade_if_unready, show_app_trouble
+from ood.cli.side_effects import asking_about_losses, show_losses
 from ood.cli.status.describe import one_line_status
 from ood.errors import OodError, Remedy, SnapshotFailedError, UnavailableError
 from ood.model.deployment.clones import RehearsalResult, UnisolatedError
@@ -37,6 +39,7 @@ from ood.model.deployment.release import (
 )
 from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.plan import PlanChanges, PlanEntry
+from ood.model.remarks import LOSSES
 
 T = TypeVar("T")
 
@@ -116,6 +119,7 @@ async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) ->
             )
         steps = await run_deployment(session, request, body)
     show_release(session, steps.finished()["app"], steps.json_fields())
+    show_losses(session, steps.finished()["app"])
 
 
 def with_resolved_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
@@ -154,12 +158,14 @@ async def run_deployment(
     if asks:
         body = {**body, "snapshot": SNAPSHOT_REQUIRED}
     while True:
-        steps: DeployProgress[T] = DeployProgress(session, path, body, seen)
         try:
-            await _attempt(session, request, steps)
+            steps = await asking_about_losses(
+                session, partial(_attempt, session, request, body, seen)
+            )
         except ApiError as error:  # it came before the first step
             if not (asks or clones or _refuses(error, "prebuilt")):
                 raise
+            steps = DeployProgress(session, path, body, seen)
             steps.error = error
         if steps.error is None:
             return steps
@@ -189,8 +195,12 @@ def _refuses(error: ApiError, key: str) -> bool:
 
 
 async def _attempt(
-    session: CommandContext, request: ProgressRequest[T], steps: DeployProgress[T]
-) -> None:
+    session: CommandContext,
+    request: ProgressRequest[T],
+    body: dict[str, Any],
+    seen: Sequence[PlanEntry],
+) -> DeployProgress[T]:
+    steps: DeployProgress[T] = DeployProgress(session, request.path, body, seen)
     app = steps.app
     try:
         with steps.progress:
@@ -212,6 +222,9 @@ async def _attempt(
         raise UnavailableError(
             "ood exited before the deployment was complete", Remedy("to check", "ood status")
         )
+    if steps.error and steps.error.error.get("option") == LOSSES:
+        raise steps.error
+    return steps
 
 
 def _remote_source(source: str | None) -> str | None:

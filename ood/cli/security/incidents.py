@@ -24,11 +24,20 @@ class NotRotatedError(OodError):
 @command("dismiss", "ood dismiss example.com", "ood dismiss example.com --expected")
 @click.argument("app", type=APP)
 @click.option("--expected", is_flag=True, help="Never report these programs again for this app.")
-async def dismiss_command(session: CommandContext, app: str, *, expected: bool) -> None:
+@click.option("--losses", is_flag=True, help="Accept the side effects of commands instead.")
+async def dismiss_command(
+    session: CommandContext, app: str, *, expected: bool, losses: bool
+) -> None:
     """Dismiss an app's intrusion alerts after you have investigated them.
 
     A program that reappears is reported again, unless you use --expected.
     """
+    if losses:
+        if expected:
+            raise click.UsageError("--expected can't be combined with --losses")
+        await session.client.ask(routes.dismiss_losses(app))
+        session.output.result({"app": app}, f"Accepted the side effects on {app}.")
+        return
     answer = await session.client.ask(routes.dismiss_signs(app), {"expected": expected})
     lines = [f"Dismissed: {app} {alert['cause']}" for alert in answer["signs"]]
     session.output.result(answer, *(lines or [f"{app} has no intrusion alerts."]))

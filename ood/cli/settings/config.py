@@ -30,6 +30,7 @@ from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apps.types import STATIC
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.remarks import (
+    LOSS,
     MISSED,
     NOT_READY,
     PENDING_REBUILD,
@@ -537,7 +538,7 @@ def degrade_if_unready(session: CommandContext, status: responses.AppStatus) -> 
 def show_app_trouble(session: CommandContext, status: responses.AppStatus) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
-        if text not in trouble_with(status, MISSED):  # every command ends by naming these machines
+        if text not in trouble_with(status, MISSED, LOSS):  # commands end with these
             session.output.sentence(about_app(status, text))
 
 

@@ -25,6 +25,7 @@ from ood.cluster.membership.client import WORK_SECONDS_MAX, ConnectionBrokenErro
 from ood.cluster.membership.members import cancel_if_gone
 from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
+from ood.events.consent import consent_headers
 from ood.model.data.snapshots import Snapshot
 from ood.model.deployment.release import Step
 from ood.model.monitoring.actions import origin_headers
@@ -146,7 +147,10 @@ class ClusterDispatcher(TaskService):
             for line in relay.lines(piece):
                 relay.send(self._for_client(machine, line))
 
-        target, headers = request.uri.decode(), origin_headers(actor_of(request))
+        target, headers = (
+            request.uri.decode(),
+            origin_headers(actor_of(request)) | consent_headers(),
+        )
         work = self._members.receive(machine, target, take, method, body, headers=headers)
         if relay.ends_with_client:
             _ = relay.follower.done.addCallback(lambda _: work.cancel())

@@ -38,6 +38,7 @@ from ood.errors import (
     WorkerError,
 )
 from ood.events.action_log import current_cause
+from ood.events.consent import consent_headers
 from ood.model.monitoring.actions import origin_headers
 from ood.net.connect import enable_tcp_keepalive
 from ood.net.httpsclient import SILENT_SECONDS, HttpsConnections, tls_problem
@@ -113,6 +114,7 @@ class MemberClient:
         """
         slots = self._slots.setdefault(machine, DeferredSemaphore(REQUESTS_AT_ONCE))
         headers = origin_headers(cause.by) if (cause := current_cause()) else {}
+        headers |= consent_headers()
 
         async def exchange() -> Any:
             async with slots:

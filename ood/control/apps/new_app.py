@@ -72,6 +72,9 @@ class NewAppTarget:
     def fetched(self, _: str) -> None:
         """Do nothing: a first deployment has no rehearsal."""
 
+    async def compare(self, _: Release) -> None:
+        """Do nothing: a new app has nothing to lose."""
+
     async def validate(self, release: Release) -> None:
         final, _ = configure_for_release(self.name, self.app, release, self.order)
         with start_command_hint(self.name, release.plan, is_new=True):

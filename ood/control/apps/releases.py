@@ -17,6 +17,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.side_effects import SwitchGate
 from ood.control.deploying.verdicts import releases_with_verdicts, wait_for_verdict
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.security_updates import SecurityUpdates
@@ -136,4 +137,6 @@ class ReleaseCommands:
         async with self._deployments.locked(name):
             await self._machines.prepare_restore(name)
             await self._machines.apply_user(name)
+            if name in self._store.document.apps:
+                await SwitchGate(self._deps, name).read_columns()
             yield

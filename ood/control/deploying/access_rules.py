@@ -12,9 +12,9 @@ from ood.common.reporting import append_error_to
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.settings.provenance import (
+    as_before_switch,
     configure_for_release,
     with_access_rules_of,
-    without_release,
 )
 from ood.errors import (
     InvalidError,
@@ -42,15 +42,20 @@ class ReleaseAccessRules:
 
     def with_release_settings(self, document: Document, name: str, app: App) -> App:
         """Return ``app`` with its release's settings, except those that a user has set."""
-        if app.release is None:
-            return self._with_other_rules(document, name, without_release(app))
-        app, _ = configure_for_release(name, app, self._record(name, app.release))
+        record = None if app.release is None else self._record(name, app.release)
+        app, _ = configure_for_release(name, app, record)
         return self._with_other_rules(document, name, app)
 
     def with_switched(self, document: Document, name: str, app: App) -> Document:
         """Record that ``app`` runs another release, and update its parent's access rules."""
         document = document.with_app(name, self._with_other_rules(document, name, app))
         return self._refreshed(document, *_parent_of(document, name))
+
+    def as_before(self, document: Document, name: str, before: App) -> Document:
+        """Drop the rules that an app has kept from a release whose deployment was undone."""
+        record = None if before.release is None else self._record(name, before.release)
+        app = as_before_switch(name, document.app(name), before, record)
+        return self.with_switched(document, name, app)
 
     @asynccontextmanager
     async def applied_early(self, name: str, coming: Release | None) -> AsyncIterator[None]:

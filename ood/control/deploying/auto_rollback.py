@@ -13,7 +13,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
 from ood.control.deploying.verdicts import releases_with_verdicts, rolled_back_digests
-from ood.control.settings.provenance import configure_for_release
+from ood.control.settings.provenance import configure_for_release, without_release
 from ood.control.updates.rollbacks import stop_skipping
 from ood.errors import OodError
 from ood.events.action_log import ACTIONS_KEPT, ITSELF, ActionLog, outcome_of
@@ -110,7 +110,7 @@ class AutoRollback:
             return "the previous release had regressed, too"
         if settings_digest(app) != switch.settings[name]:
             return f"the variables, Node.js version or other settings of {name} have changed since"
-        earlier, _ = configure_for_release(name, app, previous)
+        earlier, _ = configure_for_release(name, without_release(app), previous)
         if opened_access_warnings(document, document.with_app(name, earlier)):
             return "the previous release has weaker access rules"
         return ""

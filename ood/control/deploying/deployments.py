@@ -28,6 +28,7 @@ from ood.control.deploying.rollback_target import (
     matching_component_release,
     release_hint,
 )
+from ood.control.deploying.side_effects import SwitchGate, current_holdings
 from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
@@ -36,7 +37,12 @@ from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
 from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
 from ood.control.settings.checks import check_has_files
-from ood.control.settings.provenance import complete_order, configure_for_release, without_release
+from ood.control.settings.provenance import (
+    complete_order,
+    configure_for_release,
+    kept_rules_notes,
+    without_release,
+)
 from ood.control.updates.rollbacks import skip_later_releases
 from ood.control.updates.versions import nothing_new_notes, with_parents_paths
 from ood.errors import (
@@ -47,6 +53,7 @@ from ood.errors import (
     LossyRemedy,
     NotFoundError,
     OodError,
+    QuestionError,
 )
 from ood.events.action_log import on_own_initiative
 from ood.model.access.changes import opened_access_warnings
@@ -93,6 +100,7 @@ class Deployments:
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
         self.access_rules = ReleaseAccessRules(deps, machines, self.release_record)
+        deps.losses.holdings = partial(current_holdings, deps)
         self._switcher = ReleaseSwitcher(deps, machines, self.access_rules)
 
     @property
@@ -106,7 +114,7 @@ class Deployments:
 
     def releases_in_use(self, name: str) -> set[str]:
         """Return the releases that must stay, although they may not be current."""
-        unsaved = self._deps.snapshots.releases_in_use(name)
+        unsaved = {*self._deps.snapshots.releases_in_use(name), *self._deps.losses.releases(name)}
         return {*self._data.ungathered(name), *self.command_releases(name), *unsaved}
 
     async def wait_until_unlocked(self, name: str) -> None:
@@ -149,7 +157,7 @@ class Deployments:
         self, name: str, order: DeployOrder, report: OnStep
     ) -> Sequence[float]:
         """Deploy an app's components and then the app; roll the components back on failure."""
-        before: dict[str, str | None] = {}
+        before: dict[str, App] = {}
         retry = deployment_command(name, self._app(name), order)
         order = self._inherit_prebuilt(name, order)
         if self._interruptions.has_migrated(name):
@@ -180,7 +188,7 @@ class Deployments:
             old_document = self._store.document
             try:
                 for component in components:
-                    before[component] = self._app(component).release
+                    before[component] = self._app(component)
                     await self._deploy(
                         component,
                         component_order,
@@ -202,7 +210,7 @@ class Deployments:
             ):
                 unset = join(("ood", "config", "-a", component, "--unset", "ref"))
                 note(
-                    f"warning: the component {component} still follows "
+                    f"the component {component} still follows "
                     f"{self._app(component).ref}; to "
                     f"follow the default branch like {name}: {unset}"
                 )
@@ -272,15 +280,16 @@ class Deployments:
             yield record
 
     def _opened(self, before: Document, *names: str) -> list[str]:
-        """Return warnings about the access rules that a switch of releases has loosened."""
+        """Describe the access rules that a switch has loosened, unless they are listed as lost."""
         after = before  # without what other commands have changed meanwhile
         for name in names:
-            after = after.with_app(name, self._app(name))
+            if not self._deps.losses.has(name, "access"):
+                after = after.with_app(name, self._app(name))
         return opened_access_warnings(before, after)
 
     async def _after_failure(
         self,
-        components: Mapping[str, str | None],
+        components: Mapping[str, App],
         policy: UpdateSnapshotPolicy,
         note: Callable[[str], None],
     ) -> None:
@@ -288,13 +297,16 @@ class Deployments:
         await policy.report_failure()
 
     async def _roll_back_components(
-        self, releases: Mapping[str, str | None], note: Callable[[str], None]
+        self, components: Mapping[str, App], note: Callable[[str], None]
     ) -> None:
-        for component, release in releases.items():
-            new = self._app(component).release
+        for component, before in components.items():
+            release, new = before.release, self._app(component).release
             if new != release:
                 with warn_on_error(f"can't undo the update of {component}", note):
                     await self.roll_back_locked(component, release, overwrite=True, skips=False)
+                    await self._store.update(
+                        partial(self.access_rules.as_before, name=component, before=before)
+                    )
                     if new is not None and new not in self.releases_in_use(component):
                         await self._releases.remove(component, new)
 
@@ -343,6 +355,7 @@ class Deployments:
         gaps: list[DataGap] = []
         for app in apps:
             self._machines.check_here(app)
+            await SwitchGate(self._deps, app).read_columns()
             await self._machines.apply_user(app)
             gaps += await self._machines.files_elsewhere(app)
         if gaps and not overwrite:
@@ -405,6 +418,7 @@ class Deployments:
                 switcher=self._switcher,
                 startup=self._startup,
                 in_use=partial(self.releases_in_use, name),
+                gate=SwitchGate(self._deps, name),
             )
             try:
                 await Pipeline(self._releases, target, progress).run()
@@ -413,7 +427,8 @@ class Deployments:
                     progress.note(text)
             except BaseException as error:
                 await run_shielded(self._switcher.resume(name))
-                if isinstance(error, OodError) and self._app(name).release == app.release:
+                has_failed = isinstance(error, OodError) and not isinstance(error, QuestionError)
+                if has_failed and self._app(name).release == app.release:
                     progress.note(f"the deployment failed, so {name} stays on its current release")
                 raise
 
@@ -437,7 +452,8 @@ class Deployments:
     ) -> list[str]:
         """Activate an earlier release of one app, whose lock the caller holds; return remarks.
 
-        :param skips: whether automatic updates are to skip the later versions.
+        :param skips: whether automatic updates are to skip the later versions. If not, it only
+            undoes a part of a failed deployment, and so loses nothing.
         """
         check_has_files(name, self._app(name))
         await self._deps.snapshots.resumed(name)
@@ -449,19 +465,23 @@ class Deployments:
         ):
             await self._machines.apply_user(name)
             record = None if wanted is None else self.release_record(name, wanted)
+            gate = SwitchGate(self._deps, name)
+            if skips:
+                await gate.check_rollback(record)
 
             async def switch() -> list[str]:
                 regressed = self._app(name).release if automatic else None
                 notes = await self._switcher.activate_earlier(name, record)
+                await gate.conclude("a rollback", record)
                 if skips:
                     await skip_later_releases(self._deps, self._machines, name, regressed=regressed)
-                return notes
+                return [*notes, *kept_rules_notes(name, self._app(name))]
 
             async def activate() -> list[str]:
                 return await run_shielded(switch(), final=True)
 
             earlier, _ = configure_for_release(name, self._app(name), record)
-            ahead = await self._startup.later_migration_warnings(name, self._app(name), earlier)
+            ahead = await self._startup.later_migration_notes(name, self._app(name), earlier)
             if self._machines.runs_here(earlier) and await self._startup.may_lose_data(
                 name, earlier
             ):

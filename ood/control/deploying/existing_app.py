@@ -9,7 +9,7 @@ from contextlib import (
     contextmanager,
     nullcontext,
 )
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 
 from msgspec.structs import replace
@@ -18,6 +18,7 @@ from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import MIGRATION, START, DataRisk
+from ood.control.deploying.side_effects import SwitchGate
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import UpdateSnapshotPolicy
@@ -70,6 +71,8 @@ class ExistingAppTarget:
     switcher: ReleaseSwitcher
     startup: StartupSnapshotPolicy
     in_use: Callable[[], Collection[str]]
+    gate: SwitchGate
+    _removed: list[str] = field(default_factory=list)
 
     def _now(self) -> App:
         return self.deps.store.document.app(self.name)
@@ -85,6 +88,9 @@ class ExistingAppTarget:
     async def validate(self, release: Release) -> None:
         with start_command_hint(self.name, release.plan):
             await self.switcher.check(self.name, release, self.order, is_new=True)
+
+    async def compare(self, release: Release) -> None:
+        await self.gate.check_deployment(release, self.order)
 
     async def copy_ahead(self, risk: DataRisk) -> None:
         await self.policy.copy_ahead(risk)
@@ -107,6 +113,7 @@ class ExistingAppTarget:
     async def _watched(self, stage: str, risk: DataRisk) -> AsyncIterator[LossWatch]:
         share = {DataRisk.NONE: HALF, DataRisk.START: A_TENTH, DataRisk.MIGRATION: ANY_ROW}[risk]
         watch = await self.deps.watch_tables(self.name, self._now(), risk is DataRisk.MIGRATION)
+        self.gate.record_columns(watch)
         self.policy.watches.setdefault(self.name, watch)
         self.policy.may_have_migrated |= risk is DataRisk.MIGRATION
         try:
@@ -114,6 +121,7 @@ class ExistingAppTarget:
                 yield watch
         finally:
             self.policy.has_losses |= bool(watch.losses)
+            self._removed += watch.found.gone
 
     async def _check_machines(self) -> None:
         if self.app.is_program:
@@ -162,6 +170,7 @@ class ExistingAppTarget:
         ):
             policy.begin_start()
             yield
+        self.deps.columns.record_removed(name, release.name, self._removed)
         if risk is not DataRisk.MIGRATION:  # which runs only once
             await self.startup.record_losses(name, watch, self.progress.note)
 
@@ -192,6 +201,7 @@ class ExistingAppTarget:
             self.progress.step(step)
             with self._restart_progress(step):
                 await self._start(release, verification)
+            await self.gate.conclude("a deployment", release)
 
     async def _verify_site(self, new: App) -> None:
         name, deps, checks = self.name, self.deps, self.deps.first_start

@@ -39,6 +39,9 @@ class DeploymentTarget(Protocol):
     def fetched(self, digest: str, /) -> None:
         """Note which sources the release has, so that a rehearsal vouches only for these."""
 
+    async def compare(self, release: Release, /) -> None:
+        """Ask for consent to what the app would lose with a release."""
+
     async def validate(self, release: Release) -> None:
         """Refuse a release that the app couldn't switch to."""
 
@@ -101,12 +104,15 @@ class Pipeline:
         await draft.provision()
 
         # The project's own build script may migrate, as on Vercel.
+        if draft.build_migrates:
+            await target.compare(draft.expected())
         build = self._migrating(draft, BUILD, _risk(draft.is_pending_in_build))
         async with build if draft.build_migrates else nullcontext():
             release = await draft.build()
 
         await target.validate(release)
         await draft.validate()
+        await target.compare(release)
 
         if draft.migrates:
             risk = _risk(draft.is_pending)

@@ -63,8 +63,8 @@ class StartupSnapshotPolicy:
         now, then = await self._facts(name, later), await self._facts(name, earlier)
         return sorted({*now.schema.migrations} - {*then.schema.migrations})
 
-    async def later_migration_warnings(self, name: str, current: App, earlier: App) -> list[str]:
-        """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
+    async def later_migration_notes(self, name: str, current: App, earlier: App) -> list[str]:
+        """Name the migrations that an earlier release doesn't know, and that stay applied."""
         later = await self._later_migrations(name, current, earlier)
         if not later:
             return []
@@ -79,7 +79,7 @@ class StartupSnapshotPolicy:
             command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
             ways.append(f"restore the data from that time, too: {command}")
         return [
-            f"warning: later migrations remain applied to the database of {name}: "
+            f"later migrations remain applied to the database of {name}: "
             f"{abbreviate_names(later)}. If this release fails with them, {'; or '.join(ways)}"
         ]
 

@@ -21,7 +21,11 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.access_rules import ReleaseAccessRules
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_files, check_index_page
-from ood.control.settings.provenance import configure_for_release, with_persistent_paths
+from ood.control.settings.provenance import (
+    as_before_switch,
+    configure_for_release,
+    with_persistent_paths,
+)
 from ood.errors import (
     InvalidError,
     OodError,
@@ -183,7 +187,7 @@ class ReleaseSwitcher:
             if now.release is not None:
                 script = paused.script if order and order.script is not None else now.script
                 now = msgspec.structs.replace(now, script=script, node_choice=paused.node_choice)
-            return document.with_app(name, configure_for_release(name, now, None)[0])
+            return document.with_app(name, as_before_switch(name, now, paused, None))
 
         try:
             await self._data.share(name, app, before)

@@ -99,9 +99,7 @@ async def wait_for_verdict(
             break
         verdict = builds.verdict(name, build.name)
     if verdict is not None and verdict.state in {"regressed", "failing"}:
-        remedies = [Remedy("for details", join(("ood", "why", name)))]
-        if verdict.rollback != "done":
-            remedies.append(Remedy("to go back", join(("ood", "rollback", name))))
+        remedies = Remedy("for details and remedies", join(("ood", "why", name)))
         error = RegressionError(f"{name} got worse after release {release} was deployed", remedies)
         raise error.with_details(verdict.summary)
     if verdict is None or verdict.is_awaited or verdict.state == "interrupted":

@@ -11,6 +11,7 @@ from ood.common.background import deferred
 from ood.control.cluster import RemoteRequest
 from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.machines import Machines
+from ood.control.records.losses import LossRecords
 from ood.interfaces.incidents import IIncidentCommands
 from ood.intrusions.service import IntrusionMonitor
 from ood.model.security.incidents import DismissedAlerts, RotationResult
@@ -21,11 +22,19 @@ class IncidentCommands:
     """The commands for incident response: dismiss intrusion alerts and rotate secrets."""
 
     def __init__(
-        self, machines: Machines, intrusions: IntrusionMonitor, rotation: SecretRotation
+        self,
+        machines: Machines,
+        intrusions: IntrusionMonitor,
+        losses: LossRecords,
+        rotation: SecretRotation,
     ) -> None:
         self._machines = machines
         self._intrusions = intrusions
+        self._losses = losses
         self._rotation = rotation
+
+    def dismiss_losses(self, name: str) -> None:
+        self._losses.dismiss(name)
 
     @deferred
     async def dismiss(self, name: str, *, expected: bool, everywhere: bool) -> DismissedAlerts:

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
-from shlex import quote
+from shlex import join, quote
 from typing import Any
 
 import msgspec
@@ -17,12 +18,14 @@ import msgspec
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.core.releases import without_version
 from ood.errors import Fault, InvalidError
+from ood.model.access.changes import admits_more
 from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
 from ood.model.access.weak_rules import weak_rule_warnings
+from ood.model.apps.types import STATIC
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.data.engines import DIALECTS
 from ood.model.deployment.release import DeployOrder, Release
-from ood.model.document import BY_HAND, FOUND, HIDING_KEYS, App, Document, to_plain
+from ood.model.document import BY_HAND, FOUND, HIDING_KEYS, KEPT, App, Document, to_plain
 from ood.model.logins import DATABASE
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.key import stored_key
@@ -38,6 +41,8 @@ ACCESS_KEYS = frozenset(HIDING_KEYS) - {"clientCa"}  # its file comes with the r
 _UPLOAD = re.compile(rf"/{UPLOADS_DIRECTORY}/[0-9a-f]+/[^/]+\Z")
 OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.values()))
 """Values that describe ood's proxy and databases."""
+_OWN_DIRECTORY = Release(name="", time="", source="")
+"""Supplies no settings."""
 
 
 class LooseningKey(str):
@@ -68,9 +73,12 @@ def _is_kept(app: App, key: str) -> bool:
     return app.origins[key] == BY_HAND
 
 
-def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str, ...]]:
+def with_release(
+    name: str, app: App, release: Release, kept_rules: Mapping[str, Any] | None = None
+) -> tuple[App, tuple[str, ...]]:
     """Return ``app`` with a release's settings merged in, and the names of the overruled ones.
 
+    :param kept_rules: the access rules that stay from a later release; by default the same as now.
     :raises InvalidError: the values conflict.
     """
     base = without_release(app)
@@ -82,6 +90,8 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
         if not base.clone_of or clone_takes_from_release(key)
         if not base.is_removed(key)
     }
+    kept_rules = _kept_rules(app) if kept_rules is None else kept_rules
+    supplied |= {key: (value, KEPT) for key, value in kept_rules.items()}
     overruled: list[str] = []
     app_paths = plain.get(PERSISTENT_KEY, [])
     if (
@@ -101,6 +111,49 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
             _set(plain, key, kept)
             origins[key] = origin
     return _checked(name, plain, origins), tuple(overruled)
+
+
+def _kept_rules(app: App) -> dict[str, Any]:
+    return {key: _get(to_plain(app), key) for key, origin in app.origins.items() if origin == KEPT}
+
+
+def _rules_to_keep(name: str, app: App, target: App, release: Release) -> dict[str, Any]:
+    """Return the access rules that an app takes along in a rollback or restore.
+
+    They only add to those of ``release``: a rule that contradicts it may be the rollback's reason.
+    """
+    is_back, plain = release.name < (app.release or ""), to_plain(app)
+    rules = {
+        key: _get(plain, key)
+        for key, origin in app.origins.items()
+        if origin == KEPT or (is_back and origin != BY_HAND)
+        if (setting := APP_KEYS[_split(key)[0]]).restricts_visitors and not setting.has_paths
+    }
+    earlier = with_release(name, target, release, {})[0] if rules else app
+    if not admits_more(app, earlier):
+        return {}
+    own = to_plain(earlier)
+    changed = {key: value for key, value in rules.items() if value != _get(own, key)}
+    for kept in (changed, {key: rules[key] for key in rules if not _has(own, key)}):
+        with suppress(InvalidError):
+            if not admits_more(earlier, with_release(name, target, release, kept)[0]):
+                return kept
+    return {}
+
+
+def as_before_switch(name: str, app: App, before: App, release: Release | None) -> App:
+    """Return ``app`` on its previous release again, without the rules of the one that failed."""
+    app = msgspec.structs.replace(app, release=before.release)
+    return with_release(name, app, release or _OWN_DIRECTORY, _kept_rules(before))[0]
+
+
+def kept_rules_notes(name: str, app: App) -> Iterator[str]:
+    if keys := _kept_rules(app):
+        unset = (word for key in keys for word in ("--unset", key))
+        yield (
+            f"{name} keeps the access rules of {KEPT} ({', '.join(keys)}); to remove them: "
+            f"ood config -a {quote(name)} {join(unset)}"
+        )
 
 
 def tighten_access_rules(document: Document) -> Document:
@@ -180,11 +233,13 @@ def _added_access_rule(app: App, key: str, old: Any, new: Any) -> Any:
 
 def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
     """Mark the settings in ``changes`` as set by the user, so that no release overrides them."""
-    if app.release is None:
+    if app.release is None and not app.origins:
         return app
     plain = to_plain(app)
     changes = {stored_key(APP_KEYS, plain, key): value for key, value in changes.items()}
     named = {key for change in changes for key in app.origins if _covers(change, key)}
+    if any(APP_KEYS[_split(key)[0]].types == (STATIC,) for key in changes if _has(plain, key)):
+        named.add("type")  # the user's settings must be valid without the release's
     origins = {
         key: origin
         for key, origin in app.origins.items()
@@ -335,9 +390,16 @@ def configure_for_release(
     elif order is not None and order.script is not None:
         changes.update(script=order.script)
     changed = msgspec.structs.replace(app, **changes)
-    return (
-        (without_release(changed), ()) if release is None else with_release(name, changed, release)
-    )
+    if release is None and not app.origins:
+        return changed, ()
+    release = release or _OWN_DIRECTORY
+    kept: Mapping[str, Any] | None = None
+    if order is not None and release.name > (app.release or ""):
+        declares = release.has_own_config or (release.commit and not release.prebuilt)
+        kept = {} if declares and not (order.repeat or order.security) else None
+    elif changed.release != app.release:
+        kept = _rules_to_keep(name, app, changed, release)
+    return with_release(name, changed, release, kept)
 
 
 def describe_release_settings(
@@ -348,8 +410,11 @@ def describe_release_settings(
     :param overruled: the names of the release's settings that don't take effect.
     """
     yield from release.notes
-    if release.config:
-        yield f"settings from {release.config_file}: {', '.join(release.config)}"
+    for file in dict.fromkeys(where.file for where in release.carried.values()):
+        keys = (key for key, where in release.carried.items() if where.file == file)
+        yield f"this source has no {file}, so these settings stay as they are: {', '.join(keys)}"
+    if own := [key for key in release.config if key not in release.carried]:
+        yield f"settings from {release.config_file}: {', '.join(own)}"
         yield from weak_rule_warnings(release.config)
     for key in overruled:
         where = release.config_file if key.partition(".")[0] in release.config else "the release"

@@ -86,18 +86,19 @@ def today() -> date:
 
 
 def required_version(
-    app: App, machine: Version | None, *, installs: bool = False
+    app: App, machine: Version | None, *, installs: bool = False, kept: Version | None = None
 ) -> RequiredVersion | None:
     """Return the Node.js version that ``app`` requires; None if any will do.
 
     :param installs: whether packages will be installed, which may need a newer version.
+    :param kept: the version that the app stays on if it requires no other; by default ``machine``.
     """
     if app.node is not None:
         return RequiredVersion(
             parse_range(app.node, today()), app.node, f"node: {app.node}", by_user=True
         )
     packages = _package_requirements(app.cwd) if installs else PackageRequirements()
-    required = _with_packages(None, packages.direct, machine)
+    required = _with_packages(None, packages.direct, kept or machine)
     for requirement in reversed(
         read_requirements(app.cwd)
     ):  # ``engines`` must hold; other files are more exact
@@ -106,8 +107,8 @@ def required_version(
             both = versions if required is None else required.range & versions
             if both.intervals:
                 required = RequiredVersion(both, requirement.text, str(requirement))
-    required = _with_packages(required, packages.indirect, machine)
-    if required is None and app.interpreter in NODE_PROGRAMS:
+    required = _with_packages(required, packages.indirect, kept or machine)
+    if required is None and kept is None and app.interpreter in NODE_PROGRAMS:
         if machine is None:
             return RequiredVersion(
                 supported_lts(today()), "Node.js", "the operating system provides none"

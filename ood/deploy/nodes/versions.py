@@ -305,8 +305,12 @@ class NodeVersions(TaskService):
         if app.node == SYSTEM:
             return None, None
         machine = await self._machine()
-        read = partial(required_version, app, machine, installs=installs)
+        version = app.node_version()
+        kept = parse_version(version) if installs and version in self.present() else None
+        read = partial(required_version, app, machine, installs=installs, kept=kept)
         required = await self._in_thread(read) if installs else read()  # lock files are large
+        if required is None and kept is not None:
+            required = RequiredVersion(range_of_majors(kept[0]), version, "as before", guessed=True)
         if machine is not None and (installs or app.interpreter == "npm") and not self._has_npm():
             why = "this server has no npm"
             required = required or RequiredVersion(

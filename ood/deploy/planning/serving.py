@@ -109,6 +109,9 @@ class ServingDecision:
         self._entries = [self._start_entry()]
         self._suggestions: list[Suggestion] = []
         self.settings: dict[str, Any] = facts.site.settings() if facts.site else {}
+        is_built = situation.order.prebuilt or not self._build.recipe.manager
+        if facts.site and self._earlier.get("type") == STATIC and is_built:
+            self._keep_fallback()
         self.files: dict[str, str] = {}
         self.copies = [
             Copy(self._path(copy.source), self._path(copy.target)) for copy in facts.copies
@@ -158,6 +161,12 @@ class ServingDecision:
         self._suggestions.append(
             Suggestion(text=text, command=command, evidence=evidence, warning=warning)
         )
+
+    def _keep_fallback(self) -> None:
+        """Serve unknown paths as before: built files don't show whether the site has a router."""
+        self.settings.pop("fallback", None)
+        if fallback := self._earlier.get("fallback"):
+            self.settings["fallback"] = fallback
 
     def _expect_as_before(self) -> None:
         current, known = self._situation.current, {entry.key for entry in self._entries}

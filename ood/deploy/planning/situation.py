@@ -18,7 +18,7 @@ from ood.model.document import App, to_plain
 from ood.model.plan import COMMANDS, NONE, SECRET, SKIP, YOUR_SETTING
 from ood.model.project_config import ProjectConfig
 
-FROM_RECIPE = "the recipe"
+FROM_RECIPE, YOUR_SETTING = "the recipe", "your setting"
 
 
 class DeclaredSetting(NamedTuple):
@@ -61,6 +61,8 @@ class Situation:
         if key in self._own:
             evidence = FROM_RECIPE if self.is_from_recipe(key) else f"{YOUR_SETTING} {key}"
             return DeclaredSetting(self._own[key], evidence)
+        if where := self.project.carried.get(key):
+            return DeclaredSetting(self.project.config[key], f"{where.file} of an earlier release")
         if key in self.project.config:
             return DeclaredSetting(self.project.config[key], f'{self.project.name}, "{key}"')
         return None

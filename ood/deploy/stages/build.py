@@ -257,6 +257,4 @@ class BuildStage:
             try:
                 await pruning.prune(self._steps, recipe)
             except ReleaseError as error:
-                self.notes.append(
-                    f"warning: {error.message}; the release keeps its build dependencies"
-                )
+                self.notes.append(f"{error.message}; the release keeps its build dependencies")

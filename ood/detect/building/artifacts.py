@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
 from ood.detect.building import serving
 from ood.detect.building.facts import DIRECTORY
@@ -16,6 +17,9 @@ from ood.detect.request import AnalysisRequest
 DEPTH_MAX = 3
 """Directory levels at which a monorepo's standalone output may have its app, as in apps/web."""
 NEXT_SERVER, NITRO_SERVER = "server.js", "server/index.mjs"
+INDEX = "index.html"
+_MOUNT_POINT = re.compile(r"<(?:div id=|\w{1,40}-root)[^<>]*>\s*</|<script type=.?module")
+"""An empty element for a script to fill, or the entry point of a bundle."""
 
 
 def artifact_result(project: Project) -> Result | None:
@@ -32,6 +36,22 @@ def artifact_result(project: Project) -> Result | None:
     if script and re.search(rf"""src=["']?\.?/?{re.escape(script)}""", project.text("index.html")):
         return Result("files", Site())  # webpack calls a page's bundle main.js
     return next(nextjs.results(project), None)
+
+
+def with_fallback(project: Project, result: Result) -> Result:
+    """Serve a site whose only page is drawn by a script as a single-page app."""
+    site = result.serving
+    if not isinstance(site, Site) or site.fallback:
+        return result
+    files = Project(project.files, project.path(site.directory))
+    pages = {*files.matching("*.html"), *files.matching("*/index.html")}
+    if (
+        pages != {INDEX}
+        or not _MOUNT_POINT.search(page := files.text(INDEX))
+        or "<script" not in page
+    ):
+        return result
+    return replace(result, serving=replace(site, fallback=INDEX))
 
 
 def artifact_directory(root: Project, request: AnalysisRequest) -> str:

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 
 from ood.detect import detection
 from ood.detect.building import frontends, serving
-from ood.detect.building.artifacts import artifact_result
+from ood.detect.building.artifacts import artifact_result, with_fallback
 from ood.detect.building.commands import literal_node_server, with_exec
 from ood.detect.building.examples import missing_config_files, missing_settings
 from ood.detect.building.facts import (
@@ -70,6 +70,13 @@ def expected_serving(project: Project, request: AnalysisRequest, *, builds: bool
 
 
 def _result(project: Project, request: AnalysisRequest) -> Result | Question | None:
+    found = _detected(project, request)
+    return (
+        with_fallback(project, found) if request.prebuilt and isinstance(found, Result) else found
+    )
+
+
+def _detected(project: Project, request: AnalysisRequest) -> Result | Question | None:
     if request.only_files:
         return _files(project)
     if line := request.commands.get(START_COMMAND):

@@ -310,8 +310,10 @@ class ReleaseWatch:
         releases: Mapping[str, str | None] = finding.blamed
         if result.state != "withheld":
             releases = {name: self._deps.store.document.apps[name].release for name in releases}
+        risks = (self._state.veto, self._switch.may_have_migrated, self._switch.is_security_update)
         self._finding = replace(
             finding,
+            is_risky=result.state == "withheld" and any(risks),
             rollback=result.state,
             reason=result.reason,
             releases=releases,

@@ -12,7 +12,7 @@ from ood.errors import Remedy
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.monitoring.actions import Actor
-from ood.model.plan import BUILD, NONE, Plan, PlanChanges
+from ood.model.plan import BUILD, NONE, Declaration, Plan, PlanChanges
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.security.vulnerabilities import PackageFix
 from ood.model.values.node_versions import NodeChoice
@@ -278,6 +278,8 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar verdict: that of its build; absent if it wasn't watched.
     :ivar prebuilt: whether it was installed and built elsewhere.
     :ivar replaced: the release that the app ran when it was deployed; empty if none or unknown.
+    :ivar origin: its source without a version; empty in releases of older versions.
+    :ivar carried: the keys of ``config`` that an earlier release's source has declared.
     """
 
     name: str
@@ -305,6 +307,8 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     build_variables: BuildVariables | None = None
     prebuilt: bool = False
     replaced: str = ""
+    origin: str = ""
+    carried: Mapping[str, Declaration] = {}
 
     @property
     def is_built(self) -> bool:
@@ -317,6 +321,11 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     def label(self) -> str:
         """Its version or abbreviated commit; empty unless it comes from git or npm."""
         return Revision(version=self.version, commit=self.commit.name if self.commit else "").label
+
+    @property
+    def has_own_config(self) -> bool:
+        """Whether its source has a file with settings."""
+        return bool(self.config.keys() - self.carried.keys() if self.carried else self.config_file)
 
     def is_prepared_for(self, engine: str) -> bool:
         """Whether the app had this database when the release was built, and got its tables."""

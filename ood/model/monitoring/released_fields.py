@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ood.model.monitoring.findings import ADVICE, Finding
-from ood.model.remarks import DOUBT, EXPOSED, MISSED, NOT_SERVING, SEVERAL_PORTS
+from ood.model.remarks import DOUBT, EXPOSED, LOSS, MISSED, NOT_SERVING, SEVERAL_PORTS
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -31,7 +31,8 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class Remark(msgspec.Struct, frozen=True):
     """A warning in an app's status (``trouble``), with a machine-readable code.
 
-    :ivar code: ``not_ready``, ``home_page_fails``, ``home_page_loops`` or ``members_missed``.
+    :ivar code: ``not_ready``, ``home_page_fails``, ``home_page_loops``, ``members_missed`` or
+        ``loss``.
     :ivar text: the entry, for people.
     """
 
@@ -43,7 +44,7 @@ def released_fields(findings: Sequence[Finding]) -> dict[str, tuple[object, ...]
     """Return the entries that findings add to ``trouble``, ``coded_trouble`` and ``advice``."""
     advice = [each for each in findings if each.severity == ADVICE and each.kind != DOUBT]
     faults = [finding for finding in findings if finding not in advice]
-    coded = (fault for fault in faults if fault.kind in (*NOT_SERVING, MISSED))
+    coded = (fault for fault in faults if fault.kind in (*NOT_SERVING, MISSED, LOSS))
     return {
         "trouble": tuple(map(str, faults)),
         "coded_trouble": tuple(Remark(fault.kind, str(fault)) for fault in coded),

@@ -23,14 +23,13 @@ from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.tarball import digest_of, platform
 from ood.errors import OodError, Remedy
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
-from ood.model.access.changes import opened_access_warnings
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change
 from ood.model.data.persistent_files import UNWATCHED
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.prebuilt import new_artifact_remedy
 from ood.model.deployment.release import Release, SecurityFixOrder, data_directory
-from ood.model.document import BY_HAND, App, Document, free_port, to_plain
+from ood.model.document import BY_HAND, KEPT, App, Document, free_port, to_plain
 from ood.model.schema.checks import parse_document
 from ood.model.security.vulnerabilities import PackageFix
 from ood.model.settings.key import fields_where
@@ -153,7 +152,8 @@ class RestorePlanner:
                     f"it is private again: this data may be from before its setup; {remedy}"
                 )
             app = self._over(name, present, app, saved)
-            notes += opened_access_warnings(document, document.with_app(name, app))
+            if kept := [key for key, origin in app.origins.items() if origin == KEPT]:
+                notes.append(f"it keeps the access rules of {KEPT}: {', '.join(kept)}")
         if (here := self.adopted(app, is_new_here(present))) != app:
             app = here
             notes.append(f"the app now runs only on {', '.join(app.machines)}, where its data is")
@@ -180,6 +180,8 @@ class RestorePlanner:
         """Return the settings of an existing app once it has the saved files."""
         if not _has_shape(present, app):
             shape = {key: getattr(app, key) for key in SHAPE}
+            if present.source and bool(present.cwd) == bool(app.cwd) and app.type != PROXY:
+                shape |= {"source": present.source, "ref": present.ref}
             present = msgspec.structs.replace(self.merged(name, present, None), **shape)
         merged = self.merged(name, present, self._release(saved) if app.release else None)
         persistent = tuple(dict.fromkeys((*present.shared, *app.shared)))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from ood.model.data.snapshots import DataGap
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import App
 from ood.snapshots.interruption import Interruption
 from ood.snapshots.loss_detection.startup import StartupLossWatch
@@ -20,6 +21,9 @@ from ood.snapshots.restoring.recovery import RestoreRecovery
 from ood.snapshots.saved_app import SavedAppDirectory
 from ood.snapshots.saving.app_saver import AppSaver
 from ood.snapshots.store import SnapshotStore
+
+OnRestored = Callable[[str, Sequence[Loss], str], None]
+"""Called with an app whose data was replaced, its unaccepted losses, and the undo command."""
 
 
 @dataclass(frozen=True)
@@ -37,6 +41,7 @@ class RestoreDependencies:
     recovery: RestoreRecovery
     loaded: JournalStore
     interrupt: Interruption
+    restored: OnRestored
 
 
 @dataclass
@@ -64,6 +69,7 @@ class RestoreTarget:
     work: RestoreJournal | None = None
     counted: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     watch: StartupLossWatch | None = None
+    losses: Sequence[Loss] = ()
     is_paused: bool = False
     notes: list[str] = field(default_factory=list)
     gaps: list[DataGap] = field(default_factory=list)

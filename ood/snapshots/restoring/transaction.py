@@ -26,7 +26,9 @@ from ood.databases.clients import InterruptedLoadError
 from ood.databases.core.env_references import is_within
 from ood.databases.logins import includes_database
 from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
+from ood.events.consent import require_consent
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
+from ood.model.deployment.side_effects import OF_THE_VERSION, find_losses, holdings_of
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
 from ood.persistent_files.service import rescue_written_files
@@ -258,6 +260,7 @@ class RestoreTransaction:
         finally:
             for target in self._targets:
                 target.notes += await self._deps.recovery.complete(target.name)
+                self._deps.restored(target.name, target.losses, self._result().undo)
         return self._result()
 
     async def _inspect(self) -> None:
@@ -289,6 +292,9 @@ class RestoreTransaction:
             plan = replace(plan, app=with_database_variables(plan.app, saved, target.loads))
             if target.spent and not is_new_here(before):
                 target.notes += unrestored_settings(name, plan.app, saved)
+        if before is not None and not (is_new_here(before) or before.clone_of):
+            has, gets = holdings_of(before), holdings_of(plan.app)
+            target.losses = require_consent(find_losses(name, has, gets, OF_THE_VERSION))
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
         spared = (

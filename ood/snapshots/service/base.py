@@ -38,7 +38,7 @@ from ood.snapshots.restoring.directory_ownership import DirectoryOwnership
 from ood.snapshots.restoring.planner import AdoptApp, MergeRelease, RestorePlanner
 from ood.snapshots.restoring.recovery import RestoreRecovery
 from ood.snapshots.restoring.restore_checks import TEMPORARY
-from ood.snapshots.restoring.targets import RestoreDependencies, RestoreTarget
+from ood.snapshots.restoring.targets import OnRestored, RestoreDependencies, RestoreTarget
 from ood.snapshots.restoring.transaction import RestoreTransaction
 from ood.snapshots.restoring.undo_snapshots import UndoSnapshots
 from ood.snapshots.saved_app import SavedAppDirectory
@@ -101,6 +101,7 @@ class SnapshotServiceBase(TaskService):
         secrets: AppSecrets,
         merged: MergeRelease,
         adopted: AdoptApp,
+        restored: OnRestored,
         workers: Callable[[str], tuple[int, ...]],
         commands: IRunningCommands,
         facts: Callable[[str, App], Awaitable[Facts]],
@@ -147,6 +148,7 @@ class SnapshotServiceBase(TaskService):
             recovery=self._recovery,
             loaded=loaded,
             interrupt=interrupt,
+            restored=restored,
         )
         self._locks = self._recovery.locks
         self._saving: dict[str, Interruption] = {}

@@ -57,8 +57,9 @@ async function orUnreachable(promise) {
 /** Wrap an exported view so that its module is loaded on first use. */
 export const lazy = (file, name) => async (...args) => (await orUnreachable(import(file)))[name](...args);
 
-async function send(method, path, body, signal) {
+async function send(method, path, body, signal, losses) {
   const headers = { "X-Requested-With": "ood", "Ood-Key": sessionKey() };
+  if (losses) headers["Ood-Losses"] = losses.join(",");
   const bytes = body instanceof Blob;
   if (body !== undefined) headers["Content-Type"] = bytes ? "application/octet-stream" : "application/json";
   const url = ROOT.test(path) ? path : PREFIX + path;
@@ -88,8 +89,8 @@ export async function request(method, path, body, signal) {
 }
 
 /** Send a request and call `onValues` with each batch of JSON lines as it arrives. */
-export async function streamJson(method, path, body, signal, onValues) {
-  const response = await send(method, path, body, signal);
+export async function streamJson(method, path, body, signal, onValues, losses) {
+  const response = await send(method, path, body, signal, losses);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   let last = {};
@@ -108,14 +109,14 @@ export async function streamJson(method, path, body, signal, onValues) {
 }
 
 /** Run an operation that streams its steps, and return its last object; `onProgress` gets a text for each. */
-export async function followSteps(path, body, onProgress) {
+export async function followSteps(path, body, onProgress, losses) {
   let last = { step: "" };
   let tasks = [];
   await streamJson("POST", path, body, undefined, (events) => {
     last = events.at(-1);
     tasks = events.findLast((event) => event.tasks)?.tasks ?? tasks;
     if ("step" in last) onProgress(stepText(last, tasks));
-  });
+  }, losses);
   if (last.error) throw new Problem(200, last.error);
   if ("step" in last) throw new Error("ood stopped before this finished");
   return last;

@@ -68,7 +68,7 @@ async function resume(app, job) {
 }
 
 /** Start a build and follow it to its end. Throws if the request is refused. */
-export async function begin(app, url, body, onStart) {
+export async function begin(app, url, body, onStart, losses) {
   const job = newJob();
   try {
     await streamJson("POST", `${url}?detached=true`, body, undefined, (values) => {
@@ -76,7 +76,7 @@ export async function begin(app, url, body, onStart) {
       actions.work.set(app, "Deploying");
       applyMessages(job, values);
       onStart();
-    });
+    }, losses);
   } catch (problem) {
     if (jobs.get(app) !== job) throw problem;
   }

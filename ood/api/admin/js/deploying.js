@@ -7,6 +7,7 @@ import { dialog } from "./dialog.js";
 import { h, text } from "./dom.js";
 import { beginAction, tryAction } from "./failures.js";
 import { bytes, percent } from "./format.js";
+import { confirmLosses, isAboutLosses } from "./losses.js";
 import { field, newId, textInput, toast } from "./ui.js";
 
 /** Show a question from the build; resolve with the answer, or null if there is none. */
@@ -65,8 +66,13 @@ export const deployNow = (name, order) => tryAction("Deployment", () => deploy(n
 
 /** Follow a build to its end, starting over whenever it asks a question. Throws if the request is refused. */
 async function build(name, path, params, onStart = () => {}) {
+  const losses = ["ask"];
   for (;;) {
-    const job = await begin(name, path, params, onStart);
+    const job = await begin(name, path, params, onStart, losses);
+    if (isAboutLosses(job.failure)) {
+      if (await confirmLosses(job.failure, losses)) continue;
+      return Object.assign(job, { ended: "cancelled", failure: null });
+    }
     if (job.ended !== "question" || !rights.isAdmin) return job;
     const answer = await askQuestion(job.failure);
     if (answer === null) return job;

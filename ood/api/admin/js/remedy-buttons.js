@@ -132,6 +132,10 @@ const FOR_ADMINISTRATORS = {
     label: 'Dismiss the alerts',
     open: () => actions.dismissSigns(APP),
   }),
+  'dismiss APP --losses': ({ APP }) =>
+    confirmed('Accept the side effects', `${APP} stays as it is, and this problem ends.`, () =>
+      request('DELETE', appPath(APP, 'losses'))
+    ),
   'rollback APP --snapshot NAME': ({ APP, NAME }) => ({
     label: 'Restore the snapshot',
     open: () => restore(APP, NAME),

@@ -22,6 +22,7 @@ from ood.errors import Remedy
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup
 from ood.model.monitoring.problems import with_full_stop
+from ood.model.remedies import risky_rollback_remedies
 from ood.text.personal_data import error_signature
 
 WORKED_SHARE_MAX = 0.05
@@ -38,6 +39,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     :ivar previous: the release to which the deployed app can go back.
     :ivar releases: by app; the finding is over when one of them runs another release.
     :ivar reason: why the rollback was withheld or has failed, or its warnings.
+    :ivar is_risky: whether it was withheld because it may harm data or security.
     :ivar build: the build that has the verdict.
     :ivar blamed: the deployment's releases, by app.
     :ivar version: identifies their source code.
@@ -54,6 +56,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     time: datetime
     rollback: RollbackState = "none"
     reason: str = ""
+    is_risky: bool = False
     build: str = ""
     blamed: Mapping[str, str] = {}
     version: str = ""
@@ -124,6 +127,10 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
             evidence=tuple(evidence),
             time=time,
         )
+        if self.is_risky:
+            return diagnosis.with_remedies(
+                *risky_rollback_remedies(deployed, rollback.command, self.reason)
+            )
         return diagnosis.with_remedies(rollback) if is_live else diagnosis
 
 

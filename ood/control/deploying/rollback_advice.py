@@ -1,0 +1,48 @@
+"""Corrects the remedies of a failing app by what is known about its database's columns."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ood.control.records.columns import ColumnRecords
+from ood.control.records.losses import LossRecords
+from ood.errors import LossyRemedy, Remedy, remedies_of
+from ood.interfaces import IStore
+from ood.model.data.tables import abbreviate_names
+from ood.model.deployment.release import OWN_DIRECTORY
+from ood.model.remedies import risky_rollback_remedies
+
+
+@dataclass(frozen=True)
+class RollbackAdvice:
+    """Advises no rollback across a removed column, and first undoes one that has happened."""
+
+    store: IStore
+    losses: LossRecords
+    columns: ColumnRecords
+
+    def __call__(self, name: str, remedies: tuple[Remedy, ...]) -> tuple[Remedy, ...]:
+        app = self.store.document.apps.get(name)
+        if app is None:
+            return remedies
+        release = app.release or ""
+        back = [remedy for remedy in remedies if _goes_back(remedy, name, release)]
+        risky: list[Remedy] = [remedy for remedy in back if isinstance(remedy, LossyRemedy)]
+        if back and (gone := self.columns.removed_by(name, release)):
+            risk = f"that release may fail without {abbreviate_names(gone)}"
+            risky = [*risky_rollback_remedies(name, back[0].command, risk)]
+        if risky:
+            remedies = remedies_of([*(each for each in remedies if each not in back), *risky])
+        if undo := self.losses.undo_of_columns(name):
+            return (undo, *(each for each in remedies if each.command != undo.command))
+        return remedies
+
+
+def _goes_back(remedy: Remedy, name: str, current: str) -> bool:
+    """Whether a remedy returns an app to earlier code, and leaves its data as it is."""
+    match remedy.command.split():
+        case ["ood", "rollback", app]:
+            return app == name
+        case ["ood", "rollback", app, release]:
+            return app == name and (release == OWN_DIRECTORY or release < current)
+    return False

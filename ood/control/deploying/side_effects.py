@@ -1,0 +1,183 @@
+"""Compares an app with what a deployment or rollback would make of it, before anything changes.
+
+Other switches call the same three steps themselves: ``find_losses``, ``require_consent`` and, once
+they have switched, ``LossRecords.add``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from shlex import join
+
+from msgspec.structs import replace
+
+from ood.control.dependencies import Dependencies
+from ood.control.records.columns import columns_in
+from ood.control.settings.provenance import configure_for_release
+from ood.deploy.planning.situation import YOUR_SETTING
+from ood.detect.schema.facts import ADAPTS, MIGRATES
+from ood.events.consent import require_consent
+from ood.model.deployment.origins import declaration_of, origin_of
+from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder, Release
+from ood.model.deployment.side_effects import (
+    OF_THE_VERSION,
+    RELEASE_COMMAND,
+    Holdings,
+    Loss,
+    Subject,
+    find_losses,
+    holdings_of,
+)
+from ood.model.document import KEPT, App
+from ood.model.plan import DECLARED, NONE, RELEASE
+from ood.model.schema import APP_KEYS
+from ood.snapshots.loss_detection.detector import LossWatch
+
+UNKNOWN_COLUMNS = "what later migrations have removed"
+"""Stands for the columns of a release that an earlier ood, or another server, has replaced."""
+
+
+def current_holdings(deps: Dependencies, name: str, app: App) -> Holdings:
+    releases = deps.releases.listed(name, app.release)
+    return _holdings(deps, app, next((each for each in releases if each.current), None))
+
+
+def _holdings(deps: Dependencies, app: App, release: Release | None) -> Holdings:
+    migrates = release is not None and _migrates(release)
+    return holdings_of(app, node=deps.nodes.number(app.node_version()), migrates=migrates)
+
+
+def _migrates(release: Release) -> bool:
+    """Whether a release has a command of its own that each deployment repeats."""
+    is_routine = release.tables is not None and release.tables.step in {MIGRATES, ADAPTS}
+    return any(
+        is_routine or (entry.basis == DECLARED and not entry.name)
+        for entry in release.plan.entries
+        if entry.kind == RELEASE
+        if entry.value != NONE and not entry.evidence.startswith(YOUR_SETTING)
+    )
+
+
+class SwitchGate:
+    """The comparison for one app's switch to another release."""
+
+    def __init__(self, deps: Dependencies, name: str) -> None:
+        self._deps, self._name = deps, name
+        self._previous = self._app.release or ""
+        self._releases = deps.releases.listed(name, self._app.release)
+        self._current = next((release for release in self._releases if release.current), None)
+        self._losses: Sequence[Loss] = ()
+        self._unaccepted: Sequence[Loss] = ()
+
+    @property
+    def _app(self) -> App:
+        return self._deps.store.document.app(self._name)
+
+    async def check_deployment(
+        self, release: Release, order: DeployOrder, files: Collection[str] = ()
+    ) -> None:
+        """Ask for consent to what a new release would lose.
+
+        :param files: those that can't be carried along.
+        """
+        deps, app, current = self._deps, self._app, self._current
+        new, _ = configure_for_release(self._name, app, release, order)
+        has = replace(_holdings(deps, app, current), files=frozenset(files))
+        gets = _holdings(deps, replace(new, node_choice=release.node), release)
+        gets = replace(gets, variables=frozenset(new.env))
+        skips_build = release.prebuilt and current is not None and app.is_program
+        if skips_build and (await deps.facts(self._name, app)).schema.build_migrator:
+            has = replace(has, release_command=RELEASE_COMMAND)
+        same = (each for each in self._releases if each.digest == release.digest != "")
+        if (earlier := next(same, None)) and not (self._runs(release) or _migrates(release)):
+            has, gets = await self._with_columns(has, gets, earlier)
+        self._decide(has, gets, {*self._asked_for(release, new)})
+
+    def _runs(self, release: Release) -> bool:
+        return self._current is not None and self._current.digest == release.digest
+
+    def _asked_for(self, release: Release, new: App) -> Iterator[Subject]:
+        """Yield what the source itself changes: only the one that declared something may end it."""
+        app, current, origin = self._app, self._current, origin_of(release)
+        foreign = {
+            key
+            for key in (current.config if current else ())
+            if current and declaration_of(current, key).origin != origin
+        }
+        is_next_version = self._is_later_version(release)
+        is_kept = KEPT in app.origins.values() and any(
+            origin_of(newest) != origin for newest in self._releases[:1]
+        )
+        yield "source"
+        if not (is_kept or any(APP_KEYS[key].restricts_visitors for key in foreign)):
+            yield "access"
+        if "env" not in foreign:
+            yield "variables"
+        if (is_next_version and "releaseCommand" not in foreign) or app.release_command == NONE:
+            yield "release_command"
+        if is_next_version or "type" in release.config:
+            yield "serving"
+        if is_next_version or not new.is_program or (release.node and not release.node.lacking):
+            yield "node"
+
+    async def check_rollback(self, release: Release | None, files: Collection[str] = ()) -> None:
+        """Ask for consent to what another release, or the app's own directory, would lose.
+
+        :param files: those that can't be carried along.
+        """
+        earlier, _ = configure_for_release(self._name, self._app, release)
+        has, gets = replace(holdings_of(self._app), files=frozenset(files)), holdings_of(earlier)
+        has, gets = await self._with_columns(has, gets, release)
+        is_undo = (earlier.release or "") in self._deps.losses.releases(self._name)
+        is_asked = is_undo or self._is_later_version(release)
+        self._decide(has, gets, (*OF_THE_VERSION, "access") if is_asked else OF_THE_VERSION)
+
+    def _is_later_version(self, release: Release | None) -> bool:
+        if release is None or self._current is None:
+            return False
+        return release.name > self._previous and origin_of(release) == origin_of(self._current)
+
+    def _decide(self, has: Holdings, gets: Holdings, asked: Collection[Subject]) -> None:
+        self._losses = find_losses(self._name, has, gets, asked)
+        self._unaccepted = require_consent(self._losses, join(("ood", "update", self._name)))
+
+    def record_columns(self, watch: LossWatch) -> None:
+        """Remember the columns of the release that the app is about to leave."""
+        kept = [release.name for release in self._releases]
+        self._deps.columns.record(self._name, self._previous, watch, kept)
+
+    async def read_columns(self) -> frozenset[str] | None:
+        """Return and remember the present columns; None if a database is unreadable."""
+        self.record_columns(watch := await self._deps.watch_tables(self._name, self._app, False))
+        return columns_in(watch)
+
+    async def _with_columns(
+        self, has: Holdings, gets: Holdings, target: Release | None
+    ) -> tuple[Holdings, Holdings]:
+        """Add the columns that a release last ran with, and those that exist now."""
+        deps, name, release = self._deps, self._name, target.name if target else ""
+        present, needed = await self.read_columns(), deps.columns.of(name, release)
+        later = [each for each in self._releases if release < each.name <= self._previous]
+        if needed is None or present is None:
+            is_lossy = any(each.tables and each.tables.has_losses for each in later)
+            return replace(has, columns=frozenset([UNKNOWN_COLUMNS] * is_lossy)), gets
+        # An app may drop whole tables itself, such as partitions.
+        tables = {column.rpartition(".")[0] for column in present}
+        tables.update(*(deps.columns.removed_by(name, each.name) for each in self._releases))
+        needed = frozenset(column for column in needed if column.rpartition(".")[0] in tables)
+        return replace(has, columns=needed), replace(gets, columns=present)
+
+    async def conclude(self, cause: str, release: Release | None) -> None:
+        """List the losses that nobody has accepted as problems, now that the app has switched."""
+        deps, name = self._deps, self._name
+        undo = join(("ood", "rollback", name, self._previous or OWN_DIRECTORY))
+        if release is None or not self._runs(release):
+            deps.losses.dismiss(name, "columns")
+        for loss in self._losses:
+            lasting = [loss]
+            if loss.subject == "columns":  # its server may have created them again
+                present = columns_in(await deps.watch_tables(name, self._app, False))
+                lasting = find_losses(name, loss.lost, Holdings(columns=present or frozenset()))
+            deps.losses.add(
+                lasting, cause, undo, self._previous, accepted=loss not in self._unaccepted
+            )
