@@ -23,6 +23,7 @@ from ood.composition.notify import collect_evidence
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.composition.upgrade import InPlaceUpgrade
+from ood.control.apps.guarded_store import GuardedStore
 from ood.control.controller import Controller
 from ood.control.renames.files import FileRenamer
 from ood.control.renames.service import RenameService
@@ -89,12 +90,13 @@ class Subsystems:
         fdstore.keep_listening([sock.fileno() for sock in visitors])
         self.cluster = self._find_cluster()
         self.machine_name = self.cluster.machine_name if self.cluster else ""
-        self.store: IStore = RecordingStore(
+        recording = RecordingStore(
             self.cluster.store if self.cluster else base.file,
             base.settings_records,
             self.machine_name,
             LastGoodDocument(home.path).read(),
         )
+        self.store: IStore = GuardedStore(recording, lambda: self.controller.deps)
         self.records = RecordsSubsystem(
             base,
             self.store,

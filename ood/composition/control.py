@@ -90,6 +90,7 @@ class ControlSubsystem:
                 port_is_free=port_is_free,
                 trouble=network.proxies.trouble,
                 obstacle=network.proxies.obstacle,
+                ask_auth_server=network.proxies.ask_auth_server,
                 caches=network.proxies.caches,
                 events=base.events,
                 notifier=notifier,

@@ -13,6 +13,7 @@ from ood.composition.assembly import Subsystems
 from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.model.monitoring.problems import ProblemSource
 from ood.model.monitoring.resources import MachineUsage
+from ood.problems.sources.auth_servers import AuthServerProbe
 from ood.problems.sources.databases import DatabaseProbe
 from ood.problems.sources.disks import DiskProbe
 from ood.problems.sources.errors import HttpErrorProbe
@@ -109,6 +110,9 @@ class MonitoringSubsystem:
             "the sites' health": HealthPathProbe(clock, store, asker, problems),
             "the apps' logins": ExposedAppProbe(
                 clock, store, asker, problems, partial(PageVisitor, reactor, clock)
+            ),
+            "the authentication servers": AuthServerProbe(
+                clock, store, asker, problems, subsystems.network.proxies.ask_auth_server
             ),
             "the workers' event loops": partial(
                 stuck_worker_troubles, programs, diagnostics.is_busy_with_requests

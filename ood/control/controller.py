@@ -57,7 +57,7 @@ class Controller:
     """
 
     def __init__(self, deps: Dependencies) -> None:
-        self._deps = deps
+        self.deps = deps
         self.machines = machines = Machines(deps)
         self.is_switching = deps.snapshots.is_switching
         self.deployments = deployments = Deployments(deps, machines)
@@ -89,7 +89,7 @@ class Controller:
         self._bind_service_commands()
 
     def _bind_app_commands(self) -> None:
-        commands = ProxyCommands(self._deps, self.machines, self._statuses)
+        commands = ProxyCommands(self.deps, self.machines, self._statuses)
         self.init = self.settings.add
         self.configure = self.settings.change
         self.delete = self.deletion.delete
@@ -113,7 +113,7 @@ class Controller:
         self.audit = commands.security.audit
 
     def _bind_queries(self) -> None:
-        logs = LogReader(self._deps)
+        logs = LogReader(self.deps)
         self.configuration = self.settings.show
         self.releases = self.release_commands.listed
         self.copies = self.snapshots.listed
@@ -125,11 +125,11 @@ class Controller:
         self.follow = logs.follow
 
     def _bind_service_commands(self) -> None:
-        channels = NotificationChannels(self._deps)
+        channels = NotificationChannels(self.deps)
         self.reload = self.settings.reload
-        self.renew = lambda: upgrade_if_idle(self._deps, self.deployments)
-        self.obstacle = self._deps.obstacle
-        self.confinement = self._deps.sandbox_status
+        self.renew = lambda: upgrade_if_idle(self.deps, self.deployments)
+        self.obstacle = self.deps.obstacle
+        self.confinement = self.deps.sandbox_status
         self.node_versions = self.nodes.listed
         self.update_node = self.nodes.update
         self.notify_targets = channels.listed
@@ -141,31 +141,31 @@ class Controller:
         self, home: StateDirectory, runner: Runner, in_thread: InThread
     ) -> DiskCleanup:
         return DiskCleanup(
-            home, self._deps, self.deployments, self.nodes, runner=runner, in_thread=in_thread
+            home, self.deps, self.deployments, self.nodes, runner=runner, in_thread=in_thread
         )
 
     def make_storage_reports(
         self, home: StateDirectory, runner: Runner, backups: Callable[[], BackupStatus]
     ) -> StorageReports:
-        return StorageReports(home, self._deps, runner, is_locked=self.is_locked, backups=backups)
+        return StorageReports(home, self.deps, runner, is_locked=self.is_locked, backups=backups)
 
     def make_auto_rollback(self, actions: ActionLog) -> AutoRollback:
-        return AutoRollback(self._deps, self.deployments, self.readiness, actions)
+        return AutoRollback(self.deps, self.deployments, self.readiness, actions)
 
     def make_privacy(self, url_of: PublicUrl) -> PrivacyCommands:
-        return PrivacyCommands(self._deps, self.settings, self._statuses, url_of)
+        return PrivacyCommands(self.deps, self.settings, self._statuses, url_of)
 
     def make_server_file(self, databases: Databases, at_start: Settings) -> IServerFile:
         from ood.control.server_file.commands import ServerFileCommands  # noqa: PLC0415 - few servers use it
 
-        return ServerFileCommands(self._deps, self.machines, databases, at_start)
+        return ServerFileCommands(self.deps, self.machines, databases, at_start)
 
     def make_cloner(
         self, home: StateDirectory, archives: IAppArchives, databases: IDatabases
     ) -> Cloner:
         return Cloner(
             apps=home.apps,
-            deps=self._deps,
+            deps=self.deps,
             archives=archives,
             databases=databases,
             machines=self.machines,

@@ -18,6 +18,7 @@ from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
 from ood.control.records.interruptions import InterruptedDeployments
 from ood.control.records.losses import LossRecords
+from ood.control.verification.auth_probe import AskAuthServer
 from ood.control.verification.first_start import FirstStartCheck
 from ood.detect.facts import Facts
 from ood.events.bus import EventBus
@@ -111,6 +112,7 @@ class Dependencies:
     databases: IDatabases
     certificate: Callable[[str], AppCertificate | None]
     check_dns_provider: Callable[[Settings], Awaitable[list[str]]]
+    ask_auth_server: AskAuthServer
     caches: ICaches
     push_secret: Callable[[str], PushSecret]
     upgrade: Callable[[], Deferred[None]]

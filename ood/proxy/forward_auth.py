@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from shlex import quote
+from string import punctuation
+from urllib.parse import quote as quote_url
 
 from msgspec.structs import replace
+from twisted.internet.defer import TimeoutError
 
-from ood.model.http.rules import AuthCheck
+from ood.model.access.privacy import STRANGER
+from ood.model.document import HTTPS_PORT
+from ood.model.http.rules import AuthCheck, AuthServer
 from ood.net.health_probes import is_monitoring_request
 from ood.proxy import limits
 from ood.proxy.assets.subrequest import Subrequest
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
-from ood.proxy.core.forward import client_key, keeps_forwarding_fields
+from ood.proxy.core.forward import Peer, client_key, keeps_forwarding_fields
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest, apply_changes
@@ -28,6 +34,10 @@ from ood.proxy.rules.private_apps import without_own_cookies
 
 Admissions = dict[tuple[AuthCheck, bytes], bytes]
 """The fields of the answers that have admitted one request so far, by check and URI."""
+STRANGER_FIELDS = b"User-Agent: Mozilla/5.0 (compatible; ood)\r\nAccept: text/html,*/*\r\n"
+"""Like a browser's: a server may show its login page only to those."""
+STRANGER_SECONDS = 8.0
+"""Timeout of a question about a stranger, shorter than that of a monitoring check."""
 
 
 def authorize(
@@ -73,6 +83,21 @@ def _question(
         replace(peer, host=b"", prefix=b"", local=False),  # a CDN passes on a visitor's values
         asks_auth=True,
     )
+
+
+async def ask_about_stranger(
+    context: ProxyContext, server: AuthServer, host: str, path: str
+) -> int:
+    """Return a server's status for a visitor without credentials; 0 without a response."""
+    uri = quote_url(path, safe=punctuation).encode()
+    visit = Request(b"GET", uri, 1, STRANGER_FIELDS, host.encode(), True, 0, b"", True, 0)
+    request = question_about(visit, AuthCheck(server, ()), host.encode(), uri)
+    peer = Peer(STRANGER, 1, b"https", HTTPS_PORT)
+    asking = Subrequest(context, RoutedRequest(server.app, request, peer, asks_auth=True), 0)
+    with suppress(TimeoutError):
+        answered = asking.send(lambda *given: Exchange(*given[:3]), request)
+        await answered.addTimeout(STRANGER_SECONDS, context.clock)
+    return 0 if asking.response is None else asking.response.status
 
 
 class _AwaitedSubrequest(Subrequest):

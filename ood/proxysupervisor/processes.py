@@ -74,7 +74,7 @@ class ProxyProcess:
         self.up = self.draining = self.served = False
         self.probe_error = ""
         self.ended: Deferred[None] = Deferred()
-        self._pending: dict[int, Deferred[None]] = {}
+        self._pending: dict[int, Deferred[int]] = {}
         self._numbers = itertools.count(1)
 
     def ask(self, request: Callable[..., m.ToProxy], *more: str) -> Deferred[None]:
@@ -82,8 +82,12 @@ class ProxyProcess:
 
         :param request: makes the message from a number and ``more``.
         """
+        return self.ask_status(request, *more).addCallback(lambda _: None)
+
+    def ask_status(self, request: Callable[..., m.ToProxy], *more: object) -> Deferred[int]:
+        """Like :meth:`ask`, but fire with the HTTP status in the answer."""
         number = next(self._numbers)
-        waiting: Deferred[None] = Deferred()
+        waiting: Deferred[int] = Deferred()
         self._pending[number] = waiting
         self.send(request(number, *more))
         return waiting
@@ -94,7 +98,7 @@ class ProxyProcess:
             if done.error:
                 waiting.errback(WorkerError(done.error, done.hint))
             else:
-                waiting.callback(None)
+                waiting.callback(done.status)
 
     def gone(self) -> None:
         """Handle the proxy process's exit."""

@@ -18,10 +18,12 @@ from zope.interface import implementer
 from ood.certs.service import CertificateService
 from ood.common.background import Background
 from ood.deploy.releases.files import ReleaseFiles
+from ood.errors import WorkerError
 from ood.interfaces import Backend, IProxy, ReservedRequests
 from ood.model.apps.types import NODE
 from ood.model.document import App, Document, Settings
 from ood.model.http.local_proxies import ForwardedRequest
+from ood.model.http.rules import AuthServer
 from ood.model.monitoring.findings import Finding
 from ood.model.settings.key import fields_where
 from ood.net.closing import as_untrusted
@@ -279,6 +281,19 @@ class ProxySupervisor(Service):
     def obstacle(self) -> str:
         """Return why no visitor can be served now; empty if all can."""
         return self._processes.obstacle()
+
+    async def ask_auth_server(self, server: AuthServer, host: str, path: str) -> int:
+        """Return a server's status for a stranger's request; 0 without a response.
+
+        A proxy process asks, so that the question takes the same way as one about a visitor.
+        """
+        process, app = self._processes.first(), self._document.apps.get(server.app)
+        if process is None or app is None or not app.running:
+            return 0
+        try:
+            return await process.ask_status(m.AskAuthServer, server, host, path)
+        except WorkerError:  # the process has exited
+            return 0
 
     # -- other machines
 

@@ -95,6 +95,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         databases=Databases(home / "databases.json", home / "servers", dict),
         certificate=lambda _: None,
         check_dns_provider=lambda _: succeed([]),
+        ask_auth_server=lambda *_: succeed(0),
         caches=MemoryCaches(),
         push_secret=partial(derive_push_secret, b""),
         upgrade=lambda: succeed(None),

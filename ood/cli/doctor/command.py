@@ -69,6 +69,7 @@ LABELS = {
     "machine": "server",
     "newer_version": "update",
     "no_password": "security",
+    "forward_auth": "security",
     "several_ports": "ports",
     "unchecked": "security",
     "processor": "cpu",

@@ -11,7 +11,8 @@ from typing import Any
 import msgspec
 
 from ood.common.background import deferred
-from ood.control.apps.exposure import check_publishing, check_stays_protected
+from ood.control.apps.exposure import forward_auth_findings
+from ood.control.apps.guarded_store import Forced
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
@@ -134,8 +135,6 @@ class ConfigCommands:
         overwrite = changes.get(OVERWRITE, False)
         changes, conditions = split_conditions(changes)
         check_settable(changes)
-        if name is not None and "private" in changes:
-            await self._check_publishing(name, changes)
         cluster = self._machines.cluster
         if name is None or cluster is None or "machines" not in changes:
             return await self._change(name, changes, conditions)
@@ -154,15 +153,11 @@ class ConfigCommands:
 
     async def publish(self, name: str, *, force: bool) -> None:
         """Unset ``private``; with ``force``, even if the app isn't known to be safe."""
-        await self._check_publishing(name, {"private": None}, force=force)
-        await self._change(name, {"private": None}, {})
 
-    async def _check_publishing(
-        self, name: str, changes: Mapping[str, Any], *, force: bool = False
-    ) -> None:
-        document = self._store.document
-        changed = document.with_app(name, changed_app(name, document.app(name), changes))
-        await check_publishing(self._deps, changed, name, force=force)
+        def change(document: Document) -> Document:
+            return self.checked(self._with_changes(document, name, {"private": None}))
+
+        await self._store.update(Forced(change) if force else change)
 
     async def _change(
         self, name: str | None, changes: Mapping[str, Any], conditions: Mapping[str, Any]
@@ -191,9 +186,7 @@ class ConfigCommands:
             if name is None:
                 settings = changed_settings(document.settings, changes)
                 return self.checked(msgspec.structs.replace(document, settings=settings))
-            changed = self.checked(self._with_changes(document, name, changes))
-            check_stays_protected(document, changed, name)
-            return changed
+            return self.checked(self._with_changes(document, name, changes))
 
         warnings = []
         if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
@@ -216,7 +209,11 @@ class ConfigCommands:
                 str, schedule_findings(name, after.app(name), self._deps.update_status(name))
             )
         if name is not None and {"forwardAuth", "routes"} & set(map(head_of, changes)):
-            warnings += (f"{name}: {finding}" for finding in auth_server_findings(after, name))
+            found = (
+                *auth_server_findings(after, name),
+                *await forward_auth_findings(self._deps, name),
+            )
+            warnings += (f"{name}: {finding}" for finding in found)
         shown = self.show(name)
         warnings += [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]
         return _with_warnings({**shown, "changed": after != before}, warnings)

@@ -14,6 +14,7 @@ from ood.control.machines import Machines
 from ood.control.settings.checks import check_unreferenced
 from ood.errors import ConflictError, LossyRemedy, OodError, Remedy
 from ood.model.apps.types import PROXY
+from ood.recipes.exposure import check_stays_protected
 
 
 class AppDeleter:
@@ -116,6 +117,7 @@ class AppDeleter:
         """Delete an app without its components, even if other apps use its data."""
         async with self._deployments.locked(name):
             check_unreferenced(self._store.document, name)
+            check_stays_protected(self._store.document, self._store.document.without_app(name))
             try:
                 self._deps.snapshots.record_settings(name, self._store.document.app(name))
             except OodError:

@@ -10,7 +10,7 @@ from zope.interface import implementer
 
 from ood.common.background import deferred
 from ood.control.apps.configuration import ConfigCommands
-from ood.control.apps.exposure import exposure_findings, has_login, probe_succeeds
+from ood.control.apps.exposure import exposure_findings, probe_succeeds
 from ood.control.apps.statuses import AppStatuses
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.verification.admin_probe import probe_of
@@ -27,6 +27,7 @@ from ood.model.access.route_changes import has_public_name
 from ood.model.deployment.public_url import PublicUrl
 from ood.model.document import Document
 from ood.model.status import AppStatus
+from ood.recipes.exposure import has_login
 from ood.recipes.shipped import recipe_of
 
 

@@ -39,6 +39,7 @@ from ood.model.document import App, Document
 from ood.model.plan import NONE
 from ood.model.schema import changed_app
 from ood.model.values.node_versions import NodeChoice
+from ood.recipes.exposure import check_stays_protected
 
 
 class ReleaseSwitcher:
@@ -279,4 +280,5 @@ def _switched(
     """
     app, _ = configure_for_release(name, document.app(name), release, order)
     check_change(document, document.with_app(name, app), root=os.geteuid() == 0)
+    check_stays_protected(document, document.with_app(name, app))
     return app

@@ -39,6 +39,7 @@ from ood.model.apps.types import PROXY
 from ood.model.deployment.renames import RenameResult, with_app_renamed
 from ood.model.document import App, Document, to_plain
 from ood.persistent_files.service import AppData
+from ood.recipes.exposure import check_stays_protected
 from ood.snapshots.service.app_snapshots import AppSnapshots
 from ood.system.processtree import POLL_SECONDS
 from ood.traffic.access import AccessLogs
@@ -134,7 +135,8 @@ class RenameService(TaskService):
             )
         if app.type == PROXY and self.snapshots.former_settings(old):
             raise ConflictError(f"{old} has moved to another server", "rename it there")
-        self._renamed(self.store.document, rename, redirect)
+        document = self.store.document
+        check_stays_protected(document, self._renamed(document, rename, redirect))
         if self.files.has_data(new) or self.databases.of(new):
             raise ConflictError(
                 f"the data of a deleted app named {new} still exists",

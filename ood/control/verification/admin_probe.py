@@ -8,7 +8,7 @@ from typing import NamedTuple
 from twisted.internet.defer import TimeoutError
 
 from ood.errors import Remedy
-from ood.model.access.privacy import is_open_to_strangers
+from ood.model.access.privacy import STRANGER, is_open_to_strangers
 from ood.model.document import HTTP_PORT, HTTPS_PORT, App, Document
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.remarks import NO_PASSWORD
@@ -22,10 +22,8 @@ from ood.procmon.verification.visitor import (
     PageVisitor,
     parse_response,
 )
-from ood.recipes.shipped import shipped_settings
+from ood.recipes.exposure import probe_settings
 
-STRANGER = "203.0.113.1"
-"""The client's address as the app sees it (RFC 5737): some apps trust local clients."""
 ANSWER_SECONDS = 8.0
 """Timeout of a request, shorter than that of a monitoring check."""
 REQUESTS_MAX = 3
@@ -108,15 +106,11 @@ class AdminProbe(NamedTuple):
 
 
 def probe_of(app: App) -> AdminProbe | None:
-    """Return the probe in an app's settings, or else that in ood's recipe for its package."""
-    request, answer = app.admin_probe, app.admin_probe_answer
-    if not request:
-        shipped = shipped_settings(app)
-        request, answer = shipped.get("adminProbe", ""), shipped.get("adminProbeAnswer", answer)
+    request, answer = probe_settings(app)
     if request in {"", "off"} or not app.serves_http:
         return None
     method, target, *body = request.split(" ", 2)
-    status, _, text = str(answer).partition(" ")
+    status, _, text = answer.partition(" ")
     return AdminProbe(method, target, "".join(body), int(status), text)
 
 

@@ -19,6 +19,8 @@ LINK_PREFIX = "/_ood/enter?key="
 COOKIE_PREFIX = "ood-private-"
 KEY_BYTES = 16
 """Too many to guess, so attempts need no rate limit."""
+STRANGER = "203.0.113.1"
+"""The client's address that probes report (RFC 5737): some servers trust local clients."""
 
 _LINK = re.compile(rf"({re.escape(LINK_PREFIX)})\w+")
 

@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.control.verification.admin_probe import AdminProbe, public_probe
 from ood.interfaces import IStore
 from ood.model.document import Document
+from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.remarks import NO_PASSWORD
 from ood.problems.probe import PeriodicProbe
@@ -50,7 +51,10 @@ class ExposedAppProbe(PeriodicProbe):
     def __call__(self) -> tuple[Trouble, ...]:
         super().__call__()
         self._follow_settings()
-        return tuple(_trouble(name, self._probes[name]) for name in sorted(self._exposed))
+        return tuple(
+            exposure_trouble(name, self._probes[name].finding(name))
+            for name in sorted(self._exposed)
+        )
 
     def _follow_settings(self) -> None:
         if (document := self._store.document) is not self._document:
@@ -80,8 +84,7 @@ class ExposedAppProbe(PeriodicProbe):
         return []
 
 
-def _trouble(name: str, probe: AdminProbe) -> Trouble:
-    found = probe.finding(name)
+def exposure_trouble(name: str, found: Finding) -> Trouble:
     cause = f"{name}: {found.cause}."
     return Trouble(
         kind=found.kind, subject=name, apps=(name,), cause=cause, remedies=found.remedies

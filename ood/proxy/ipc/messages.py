@@ -11,6 +11,7 @@ import msgspec
 
 from ood.interfaces import Certificate
 from ood.model.http.local_proxies import ForwardedRequest
+from ood.model.http.rules import AuthServer
 from ood.model.monitoring.health import HealthState
 from ood.model.status import AppStatus
 from ood.proxy.ipc.state import Update
@@ -152,6 +153,19 @@ class ClearCache(_Order, frozen=True):
     path: str = ""
 
 
+class AskAuthServer(_Order, frozen=True):
+    """Tells a proxy process to ask a server about a stranger, and to reply with :class:`Done`.
+
+    :ivar number: the request ID, which the reply repeats.
+    :ivar host: what the stranger requests, with ``path``.
+    """
+
+    number: int
+    server: AuthServer
+    host: str
+    path: str
+
+
 class RunHealthChecks(_Order, frozen=True):
     """Tells one proxy process to check the health of upstream servers on behalf of all."""
 
@@ -183,11 +197,13 @@ class Done(FromProxy, frozen=True):
     """A proxy process's reply that a numbered request of the service has completed or failed.
 
     :ivar error: the reason for a failure; empty on success.
+    :ivar status: the HTTP status for :class:`AskAuthServer`; 0 without a response.
     """
 
     number: int
     error: str = ""
     hint: str = ""
+    status: int = 0
 
 
 class Drained(FromProxy, frozen=True):

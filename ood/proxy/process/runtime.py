@@ -18,6 +18,7 @@ from ood.net.returned import verify_returned_socket
 from ood.proxy.cache.neighbours import CacheReplicator
 from ood.proxy.context import ProxyContext
 from ood.proxy.external.loadbalancer import ExternalApps
+from ood.proxy.forward_auth import ask_about_stranger
 from ood.proxy.ipc import messages as m
 from ood.proxy.ipc.certificates import ProxyCertificates
 from ood.proxy.ipc.counts import TrafficReporter, totals_of
@@ -162,6 +163,9 @@ class ProxyRuntime:
             self._update(message, sock)
         elif isinstance(message, m.HoldRequests):
             self._context.gates.backlog_found(message.app, message.route, message.seconds)
+        elif isinstance(message, m.AskAuthServer):
+            asking = ask_about_stranger(self._context, message.server, message.host, message.path)
+            self._reply_when_done(message.number, "asking an authentication server", asking)
         elif sock is None:
             self._handle(message)
         else:
@@ -300,14 +304,13 @@ class ProxyRuntime:
             case _:
                 raise TypeError(f"{type(message).__name__} is not known")
 
-    def _reply_when_done(self, number: int, what: str, done: Awaitable[None]) -> None:
+    def _reply_when_done(self, number: int, what: str, done: Awaitable[int | None]) -> None:
         """Notify the service when ``done`` completes."""
         self._background.run(what, self._done(number, done))
 
-    async def _done(self, number: int, done: Awaitable[None]) -> None:
-        answer = m.Done(number)
+    async def _done(self, number: int, done: Awaitable[int | None]) -> None:
         try:
-            await done
+            answer = m.Done(number, status=await done or 0)
         except OodError as error:
             answer = m.Done(number, error.message, error.hint)
         self._report_state()  # the service may rely on reports of the change

@@ -37,6 +37,7 @@ from ood.model.values.node_versions import SYSTEM
 from ood.persistent_files.rebuilt_release import restore_written_files
 from ood.persistent_files.records import WrittenPathsFile
 from ood.persistent_files.release_tree import PASSAGE_MODE
+from ood.recipes.exposure import check_stays_protected
 from ood.snapshots.copying import tree_jobs
 from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
 from ood.snapshots.replaceable_directory import chown_command
@@ -190,6 +191,7 @@ class RestorePlanner:
         check_change(
             document, document.with_app(name, restored), root=os.geteuid() == 0, stored=True
         )
+        check_stays_protected(document, document.with_app(name, restored))
         return parse_document({"apps": {name: to_plain(restored)}}).app(name)
 
     @staticmethod

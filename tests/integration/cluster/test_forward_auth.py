@@ -15,6 +15,8 @@ class ForwardAuthTests(ClusterCase):
             write_sources(member.directory / name, {"server.js": script})
             member.ood("init", name, str(member.directory / name), "-s", "machines", member.name)
             member.ood("start", name)
+        login_page = three.run("config", "-a", "shop", "-s", "forwardAuth./", "sso")
+        self.assertIn("admits anyone", login_page.stderr)
         three.ood(*PROTECT, "-s", "domains", "shop.test")
         with self.machines.client.network():
             for address in (one.address, two.address, three.address):

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
+
 from twisted.trial.unittest import TestCase
 
+from tests.support.http import get
 from tests.support.registry import Registry
 from tests.support.sharedservice import shared_service
+from tests.support.sources import write_sources
 
 RECIPE = """
 title: Notes
@@ -19,6 +23,42 @@ SERVER = "require('http').createServer((_, response) => response.end()).listen(p
 
 
 class LocalRecipeTests(TestCase):
+    def test_no_command_removes_the_rule_in_front_of_an_app_without_a_login(self) -> None:
+        service, registry = shared_service(self), Registry()
+        self.addCleanup(registry.close)
+        package = {"name": "ood-test-notes", "version": "1.0.0", "bin": "index.js"}
+        registry.publish(package, {"index.js": SERVER})
+        front, recipe, ood = service.directory / "front", service.home / "wiki.yaml", service.ood
+        recipe.write_text(RECIPE)
+        ood("init", "wiki", f"app:{recipe}", "-s", "env.npm_config_registry", registry.url)
+        write_sources(front, {"server.js": SERVER})
+        ood("init", "front", str(front), "-s", "routes./wiki", "wiki strip")
+        ood("start", "all")
+        ood("run", "front", "--", "sh", "-c", 'echo data > "$HOME/file"')
+        snapshot = re.search(r"--snapshot ([\w-]+)", ood("snapshots", "take", "front"))[1]
+        (front / "ood.json").write_text('{"allow": ["10.0.0.1"]}')
+        ood("deploy", "front", str(front))
+        ood("config", "-a", "wiki", "-s", "ownLogin", "false", "--unset", "private")
+        (front / "ood.json").write_text("{}")
+        for command in (
+            ("config", "-a", "front", "-s", "allow", "all"),
+            ("deploy", "front", str(front)),
+            ("rollback", "front", "--snapshot", snapshot, "--yes"),
+            ("rollback", "front"),
+            ("rename", "wiki", "wiki.example"),
+            ("delete", "front", "--yes"),
+        ):
+            done = service.run(*command)
+            self.assertEqual(
+                get(service.http_port, "front.localhost", "/wiki").status, 403, command
+            )
+            if done.returncode:  # else it has carried the rule along
+                self.assertIn("ood private wiki", done.stderr, command)
+        states = {app["name"]: app["state"] for app in service.json("status")["apps"]}
+        self.assertEqual(states, {"front": "online", "wiki": "online"})
+        ood("private", "wiki")
+        ood("delete", "front", "--yes", "--purge")
+
     def test_app_outlives_its_recipe_and_stays_in_its_major_version(self) -> None:
         service, registry = shared_service(self), Registry()
         self.addCleanup(registry.close)

@@ -1,0 +1,77 @@
+"""Refuses every change that would let strangers administer an app, whichever command makes it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from zope.interface import implementer
+
+from ood.common.background import deferred
+from ood.control.apps.exposure import Opening, check_opening, openings
+from ood.control.dependencies import Dependencies
+from ood.interfaces import IStore
+from ood.model.document import Document
+from ood.recipes.exposure import check_stays_protected
+
+
+@dataclass(frozen=True)
+class Forced:
+    """A change for ``ood publish --force``: the app needn't be known to be safe."""
+
+    change: Callable[[Document], Document]
+
+    def __call__(self, document: Document) -> Document:
+        return self.change(document)
+
+
+class _UncheckedError(Exception):
+    """Abandons a commit, so that the store isn't locked while an app or a server is asked."""
+
+    def __init__(self, opening: Opening) -> None:
+        self.opening = opening
+
+
+@implementer(IStore)
+class GuardedStore:
+    """Wraps the store, and checks each change before it is committed.
+
+    :param deps: returns the commands' dependencies, which are created after the store.
+    """
+
+    def __init__(self, store: IStore, deps: Callable[[], Dependencies]) -> None:
+        self._store, self._deps = store, deps
+
+    @property
+    def document(self) -> Document:
+        return self._store.document
+
+    @property
+    def unsaved(self) -> bool:
+        return self._store.unsaved
+
+    def subscribe(self, callback: Callable[[Document], None]) -> Callable[[], None]:
+        return self._store.subscribe(callback)
+
+    @deferred
+    async def update(
+        self, change: Callable[[Document], Document], *, must_last: bool = True
+    ) -> Document:
+        force, checked = isinstance(change, Forced), list[Opening]()
+
+        def guarded(before: Document) -> Document:
+            after = change(before)
+            if not force:
+                check_stays_protected(before, after)
+            for opening in openings(before, after):
+                if opening not in checked and (opening.published or not force):
+                    raise _UncheckedError(opening)
+            return after
+
+        while True:
+            try:
+                return await self._store.update(guarded, must_last=must_last)
+            except _UncheckedError as unchecked:
+                opening = unchecked.opening
+            await check_opening(self._deps(), opening, force=force)
+            checked.append(opening)
