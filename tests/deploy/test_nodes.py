@@ -435,6 +435,14 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual(self.versions.present(), ["24.2.0"])
 
     @run
+    async def test_release_that_requires_no_version_keeps_the_apps_version(self) -> None:
+        self.patch(self.versions, "_machine", lambda: succeed(None))
+        choice = await self.versions.choose(self.app("^22"))
+        self.patch(requirements, "today", lambda: date(2027, 6, 1))  # after its support
+        kept = await self.versions.choose(self.app(node_choice=choice), installs=True)
+        self.assertEqual(kept.version, choice.version)
+
+    @run
     async def test_missing_version_in_use_is_fetched_again(self) -> None:
         """A missing version that an app uses is fetched again, as on a new machine."""
         choice = NodeChoice(version="22.1.0")

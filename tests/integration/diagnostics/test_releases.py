@@ -109,6 +109,9 @@ class ReleaseWatchTests(CheckoutCase):
         self.service.ood("update", HOST)
         self.migrate("ALTER TABLE orders ADD coupon text")
         self.told("POST /checkout/:id", "a migration", meanwhile=self.check_out)
+        [problem] = self.service.json("problems")["problems"]
+        self.assertEqual(problem["command"], f"ood update {HOST}")
+        self.assertIn("although a migration", problem["remedies"][-1]["text"])
         self.assertEqual(self.check_out(), {500})
 
     def test_quiet_release_is_rolled_back_after_the_wait_and_a_restart(self) -> None:

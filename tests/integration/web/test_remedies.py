@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from tests.integration.web.test_team import MARKUP, NEEDS_ROOT, PASSWORD, TeamCase
 from tests.support.browser import inaccessible
+from tests.support.sources import write_sources
 from tests.support.webpage import TIDY, write_app
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ OFFERS = {
     "ood config -s buildTimeout 30m": ("Set buildTimeout", ASK, ASK),
     "ood restart blog && ood config -a blog -s confine false": ("Restart blog", ASK, ASK),
     "ood deploy blog /srv/blog --ref v2 --build": ("Deploy blog", ASK, ASK),
+    "ood dismiss blog --losses": ("Accept the side effects", ASK, ASK),
     "ood start blog": ("Start blog", ASK, ASK),
     "ood cert renew blog.example": ("Renew blog.example", ASK, ASK),
     "sudo ood backup": ("Back up now", ASK, ASK),
@@ -73,6 +75,29 @@ class DeploymentTests(CheckedCase):
         self.submit("Roll back")
         self.said("blog now runs")
         self.assertEqual(self.ask("/", "blog"), "old")
+
+    def test_deployment_and_rollback_ask_before_they_open_a_path(self) -> None:
+        self.add_app("blog")
+        for text, address in (("first", "192.0.2.1"), ("second", "192.0.2.2")):
+            write_sources(self.source, {"ood.json": {"rules": {"/admin": {"allow": [address]}}}})
+            self.commit(text)
+            self.service.ood("update", "blog")
+        self.show("#/apps/blog")
+        self.page.evaluate(SHOW_ERROR, {"text": "go back", "command": "ood rollback blog"})
+        self.button("Roll back blog").click()
+        self.submit("Roll back")
+        self.dialog().get_by_text("open to 192.0.2.1").wait_for()
+        self.check_view()
+        self.submit("Cancel")
+        other = write_app(self.service.directory / "other", "third")
+        write_sources(other, {"ood.json": {}})
+        self.deploy(other)
+        self.dialog().get_by_text("open to all addresses").wait_for()
+        self.assertEqual(self.ask("/", "blog"), "second")
+        self.submit("Continue anyway")
+        self.said("deployment succeeded")
+        self.assertEqual(self.ask("/admin", "blog"), "third")
+        self.assertEqual(self.status("blog")["trouble"], [])
 
     def test_dialogs_name_the_pinned_commit_and_both_sides_of_a_rollback(self) -> None:
         self.add_app("blog")

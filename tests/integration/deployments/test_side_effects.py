@@ -1,0 +1,213 @@
+"""A switch carries along what an app has, asks about the rest, or leaves a problem."""
+
+from __future__ import annotations
+
+import shlex
+import shutil
+import subprocess
+from itertools import count
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.http import get
+from tests.support.ood import wait_until
+from tests.support.sharedservice import shared_service
+from tests.support.sources import write_sources
+from tests.support.terminal import Terminal
+
+HOST = "effects.example"
+SERVER = """require('http').createServer((_, out) =>
+  out.end(['VERSION', process.env.MODE, ...process.argv.slice(2)].join(' ').trim())
+).listen(process.env.PORT)"""
+CLOSED = {"rules": {"/admin": {"allow": ["192.0.2.1"]}}}
+COUNTED = "echo >> $HOME/migrated"
+PAGE = '<div id="root"></div><script type="module" src="/assets/a.js"></script>'
+
+
+def version(name, **files):
+    package = {"scripts": {"start": "node server.js"}}
+    return {"package.json": package, "server.js": SERVER.replace("VERSION", name), **files}
+
+
+def configured(name, config):
+    return version(name, **{"ood.json": config})
+
+
+class SideEffectCase(SynchronousTestCase):
+    def setUp(self):
+        self.service = shared_service(self)
+        self.ood, self.repository = self.service.ood, self.service.directory / "repository"
+        self.url, self.numbers = f"file://{self.repository}", count()
+
+    def commit(self, files):
+        self.repository.mkdir(exist_ok=True)
+        git = ("git", "-C", self.repository, "-c", "user.name=A", "-c", "user.email=a@a.test")
+        subprocess.run((*git, "init", "-qb", "main"), check=True, capture_output=True)
+        subprocess.run((*git, "rm", "-qr", "--ignore-unmatch", "."), check=True)
+        write_sources(self.repository, files)
+        subprocess.run((*git, "add", "."), check=True)
+        subprocess.run((*git, "commit", "-qm", "Change"), check=True)
+
+    def start(self, files, *options):
+        self.commit(files)
+        self.ood("init", HOST, self.url, *options)
+        self.ood("start", HOST)
+
+    def update(self, files):
+        self.commit(files)
+        self.quietly("update", HOST)
+
+    def pack(self, files):
+        directory = self.service.directory / f"packed{next(self.numbers)}"
+        write_sources(directory, files)
+        return shutil.make_archive(str(directory), "gztar", directory)
+
+    def quietly(self, *arguments):
+        output = self.ood(*arguments)
+        self.assertNotIn("warning", output.lower())
+        self.assertEqual(self.losses(), [])
+        return output
+
+    def answering(self, answer, *arguments):
+        with Terminal(*arguments, environment=self.service.environment, width=200) as terminal:
+            terminal.until(r"Continue anyway\?")
+            terminal.press(f"{answer}\n")
+            return terminal.ended(), terminal.seen
+
+    def losses(self):
+        problems = self.service.json("problems")["problems"]
+        return [problem for problem in problems if problem["kind"] == "loss"]
+
+    def follow(self, command):
+        self.quietly(*shlex.split(command)[1:])
+
+    def status(self, path):
+        return get(self.service.http_port, HOST, path).status
+
+    def served(self):
+        return get(self.service.http_port, HOST).body.decode(), self.status("/admin")
+
+    def migrations(self):
+        return len((self.service.home / "apps" / HOST / "data/migrated").read_text())
+
+
+class CarriedTests(SideEffectCase):
+    def test_settings_outlast_sources_without_their_file_until_a_commit_deletes_it(self):
+        self.start(configured("1", CLOSED | {"env": {"MODE": "on"}, "releaseCommand": COUNTED}))
+        self.quietly("deploy", HOST, self.pack(version("2")), "--prebuilt")
+        self.assertEqual((self.served(), self.migrations()), (("2 on", 403), 2))
+        self.quietly("deploy", HOST, self.pack(version("3")))
+        self.assertEqual((self.served(), self.migrations()), (("3 on", 403), 3))
+        self.commit(version("4"))
+        self.quietly("deploy", HOST, self.url)
+        self.assertEqual((self.served(), self.migrations()), (("4", 200), 3))
+
+    def test_commands_of_a_procfile_stay_until_an_artifact_has_its_own(self):
+        self.start(version("1", Procfile=f"web: MODE=on node server.js web\nrelease: {COUNTED}"))
+        for number in (2, 3):
+            self.quietly("deploy", HOST, self.pack(version("2")), "--prebuilt")
+            self.assertEqual((self.served()[0], self.migrations()), ("2 on web", number))
+        own = version("4", Procfile="web: node server.js own\nrelease: true")
+        self.quietly("deploy", HOST, self.pack(own), "--prebuilt")
+        self.assertEqual((self.served()[0].split(), self.migrations()), (["4", "own"], 3))
+
+    def test_rollbacks_and_restores_keep_a_later_rule_until_it_is_removed(self):
+        self.start(version("1"))
+        self.update(version("2"))
+        self.update(configured("3", CLOSED))
+        self.quietly("rollback", HOST, "--data", "--yes")
+        self.ood("config", "-a", HOST, "-s", "compress", "true")
+        self.assertEqual(self.served(), ("2", 403))
+        output = self.quietly("rollback", HOST)
+        self.assertEqual(self.served(), ("1", 403))
+        self.quietly("deploy", HOST, self.pack(version("4")), "--prebuilt")
+        self.assertEqual(self.served(), ("4", 403))
+        self.follow(output.partition("to remove them: ")[2].splitlines()[0])
+        wait_until(lambda: self.served() == ("4", 200), "the rule is gone")
+
+    def test_commit_that_reverts_a_rule_ends_it_after_a_rollback(self):
+        self.start(version("1"))
+        self.update(configured("2", CLOSED))
+        self.quietly("rollback", HOST)
+        self.assertEqual(self.served(), ("1", 403))
+        self.update(version("3"))
+        self.assertEqual(self.served(), ("3", 200))
+
+    def test_artifact_of_a_site_keeps_its_fallback(self):
+        files = {"dist/index.html": "home", "dist/about.html": "about"}
+        self.start(files | {"package.json": {"scripts": {"start": "serve -s dist"}}})
+        self.assertEqual(self.status("/users/1"), 200)
+        self.quietly("deploy", HOST, self.pack(files), "--prebuilt")
+        self.assertEqual(self.status("/users/1"), 200)
+
+    def test_new_artifact_of_a_single_page_app_serves_deep_links(self):
+        files = {"dist/index.html": PAGE, "dist/assets/a.js": ""}
+        self.ood("init", HOST, self.pack(files), "--prebuilt")
+        self.ood("start", HOST)
+        self.assertEqual(self.status("/users/1"), 200)
+
+    def test_detected_site_with_several_pages_gets_a_fallback_only_as_a_setting(self):
+        files = {"dist/index.html": PAGE, "dist/a/index.html": PAGE, "dist/assets/a.js": ""}
+        self.ood("init", HOST, self.pack(files), "--prebuilt")
+        self.ood("start", HOST)
+        self.assertEqual(self.status("/users/1"), 404)
+        self.ood("config", "-a", HOST, "-s", "fallback", "index.html")
+        self.quietly("deploy", HOST, self.pack(files), "--prebuilt")
+        self.assertEqual(self.status("/users/1"), 200)
+
+
+class LossTests(SideEffectCase):
+    def setUp(self):
+        super().setUp()
+        self.start(configured("1", CLOSED | {"releaseCommand": COUNTED}))
+        self.opening = ("deploy", HOST, self.pack(configured("2", {"releaseCommand": COUNTED})))
+
+    def test_terminal_asks_before_the_release_command(self):
+        status, output = self.answering("n", *self.opening)
+        self.assertIn("/admin is now open", output)
+        self.assertEqual((status, self.served(), self.migrations()), (1, ("1", 403), 1))
+        self.assertEqual(self.answering("y", *self.opening)[0], 0)
+        self.assertEqual((self.served(), self.losses()), (("2", 200), []))
+
+    def test_script_goes_on_and_leaves_a_problem_whose_remedy_undoes_it(self):
+        self.assertIn("/admin is now open", self.ood(*self.opening).splitlines()[-3])
+        self.assertEqual(self.served(), ("2", 200))
+        [problem] = self.losses()
+        self.follow(problem["command"])
+        self.assertEqual(self.served(), ("1", 403))
+
+    def test_problem_outlasts_deployments_and_restarts_until_it_is_accepted(self):
+        self.ood(*self.opening)
+        self.ood("deploy", HOST)
+        self.service.stop()
+        self.service.start()
+        [problem] = self.losses()
+        self.follow(problem["remedies"][-1]["command"])
+
+    def test_restore_asks_about_a_rule_that_contradicts_the_present_one(self):
+        self.update(configured("2", {"rules": {"/admin": {"allow": ["192.0.2.2"]}}}))
+        restore = ("rollback", HOST, "--data")
+        with Terminal(*restore, environment=self.service.environment) as terminal:
+            status = terminal.ended({r"Roll back\? \S+ ": "y", r"anyway\? \S+ ": "n"})
+        self.assertEqual((status, self.served()[0]), (1, "2"))
+        self.assertIn("open to 192.0.2.1", self.ood(*restore, "--yes").splitlines()[-3])
+        self.follow(f"{self.losses()[0]['command']} --yes")
+        self.assertEqual(self.served()[0], "2")
+
+
+class ColumnTests(SideEffectCase):
+    def migrating(self, name, statement):
+        return configured(name, {"releaseCommand": f'psql "$DATABASE_URL" -c "{statement}"'})
+
+    def test_only_a_rollback_across_a_removed_column_asks(self):
+        self.start(self.migrating("1", "CREATE TABLE orders (name text)"), "--database", "postgres")
+        self.update(self.migrating("2", "ALTER TABLE orders ADD note text"))
+        self.quietly("rollback", HOST)
+        self.update(self.migrating("3", "ALTER TABLE orders RENAME name TO title"))
+        status, output = self.answering("n", "rollback", HOST)
+        self.assertIn("lacks orders.name, so", output)
+        self.assertEqual((status, self.served()[0]), (1, "3"))
+        self.ood("rollback", HOST)
+        [problem] = self.losses()
+        self.follow(problem["command"])
+        self.assertEqual(self.served()[0], "3")
