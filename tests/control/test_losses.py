@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from msgspec.structs import replace
+from twisted.internet.defer import maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.deploying.rollback_advice import RollbackAdvice
@@ -14,7 +15,7 @@ from ood.errors import ConflictError, QuestionError, Remedy
 from ood.events.consent import on_request, require_consent
 from ood.model.deployment.side_effects import Holdings, find_losses, holdings_of
 from ood.model.document import App, Document
-from ood.testing import MemoryStore
+from ood.store.config_file import FileStore
 
 BARE = App(cwd="/srv/shop", port=3000, release="2")
 FULL = replace(
@@ -56,7 +57,8 @@ class RecordTests(SynchronousTestCase):
     def setUp(self):
         home = Path(self.mktemp())
         home.mkdir()
-        self.store = MemoryStore(Document(apps={"shop": BARE}))
+        self.store = FileStore(home, maybeDeferred)
+        self.change(shop=BARE)
         self.records, self.columns = LossRecords(home / "losses", self.store), ColumnRecords(home)
         self.store.subscribe(self.records.converge)
         self.advice = RollbackAdvice(self.store, self.records, self.columns)

@@ -14,22 +14,21 @@ from msgspec.structs import replace
 from ood.control.dependencies import Dependencies
 from ood.control.records.columns import columns_in
 from ood.control.settings.provenance import configure_for_release
-from ood.deploy.planning.situation import YOUR_SETTING
 from ood.detect.schema.facts import ADAPTS, MIGRATES
 from ood.events.consent import require_consent
-from ood.model.deployment.origins import declaration_of, origin_of
+from ood.model.deployment.origins import PROCFILE, declaration_of, origin_of
 from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder, Release
 from ood.model.deployment.side_effects import (
-    OF_THE_VERSION,
     RELEASE_COMMAND,
     Holdings,
     Loss,
     Subject,
+    asked_by_rollback,
     find_losses,
     holdings_of,
 )
 from ood.model.document import KEPT, App
-from ood.model.plan import DECLARED, NONE, RELEASE
+from ood.model.plan import DECLARED, NONE, RELEASE, YOUR_SETTING
 from ood.model.schema import APP_KEYS
 from ood.snapshots.loss_detection.detector import LossWatch
 
@@ -58,6 +57,12 @@ def _migrates(release: Release) -> bool:
     )
 
 
+def _may_change_start(current: Release, new: Release) -> bool:
+    """Whether the next source decides anew on a start command that was only carried along."""
+    where = current.carried.get("startCommand")
+    return where is not None and (where.file == PROCFILE or where.origin == origin_of(new))
+
+
 class SwitchGate:
     """The comparison for one app's switch to another release."""
 
@@ -82,11 +87,13 @@ class SwitchGate:
         """
         deps, app, current = self._deps, self._app, self._current
         new, _ = configure_for_release(self._name, app, release, order)
+        if current is not None and _may_change_start(current, release):
+            app = replace(app, start_command=None)
         has = replace(_holdings(deps, app, current), files=frozenset(files))
         gets = _holdings(deps, replace(new, node_choice=release.node), release)
         gets = replace(gets, variables=frozenset(new.env))
         skips_build = release.prebuilt and current is not None and app.is_program
-        if skips_build and (await deps.facts(self._name, app)).schema.build_migrator:
+        if skips_build and (await deps.facts(self._name, self._app)).schema.build_migrator:
             has = replace(has, release_command=RELEASE_COMMAND)
         same = (each for each in self._releases if each.digest == release.digest != "")
         if (earlier := next(same, None)) and not (self._runs(release) or _migrates(release)):
@@ -113,7 +120,9 @@ class SwitchGate:
             yield "access"
         if "env" not in foreign:
             yield "variables"
-        if (is_next_version and "releaseCommand" not in foreign) or app.release_command == NONE:
+        is_declared = current is not None and "releaseCommand" in current.config
+        may_end = "releaseCommand" not in foreign if is_declared else is_next_version
+        if may_end or app.release_command == NONE:
             yield "release_command"
         if is_next_version or "type" in release.config:
             yield "serving"
@@ -129,8 +138,8 @@ class SwitchGate:
         has, gets = replace(holdings_of(self._app), files=frozenset(files)), holdings_of(earlier)
         has, gets = await self._with_columns(has, gets, release)
         is_undo = (earlier.release or "") in self._deps.losses.releases(self._name)
-        is_asked = is_undo or self._is_later_version(release)
-        self._decide(has, gets, (*OF_THE_VERSION, "access") if is_asked else OF_THE_VERSION)
+        is_undo = is_undo or self._is_later_version(release)
+        self._decide(has, gets, asked_by_rollback(is_undo=is_undo))
 
     def _is_later_version(self, release: Release | None) -> bool:
         if release is None or self._current is None:

@@ -14,14 +14,13 @@ from typing import Any
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import START_COMMAND
 from ood.detect.schema.facts import RELEASE_COMMAND
-from ood.model.deployment.origins import PACKED, declaration_of, origin_of
+from ood.model.deployment.origins import PACKED, PROCFILE, declaration_of, origin_of
 from ood.model.deployment.release import Release
 from ood.model.plan import NONE, Declaration
 from ood.model.project_config import OWN_FILE, PACKAGE_FILE, ProjectConfig, paths_in
 from ood.model.schema import APP_KEYS
 from ood.model.values.placeholders import PORT
 
-PROCFILE = "Procfile"
 _OF_SCRIPT = ("args", "interpreter", "nodeArgs")
 
 

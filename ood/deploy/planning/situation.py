@@ -18,7 +18,7 @@ from ood.model.document import App, to_plain
 from ood.model.plan import COMMANDS, NONE, SECRET, SKIP, YOUR_SETTING
 from ood.model.project_config import ProjectConfig
 
-FROM_RECIPE, YOUR_SETTING = "the recipe", "your setting"
+FROM_RECIPE = "the recipe"
 
 
 class DeclaredSetting(NamedTuple):

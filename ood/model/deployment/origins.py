@@ -5,6 +5,7 @@ from __future__ import annotations
 from ood.model.deployment.release import Release
 from ood.model.plan import Declaration
 
+PROCFILE = "Procfile"
 ARCHIVE, ARTIFACT = PACKED = ("an archive", "a prebuilt artifact")
 """The origins of sources that are packed for each deployment, and may lack a file by mistake."""
 

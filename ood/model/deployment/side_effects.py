@@ -23,16 +23,13 @@ Subject = Literal[
     "access", "files", "variables", "release_command", "node", "serving", "source", "columns"
 ]
 """The fields of :class:`Holdings`."""
-OF_THE_VERSION: Final[tuple[Subject, ...]] = ("variables", "release_command", "node", "serving")
-"""What comes with the code, so that a user who asks for another version asks for these, too."""
 RELEASE_COMMAND = frozenset({"releaseCommand"})
 
 _ACCESS_FIELDS = fields_where(App, lambda key: key.restricts_visitors)
 _TEXTS: Final[dict[Subject, str]] = {
     "files": "these files are no longer in use: {}",
     "variables": "these environment variables are no longer set: {}",
-    "release_command": "deployments no longer run its migrations or release command, unless you "
-    "set {}",
+    "release_command": "its migrations or release command no longer run, unless you set {}",
     "node": "it no longer runs on Node.js {}",
     "serving": "it no longer has {}",
     "source": "updates no longer come from {}",
@@ -107,6 +104,15 @@ def _serving(app: App) -> Iterator[str]:
         yield "its startCommand"
     if app.frontend:
         yield "its front end"
+
+
+def asked_by_rollback(*, is_undo: bool) -> tuple[Subject, ...]:
+    """Return what comes with the version that a rollback or restore names.
+
+    :param is_undo: whether it returns to the state before another switch, and so to its rules.
+    """
+    of_version: tuple[Subject, ...] = ("variables", "release_command", "node", "serving")
+    return (*of_version, "access") if is_undo else of_version
 
 
 def find_losses(

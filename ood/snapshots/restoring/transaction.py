@@ -28,7 +28,7 @@ from ood.databases.logins import includes_database
 from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
 from ood.events.consent import require_consent
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
-from ood.model.deployment.side_effects import OF_THE_VERSION, find_losses, holdings_of
+from ood.model.deployment.side_effects import asked_by_rollback, find_losses, holdings_of
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
 from ood.persistent_files.service import rescue_written_files
@@ -293,8 +293,9 @@ class RestoreTransaction:
             if target.spent and not is_new_here(before):
                 target.notes += unrestored_settings(name, plan.app, saved)
         if before is not None and not (is_new_here(before) or before.clone_of):
+            asked = asked_by_rollback(is_undo=(plan.app.release or "") > (before.release or ""))
             has, gets = holdings_of(before), holdings_of(plan.app)
-            target.losses = require_consent(find_losses(name, has, gets, OF_THE_VERSION))
+            target.losses = require_consent(find_losses(name, has, gets, asked))
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
         spared = (

@@ -107,9 +107,12 @@ class CarriedTests(SideEffectCase):
         for number in (2, 3):
             self.quietly("deploy", HOST, self.pack(version("2")), "--prebuilt")
             self.assertEqual((self.served()[0], self.migrations()), ("2 on web", number))
-        own = version("4", Procfile="web: node server.js own\nrelease: true")
+        own = version("4", Procfile="web: MODE=off node server.js own\nrelease: true")
         self.quietly("deploy", HOST, self.pack(own), "--prebuilt")
-        self.assertEqual((self.served()[0].split(), self.migrations()), (["4", "own"], 3))
+        self.assertEqual((self.served()[0], self.migrations()), ("4 off own", 3))
+        self.quietly("deploy", HOST, self.pack(version("5")), "--prebuilt")
+        self.quietly("deploy", HOST, self.url)
+        self.assertEqual((self.served()[0], self.migrations()), ("1 on web", 4))
 
     def test_rollbacks_and_restores_keep_a_later_rule_until_it_is_removed(self):
         self.start(version("1"))
