@@ -8,14 +8,15 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
+from contextvars import copy_context
 from typing import Any
 
 import msgspec
 from twisted.python.failure import Failure
 from twisted.web.resource import IResource
 
-from ood.api.browser import SAFE_METHODS, actor_of, origin_of
+from ood.api.browser import SAFE_METHODS, actor_of, apply_of, origin_of
 from ood.api.operation import ActionTemplate, Operation
 from ood.api.operations.apps import PURGE_QUERY
 from ood.api.outcomes import Outcome
@@ -63,12 +64,12 @@ def with_action_log(log: ActionLog, operation: Operation, handler: Handler) -> H
         template = declared if isinstance(declared, ActionTemplate) else declared(body)
         text, apps = _describe(operation, template, parameters, body, _purges(request))
         if actor_of(request) is None:
-            with caused_by(Cause(actor, action_line(text))):
+            with caused_by(Cause(actor, action_line(text), apply_of(request))):
                 return await handler(request, **parameters)
         action = log.begin(operation.name, text, apps, actor)
         ended: Outcome = (INTERRUPTED, "")
         try:
-            with caused_by(Cause(actor, action.text)):
+            with caused_by(Cause(actor, action.text, apply_of(request))):
                 result = await handler(request, **parameters)
             ended = _outcome(template, getattr(request, "last_line", result))
         except OodError as error:
@@ -152,10 +153,16 @@ class RecordedResource(LeafResource):
         self._inner = inner
 
     def render(self, request: WebRequest) -> Any:
+        return copy_context().run(self._render, request)
+
+    def _render(self, request: WebRequest) -> Any:
         actor = actor_of(request)
         if actor is not None and request.method not in {*SAFE_METHODS, b"OPTIONS"}:
+            attribution = ExitStack()
+            attribution.enter_context(caused_by(Cause(actor, self._text, apply_of(request))))
 
             def finished(lost: Failure | None) -> None:
+                attribution.close()
                 if request.code < 300:
                     action = self._log.begin(self._kind, self._text, (), actor)
                     asked = (request.method + b" " + request.path).decode("utf-8", "replace")

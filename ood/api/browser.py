@@ -26,7 +26,16 @@ from ood.api.types import (
     USER_HEADER,
 )
 from ood.errors import Remedy
-from ood.model.monitoring.actions import ACTOR_HEADER, API, CHANNELS, COMMAND, PAGE, Actor
+from ood.model.monitoring.actions import (
+    ACTOR_HEADER,
+    API,
+    APPLY_HEADER,
+    CHANNELS,
+    COMMAND,
+    PAGE,
+    Actor,
+)
+from ood.model.settings_history import CHANGE_ID
 from ood.net.socketowners import connected_user
 
 EVENTS_PATH = f"{PREFIX}/events".encode()
@@ -151,6 +160,12 @@ def origin_of(request: WebRequest) -> Actor | None:
     """Return a request's sender, even if a cluster member has passed it on; None if unknown."""
     via, _, name = (request.getHeader(ACTOR_HEADER) or "").partition(":")
     return actor_of(request) or (Actor(via, unquote(name)) if via in CHANNELS else None)
+
+
+def apply_of(request: WebRequest) -> str:
+    """Return the ID of the apply that an administrator's request belongs to; empty if none."""
+    apply: str = request.getHeader(APPLY_HEADER) or ""
+    return apply if CHANGE_ID.fullmatch(apply) and caller_of(request).is_admin else ""
 
 
 def caller_of(request: WebRequest) -> Caller:

@@ -78,7 +78,12 @@ def make_api(
         privacy=controller.make_privacy(subsystems.public_url),
         renames=subsystems.renames,
         server_file=partial(
-            controller.make_server_file, subsystems.runtime.databases, store.document.settings
+            controller.make_server_file,
+            subsystems.runtime.databases,
+            store.document.settings,
+            base.settings_records,
+            base.home,
+            subsystems.machine_name,
         ),
         settings_history=SettingsHistory(
             store,

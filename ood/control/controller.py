@@ -42,6 +42,7 @@ from ood.interfaces.server_file import IServerFile
 from ood.model.data.backups import BackupStatus
 from ood.model.deployment.public_url import PublicUrl
 from ood.model.document import Settings
+from ood.store.settings_records import SettingsRecords
 from ood.system.runner import Runner
 
 
@@ -155,10 +156,19 @@ class Controller:
     def make_privacy(self, url_of: PublicUrl) -> PrivacyCommands:
         return PrivacyCommands(self.deps, self.settings, self._statuses, url_of)
 
-    def make_server_file(self, databases: Databases, at_start: Settings) -> IServerFile:
+    def make_server_file(
+        self,
+        databases: Databases,
+        at_start: Settings,
+        records: SettingsRecords,
+        home: StateDirectory,
+        machine: str,
+    ) -> IServerFile:
         from ood.control.server_file.commands import ServerFileCommands  # noqa: PLC0415 - few servers use it
 
-        return ServerFileCommands(self.deps, self.machines, databases, at_start)
+        return ServerFileCommands(
+            self.deps, self.machines, databases, at_start, records, home.apps, machine
+        )
 
     def make_cloner(
         self, home: StateDirectory, archives: IAppArchives, databases: IDatabases

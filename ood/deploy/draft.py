@@ -50,7 +50,7 @@ from ood.deploy.releases.npm import (
 )
 from ood.deploy.releases.rowcounts import with_table_check
 from ood.deploy.releases.steps import StepRunner
-from ood.deploy.releases.tarball import digest_of
+from ood.deploy.releases.tarball import archive_hash, digest_of
 from ood.deploy.releases.unsynced_caches import mark_synced, mark_unsynced
 from ood.deploy.stages.build import BuildStage, sources_request
 from ood.deploy.stages.databases import DatabaseStage
@@ -122,7 +122,7 @@ class Draft:
         self._node = NodeStage(deps, situation.app, steps)
         self._added: set[str] = set()  # files that aren't the project's own
         self.build_migrates = self.migrates = False
-        self.digest = ""
+        self.digest = self._archive_hash = ""
 
     @property
     def commit(self) -> Commit | None:
@@ -147,6 +147,8 @@ class Draft:
         source, checked = self._source, inherited.checked_release(self._source)
         if checked and isinstance(source, releases.GitSource):
             source = replace(source, ref=TAGS + checked.version)
+        if isinstance(source, releases.ArchiveSource):
+            self._archive_hash = await self._deps.in_thread(archive_hash, source.path)
         with steps.fetching(*releases.local_paths(source)):
             await self._fetch.fetch(source)
             self._commit = await self._fetch.commit()
@@ -473,6 +475,7 @@ class Draft:
                 *project.notes,
             ),
             digest=self.digest,
+            archive_hash=self._archive_hash,
             built_in=build_variables_digest(app.env),
             node=self._node.choice,
             commit=self._commit,

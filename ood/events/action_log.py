@@ -73,10 +73,14 @@ Confirm = Callable[[str | None, Callable[[str], None]], None]
 
 
 class Cause(NamedTuple):
-    """The action that some work belongs to."""
+    """The action that some work belongs to.
+
+    :ivar apply: the ID of the ``ood apply`` that the action is a step of, if any.
+    """
 
     by: Actor
     text: str
+    apply: str = ""
 
 
 _cause: ContextVar[Sequence[Cause]] = ContextVar("cause", default=())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from shlex import quote
 from typing import Any
 
 import msgspec
@@ -9,12 +10,14 @@ import msgspec
 SETTINGS, APPS, SERVICES = SECTIONS = ("settings", "apps", "services")
 RUNNING, ANSWERS, DATABASES, PREBUILT = FILE_ONLY = ("running", "answers", "databases", "prebuilt")
 """The keys of an app in the file that ``ood config`` doesn't set."""
+SOURCE, REF = ORIGIN = ("source", "ref")
+RELEASE = "release"
 
 FROM_ENV, FROM_FILE, VALUE = "fromEnv", "fromFile", "value"
 """The keys of a reference. The client adds ``value``, unless the variable or file is empty."""
 
 CREATE, CONFIGURE, ADD_DATABASE, DEPLOY = "create", "configure", "addDatabase", "deploy"
-SET_SERVICES = "setServices"
+SET_SERVICES, ROLL_BACK = "setServices", "rollback"
 LOOSEN, PUBLISH = OPENING = ("loosen", "publish")
 """Steps that admit more visitors. They wait until the app runs as the file describes it."""
 
@@ -23,14 +26,20 @@ def is_reference(value: object) -> bool:
     return isinstance(value, dict) and value.keys() - {VALUE} in ({FROM_ENV}, {FROM_FILE})
 
 
+def undo_command(apply: str) -> str:
+    return f"ood apply --undo {quote(apply)}"
+
+
 class ServerExport(msgspec.Struct, frozen=True):
     """The server's settings, apps and balancer services, with references in place of secrets.
 
     :ivar notes: sentences on what another server would need besides the file.
+    :ivar secrets: the references' values by name, if they were asked for.
     """
 
     file: dict[str, Any]
     notes: list[str]
+    secrets: dict[str, str] = {}
 
 
 class ServerDifference(msgspec.Struct, frozen=True):
@@ -50,7 +59,8 @@ class ServerDifference(msgspec.Struct, frozen=True):
 class ServerStep(msgspec.Struct, frozen=True):
     """A request that brings the server closer to the file.
 
-    :ivar action: create, configure, addDatabase, deploy, loosen, publish or setServices.
+    :ivar action: create, configure, addDatabase, deploy, loosen, publish or setServices; for an
+        undo also rollback.
     :ivar body: may contain secrets.
     :ivar undo: settings to restore if it fails, so that the difference remains.
     """
@@ -68,6 +78,8 @@ class ServerPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar unset: the empty references, for which the server keeps its values.
     :ivar notes: sentences on what is left alone.
     :ivar at_next_start: saved settings that wait for a restart of the service.
+    :ivar id: as the header ``Ood-Apply`` of the requests, it makes them one change with one undo.
+    :ivar undoes: the ID of the apply that it undoes, if any.
     """
 
     differences: list[ServerDifference] = []
@@ -76,3 +88,5 @@ class ServerPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     unset: list[str] = []
     notes: list[str] = []
     at_next_start: list[str] = []
+    id: str = ""
+    undoes: str = ""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -13,6 +14,7 @@ from ood.model.settings.key import declarations, names_by_key
 
 ID_BYTES = 4
 """Size of a change's ID: short enough to type, and unique within one history."""
+CHANGE_ID = re.compile(f"[0-9a-f]{{{2 * ID_BYTES}}}")
 NEWEST = "last"
 """Stands for the ID of the newest change that ood hasn't made by itself."""
 
@@ -54,6 +56,11 @@ class SettingValues(msgspec.Struct, frozen=True, omit_defaults=True):
 
         return SettingValues(select(self.values), select(self.origins))
 
+    def overlaid(self, other: SettingValues, keys: Collection[str]) -> SettingValues:
+        """Take these keys from ``other``, also where it has no value."""
+        own, taken = self.only({*self.values, *self.origins} - {*keys}), other.only(keys)
+        return SettingValues({**own.values, **taken.values}, {**own.origins, **taken.origins})
+
     def changed_since(self, before: SettingValues) -> list[str]:
         """Return the keys with another value, unless only a release has changed it."""
         keys = self._users_keys() | before._users_keys()
@@ -87,14 +94,33 @@ class Difference(msgspec.Struct, frozen=True):
     def keys(self) -> list[str]:
         return self.after.changed_since(self.before)
 
+    def changed_again(self, now: SettingValues) -> list[str]:
+        return now.only(self.keys).changed_since(self.after)
+
+
+class ApplyEffects(msgspec.Struct, frozen=True):
+    """What an apply has changed besides settings.
+
+    :ivar before: the earlier ``running`` and ``release`` of an app, or the server's ``services``.
+    :ivar declared: the record's earlier ``declared``.
+    """
+
+    before: Mapping[str, Any]
+    after: Mapping[str, Any]
+    declared: Mapping[str, Any] | None = None
+
 
 class RecordedChange(Difference, frozen=True):
-    """The stored form of a :class:`SettingsChange`."""
+    """The stored form of a :class:`SettingsChange`.
+
+    :ivar apply: present if ``ood apply`` made it. It then has the same ID in every record.
+    """
 
     time: str
     by: Actor
     action: str
     machine: str = ""
+    apply: ApplyEffects | None = None
 
 
 class SettingsRecord(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -107,6 +133,8 @@ class SettingsRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar mentioned: the changed values that such a worker's error has pointed to.
     :ivar has_home_page: whether the app's home page has worked on any server.
     :ivar salt: keeps an ID that is derived from values from revealing them.
+    :ivar declared: the keys of the server file that was applied last, with those values that the
+        next apply needs; None before the first.
     """
 
     changes: tuple[RecordedChange, ...] = ()
@@ -116,6 +144,7 @@ class SettingsRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     mentioned: Mapping[str, Any] = {}
     has_home_page: bool = False
     salt: str = ""
+    declared: Mapping[str, Any] | None = None
 
 
 class ChangedSetting(msgspec.Struct, frozen=True):

@@ -8,7 +8,7 @@ from pathlib import Path
 from msgspec.structs import asdict
 
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
-from ood.model.settings_history import SettingsRecord
+from ood.model.settings_history import RecordedChange, SettingsRecord
 
 SERVER = "@server"
 """The name of the server's record, which no app can have."""
@@ -34,6 +34,15 @@ class SettingsRecords:
 
     def of(self, name: str) -> SettingsRecord:
         return self._file(name).record
+
+    def applies(self) -> dict[str, dict[str, RecordedChange]]:
+        """Return the changes that ``ood apply`` has made, by their ID and their record's name."""
+        found: dict[str, dict[str, RecordedChange]] = {}
+        for name in sorted(self.names()):
+            for change in self.of(name).changes:
+                if change.apply:
+                    found.setdefault(change.id, {})[name] = change
+        return found
 
     def update(self, name: str, change: RecordChange) -> None:
         if (record := change(self.of(name))) != self.of(name):

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import dataclasses
 import json
-import os
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -16,13 +16,16 @@ from ood.cli.server_file.yaml_file import YamlFile
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.control.server_file.export import export_server
 from ood.control.server_file.planner import Planner
-from ood.control.server_file.state import AppState, ServerState, as_json
+from ood.control.server_file.state import AppState, ServerState, stored_values
 from ood.control.settings.generated_secrets import new_secret_value
 from ood.deploy.core.releases import is_from_source
 from ood.errors import InvalidError, OodError
+from ood.events.action_log import ITSELF
+from ood.model.deployment.release import Release
 from ood.model.http.passwords import make_hash, verify
 from ood.model.schema import check_document
 from ood.model.server_file import ServerPlan
+from ood.model.settings_history import RecordedChange, SettingsRecord, SettingValues, as_json
 from ood.recipes.shipped import catalog
 from tests.control.test_recipes import created
 
@@ -32,24 +35,28 @@ SHOP = {"source": "https://git.example/shop.git", "port": 4001, "release": "2026
 
 
 def server(shop: dict[str, Any] | None = None, **document: Any) -> ServerState:
+    """Return a server whose settings all came from a file."""
     apps = {} if shop is None else {"shop": SHOP | shop}
     checked = check_document({"apps": apps, **document})
     return ServerState(
         document=checked,
-        apps={name: AppState(app) for name, app in checked.apps.items()},
+        apps={
+            name: AppState(app, record=SettingsRecord(declared=stored_values(app)))
+            for name, app in checked.apps.items()
+        },
         engines={"postgres": SimpleNamespace(name="postgres", port=5432, schemes=["postgres"])},
         at_next_start=[],
         port_is_free=lambda _: True,
+        declared=stored_values(checked.settings),
         runs_here=lambda _: True,
     )
 
 
 class FileCase(SynchronousTestCase):
     def plan(self, state: ServerState, text: str, **variables: str) -> ServerPlan:
-        self.patch(os, "environ", {**os.environ, **variables})
         path = Path(self.mktemp()).absolute()
         path.write_bytes(text.encode())
-        file = YamlFile(str(path))
+        file = YamlFile(str(path), variables)
         try:
             return Planner(state).plan(file.content)
         except InvalidError as error:
@@ -116,6 +123,11 @@ class SecretTests(FileCase):
         text = "apps: {shop: {source: 'https://git.example/new.git', forgeToken: {fromEnv: A}}}"
         self.assertTrue(self.plan(state, text).steps)
         self.assertIn("can't change without A", self.error(state, text.replace("//git", "//c")))
+
+    def test_difference_shows_typed_values_unless_they_are_evidently_secret(self) -> None:
+        text = "apps: {shop: {env: {A: blue, B: {fromEnv: B}, API_KEY: red}}}"
+        differences = self.plan(server({}), text, B="green").differences
+        self.assertEqual([each.new for each in differences], ["blue", "(hidden)", "(hidden)"])
 
     def test_errors_quote_none(self) -> None:
         for line in (
@@ -218,3 +230,46 @@ class PlanTests(FileCase):
         text = json.dumps(export_server(state).file)
         self.assertEqual(self.plan(state, text).steps, [])
         self.assertIn("needs a source", self.error(server(), text))
+
+
+class PastTests(FileCase):
+    """Servers to which no file has been applied, or only by an earlier ood."""
+
+    def server(self, shop: dict[str, Any], **known: Any) -> ServerState:
+        state = server(
+            shop, settings={"buildTimeout": 60000}, services=[{"host": "127.0.0.1", "port": 4100}]
+        )
+        apps = {"shop": AppState(state.document.apps["shop"], **known)}
+        return dataclasses.replace(state, apps=apps, declared={})
+
+    def test_short_file_removes_nothing(self) -> None:
+        shop = {"env": {"A": "1"}, "basicAuth": {"ann": HASH}, "deny": ["192.0.2.1"], "ref": "v1"}
+        text = "{settings: {}, services: [], apps: {shop: {deny: []}}}"
+        plan = self.plan(self.server(shop), text)
+        self.assertEqual((plan.steps, plan.running), ([], {"shop": False}))
+
+    def test_new_token_in_the_source_fetches_no_code(self) -> None:
+        text = "apps: {shop: {source: 'https://new@git.example/shop.git'}}"
+        (step,) = self.plan(self.server({"ref": "a" * 40}), text).steps
+        self.assertEqual((step.action, [*step.body]), ("configure", ["source"]))
+
+    def test_archive_without_a_recorded_hash_is_new_if_it_is_younger_than_its_release(self) -> None:
+        (path := Path(self.mktemp()).absolute()).touch()
+        for year, count in ((2000, 1), (2200, 0)):
+            release = Release(name=f"{year}0101-000000-0000", time="", source=str(path))
+            state = self.server({"source": str(path)}, releases=[release])
+            plan = self.plan(state, f"apps: {{shop: {{source: {path}}}}}")
+            self.assertEqual(len(plan.steps), count)
+
+    def test_any_record_of_a_learned_path_keeps_it_out_of_the_export(self) -> None:
+        shop = {"shared": ["files", "public/files/"]}
+        before, after = SettingValues({"shared": ["files"]}), SettingValues(shop)
+        change = RecordedChange("0", before, after, "", ITSELF, "")
+        found = {"shared": ["public/files"]}
+        for known in (
+            {"written": ["apps/web/public/files"]},
+            {"record": SettingsRecord(changes=(change,))},
+            {"releases": [Release(name="", time="", source="", current=True, found=found)]},
+        ):
+            file = export_server(self.server(shop, **known)).file
+            self.assertEqual(file["apps"]["shop"]["shared"], ["files"])

@@ -15,6 +15,10 @@ SERVER_FILE = RequestBody(
     "ServerFile",
     {SETTINGS: _OBJECT, APPS: _OBJECT, SERVICES: json_type({"type": "array"}, "a list")},
 )
+APPLIED_FILE = RequestBody(
+    "AppliedServerFile",
+    {**SERVER_FILE.keys, "failed": json_type({"type": "array"}, "names of apps")},
+)
 
 
 class ServerFileHandlers(OperationGroup):
@@ -30,7 +34,12 @@ class ServerFileHandlers(OperationGroup):
     @operation("GET /server-file", "ServerExport", place=RunsOn.ANY)
     async def export_server(self, _request: WebRequest) -> object:
         """The server's settings, apps and balancer services, without secrets."""
-        return await self._run(self._server().export)
+        return await self._run(lambda: self._server().export(with_secrets=False))
+
+    @operation("POST /server-file/secrets", "ServerExport", place=RunsOn.ANY, propagates=False)
+    async def export_server_secrets(self, _request: WebRequest) -> object:
+        """Export the server with its secrets."""
+        return await self._run(lambda: self._server().export(with_secrets=True))
 
     @operation(
         "POST /server-file/plan", "ServerPlan", body=SERVER_FILE, place=RunsOn.ANY, action=None
@@ -39,3 +48,33 @@ class ServerFileHandlers(OperationGroup):
         """Validate a file, and list the requests that would make the server match it."""
         file = SERVER_FILE.read(request)
         return await self._run(lambda: self._server().compare(file))
+
+    @operation(
+        "POST /server-file/applied", status=204, body=APPLIED_FILE, place=RunsOn.ANY, action=None
+    )
+    async def record_apply(self, request: WebRequest) -> None:
+        """Remember an applied file, whose deleted lines later plans reset."""
+        file = APPLIED_FILE.read(request)
+        await self._run(lambda: self._server().record_applied(file, file.get("failed", ())))
+
+    @operation(
+        "POST /server-file/changes/{change}/undo-plan",
+        "ServerPlan",
+        errors=(409,),
+        place=RunsOn.ANY,
+        action=None,
+    )
+    async def plan_apply_undo(self, _request: WebRequest, change: str) -> object:
+        """List the requests that would undo an apply; the ID "last" stands for the newest."""
+        return await self._run(lambda: self._server().plan_undo(change))
+
+    @operation(
+        "POST /server-file/changes/{change}/undone",
+        status=204,
+        errors=(409,),
+        place=RunsOn.ANY,
+        action=None,
+    )
+    async def record_apply_undo(self, _request: WebRequest, change: str) -> None:
+        """Forget the file of an apply that has been undone."""
+        self._server().record_undone(change)

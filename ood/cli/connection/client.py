@@ -151,6 +151,7 @@ class ApiClient:
     :ivar effects: in a cluster, API paths that report which members haven't applied this client's
         changes.
     :ivar accepted_losses: see :mod:`ood.cli.side_effects`.
+    :ivar headers: further headers for each request.
     """
 
     def __init__(self, http: Any, access: ApiAccess, clock: IReactorTime, user: str = "") -> None:
@@ -162,6 +163,7 @@ class ApiClient:
         self.clock = clock
         self.effects: set[str] = set()
         self.accepted_losses: tuple[str, ...] = ()
+        self.headers: dict[str, str] = {}
 
     async def ask(
         self, request: Request[T], body: object = None, timeout: float | None = None
@@ -262,6 +264,7 @@ class ApiClient:
     async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
         # Cloudflare challenges clients without a User-Agent. Plain "ood" marks health checks.
         headers = {"Authorization": f"Bearer {self._token}", "User-Agent": "ood-cli"}
+        headers |= self.headers
         if self._user:
             headers[USER_HEADER] = self._user
         if self.accepted_losses:

@@ -670,6 +670,7 @@ if TYPE_CHECKING:
         replaced: NotRequired[str]
         origin: NotRequired[str]
         carried: NotRequired[dict[str, Declaration]]
+        archiveHash: NotRequired[str]
 
     class NodeChoice(TypedDict):
         version: str
@@ -1085,6 +1086,7 @@ if TYPE_CHECKING:
     class ServerExport(TypedDict):
         file: dict[str, object]
         notes: list[str]
+        secrets: NotRequired[dict[str, str]]
 
     class ServerPlan(TypedDict):
         differences: list[ServerDifference]
@@ -1093,6 +1095,8 @@ if TYPE_CHECKING:
         unset: list[str]
         notes: list[str]
         atNextStart: list[str]
+        id: NotRequired[str]
+        undoes: NotRequired[str]
 
     class ServerDifference(TypedDict):
         app: str

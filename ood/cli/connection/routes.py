@@ -299,8 +299,24 @@ def export_server() -> Request[responses.ServerExport]:
     return Request("GET", "/server-file")
 
 
+def export_server_secrets() -> Request[responses.ServerExport]:
+    return Request("POST", "/server-file/secrets")
+
+
 def compare_server() -> Request[responses.ServerPlan]:
     return Request("POST", "/server-file/plan")
+
+
+def record_apply() -> Request[None]:
+    return Request("POST", "/server-file/applied")
+
+
+def plan_apply_undo(change: str) -> Request[responses.ServerPlan]:
+    return Request("POST", f"/server-file/changes/{segment(change)}/undo-plan")
+
+
+def record_apply_undo(change: str) -> Request[None]:
+    return Request("POST", f"/server-file/changes/{segment(change)}/undone")
 
 
 def make_login_code() -> Request[responses.LoginCode]:

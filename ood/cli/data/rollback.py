@@ -96,12 +96,19 @@ async def rollback_command(
         )
 
 
-async def _rollback(session: CommandContext, app: str, body: Mapping[str, object]) -> None:
+async def run_rollback(
+    session: CommandContext, app: str, body: Mapping[str, object]
+) -> responses.ChangedStatus:
+    """Request a rollback, and show its progress."""
     client, what = session.client, f"rolling {app} back"
     steps: StepDisplay[responses.ChangedStatus] = StepDisplay(session.output, client.clock, what)
     with restart_progress(client, session.output.err, app, what, steps.progress):
         await client.follow(routes.rollback_app(app), body, steps)
-    status = steps.finished()
+    return steps.finished()
+
+
+async def _rollback(session: CommandContext, app: str, body: Mapping[str, object]) -> None:
+    status = await run_rollback(session, app, body)
     show_release(session, status)
     if replaced := status.get("replaced"):
         show_replacement_notes(session, replaced)

@@ -10,46 +10,79 @@ import msgspec
 
 from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
+from ood.cli.console.input import STDIN, read_text
 from ood.cli.console.output import Output
-from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.root import command
+from ood.cli.server_file.goals import FileGoal, Goal, UndoGoal
 from ood.cli.server_file.lifecycle import pending_action
 from ood.cli.server_file.yaml_file import YamlFile
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import Fault, OodError
+from ood.cli.settings.env_file import parse_env_file
+from ood.errors import NotFoundError, OodError, Remedy
 from ood.model.data.tables import abbreviate_names
+from ood.model.monitoring.actions import APPLY_HEADER
 from ood.model.remarks import NOT_READY, NOT_SERVING, about_app, trouble_with
-from ood.model.server_file import APPS, CREATE, ServerDifference, ServerPlan
+from ood.model.server_file import ServerDifference, ServerPlan, undo_command
 
 
-@command("apply", "ood apply server.yaml", "ood apply --check server.yaml")
-@click.argument("file")
+@command(
+    "apply",
+    "ood apply server.yaml",
+    "ood apply --check server.yaml",
+    "ood apply --secrets secrets.env server.yaml",
+    "ood apply --undo",
+)
+@click.argument("file", required=False)
 @click.option("--check", is_flag=True, help="Change nothing; exit with 3 if there is a difference.")
-def apply_command(invocation: Invocation, file: str, check: bool) -> None:
+@click.option("--secrets", metavar="FILE", help="Take the values for fromEnv from this file first.")
+@click.option("--strict", is_flag=True, help="Fail if a reference is unset or empty.")
+@click.option(
+    "--undo",
+    metavar="[ID]",
+    is_flag=False,
+    flag_value="last",
+    help="Undo an apply; by default, the last one.",
+)
+def apply_command(
+    invocation: Invocation,
+    file: str | None,
+    *,
+    check: bool,
+    secrets: str | None,
+    strict: bool,
+    undo: str | None,
+) -> None:
     """Show how the server differs from a file, and make it match.
 
     FILE is YAML as ood export prints it; - is standard input. Apps are created, rebuilt, restarted
-    or stopped as needed, but no app, database or persistent file is ever deleted. After a failure,
-    repeat the command. See: ood help server-file
+    or stopped as needed. What the file has never had is left alone, and no app, database or
+    persistent file is ever deleted. After a failure, repeat the command. See: ood help server-file
     """
-    parsed = YamlFile(file)
-    invocation.run(lambda session: _apply(session, parsed, check=check))
+    goal: Goal
+    if undo and file is secrets is None:
+        goal = UndoGoal(undo)
+    elif file is None or undo is not None:
+        raise click.UsageError("give either FILE, or --undo with an optional ID")
+    elif file == secrets == STDIN:
+        raise click.UsageError("FILE and --secrets can't both be standard input")
+    else:
+        goal = FileGoal(YamlFile(file, {**os.environ, **_read_secrets(secrets)}), is_strict=strict)
+    invocation.run(lambda session: _apply(session, goal, check=check))
 
 
-async def _apply(session: CommandContext, file: YamlFile, *, check: bool) -> None:
-    output, plan = session.output, await _compare(session, file)
+def _read_secrets(path: str | None) -> dict[str, str]:
+    return parse_env_file(text, path) if path is not None and (text := read_text(path)) else {}
+
+
+async def _apply(session: CommandContext, goal: Goal, *, check: bool) -> None:
+    output, plan = session.output, await _compare(session, goal)
     _show(output, plan)
-    remaining, errors = plan, dict[str, OodError]()
+    remaining, errors, undo = plan, dict[str, OodError](), ""
     if is_changed := bool(plan.differences) and not check:
-        from ood.cli.server_file.steps import StepRunner
-
-        runner = StepRunner(session)
-        await runner.run(plan)
-        if not (errors := runner.errors):
-            remaining = await _compare(session, file)
-            if remaining.steps:  # a new release or a reset may have brought other values
-                await runner.run(remaining)
-                remaining = await _compare(session, file)
+        remaining, errors = await _carry_out(session, goal, plan)
+        undo = await _undo_command(session, plan)
+    elif plan.id and not check:
+        await goal.record(session, ())
     if output.json:
         output.value(
             {
@@ -59,34 +92,57 @@ async def _apply(session: CommandContext, file: YamlFile, *, check: bool) -> Non
                 "notes": plan.notes,
                 "atNextStart": remaining.at_next_start,
                 "errors": {app: error.json_fields() for app, error in errors.items()},
+                "undo": undo,
             }
         )
     if errors or (is_changed and remaining.differences):
-        raise _failure(output, file, errors, remaining)
+        raise _failure(output, goal, errors, remaining, undo)
     if remaining.at_next_start:
         keys = ", ".join(remaining.at_next_start)
         output.remark(
             f"To put {keys} into effect, restart ood and its apps", "sudo systemctl restart ood"
         )
     elif not (output.json or remaining.differences):
-        output.say(f"Applied {file.name}." if is_changed else "Nothing to change.")
+        output.say(goal.success if is_changed else "Nothing to change.")
+    if undo and not output.json:
+        output.flush()
+        output.remark("To undo this", undo)
 
 
-async def _compare(session: CommandContext, file: YamlFile) -> ServerPlan:
-    """Return what is left to do. The last comparison decides the exit status."""
+async def _carry_out(
+    session: CommandContext, goal: Goal, plan: ServerPlan
+) -> tuple[ServerPlan, dict[str, OodError]]:
+    """Run a plan; return what is left to do, and the errors by app."""
+    from ood.cli.server_file.steps import StepRunner
+
+    session.client.headers[APPLY_HEADER] = plan.id
+    runner = StepRunner(session)
+    await runner.run(plan)
+    if plan.id:  # an older service remembers nothing
+        await goal.record(session, runner.errors)
+    if not runner.errors:
+        plan = await _compare(session, goal)
+        if plan.steps:  # a new release or a reset may have brought other values
+            await runner.run(plan)
+            plan = await _compare(session, goal)
+    return plan, runner.errors
+
+
+async def _undo_command(session: CommandContext, plan: ServerPlan) -> str:
+    """Return the command that undoes an apply; empty if it has left nothing to undo."""
+    if not plan.id:
+        return ""
     try:
-        answer = await session.client.ask(routes.compare_server(), file.content)
+        await session.client.ask(routes.plan_apply_undo(plan.id))
     except ApiError as error:
-        if not (faults := msgspec.convert(error.error.get("faults", ()), list[Fault])):
-            raise
-        raise file.error(faults).with_advice_of(error) from None
-    plan = msgspec.convert(answer, ServerPlan)
-    for step in plan.steps:
-        if step.action == CREATE and "source" in step.body:
-            try:
-                step.body.update(with_local_recipe(step.body, file.directory))
-            except OodError as error:
-                raise file.error([Fault(f"{APPS}.{step.app}.source", error.message)]) from None
+        if error.code == NotFoundError.code:
+            return ""
+    return undo_command(plan.id)
+
+
+async def _compare(session: CommandContext, goal: Goal) -> ServerPlan:
+    """Return what is left to do. The last comparison decides the exit status."""
+    plan = await goal.plan(session)
     is_unready = False
     for status in (await session.client.ask(routes.list_apps()))["apps"]:
         name = status["name"]
@@ -115,7 +171,7 @@ def _show(output: Output, plan: ServerPlan) -> None:
             output.say(f"  {sign} {difference.key}: {text}")
     output.flush()
     for note in plan.notes:
-        output.remark(f"note: {note}")
+        output.remark(note)
     if plan.unset:
         names = abbreviate_names([*dict.fromkeys(plan.unset)])
         cause = " (sudo drops variables)" if "SUDO_USER" in os.environ else ""
@@ -123,7 +179,7 @@ def _show(output: Output, plan: ServerPlan) -> None:
 
 
 def _failure(
-    output: Output, file: YamlFile, errors: dict[str, OodError], remaining: ServerPlan
+    output: Output, goal: Goal, errors: dict[str, OodError], remaining: ServerPlan, undo: str
 ) -> OodError:
     """Print each app's error, and return the error that sums them up."""
     for app, error in () if output.json else errors.items():
@@ -135,6 +191,6 @@ def _failure(
     left = [
         f"still differs: {each.key} of {each.app or 'the server'}" for each in remaining.differences
     ]
-    advice = "fix the cause and repeat the command, or apply the previous file"
-    summary = OodError(f"{file.name} is not fully applied", advice)
+    remedies = [Remedy("fix the cause and repeat the command")]
+    summary = OodError(goal.failure, remedies + [Remedy("or undo it", undo)] * bool(undo))
     return summary.with_details(*failed or left)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import sys
+from collections.abc import Mapping
+from pathlib import Path
 
 import click
 import yaml
@@ -10,7 +13,11 @@ import yaml
 from ood.cli.connection import routes
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
+from ood.common.atomic import replace_file
+from ood.common.userfiles import as_user_of
+from ood.errors import UnavailableError
 from ood.model.server_file import is_reference
+from ood.text.dotenv import format_dotenv
 
 
 class _Dumper(yaml.SafeDumper):
@@ -25,24 +32,50 @@ _Dumper.add_representer(
 )
 
 
-@command("export", "ood export > server.yaml", "ood export --schema > server.schema.json")
+@command(
+    "export",
+    "ood export > server.yaml",
+    "ood export --secrets secrets.env > server.yaml",
+    "ood export --schema > server.schema.json",
+)
 @click.option("--schema", is_flag=True, help="Print the file's JSON Schema instead.")
-def export_command(invocation: Invocation, schema: bool) -> None:
+@click.option("--secrets", metavar="FILE", help="Write the references' values to this file.")
+def export_command(invocation: Invocation, schema: bool, secrets: str | None) -> None:
     """Print the server's settings, apps, databases and jobs as YAML.
 
     A value that may be secret becomes a reference to an environment variable. The apps' data isn't
     included. See: ood help server-file
     """
+    if schema and secrets is not None:
+        raise click.UsageError("--schema can't be combined with --secrets")
+    if secrets is not None and (secrets == "-" or not _is_replaceable(Path(secrets))):
+        raise click.UsageError("--secrets needs the name of a regular file")
     if schema:
         from ood.cli.server_file.schema import generate_schema
 
         invocation.output.out.write(generate_schema())
     else:
-        invocation.run(_export)
+        invocation.run(lambda session: _export(session, secrets))
 
 
-async def _export(session: CommandContext) -> None:
-    output, export = session.output, await session.client.ask(routes.export_server())
+def _is_replaceable(path: Path) -> bool:
+    """Whether a path is new or a file, unlike the link ``/dev/stdout`` or a device."""
+    return not os.path.lexists(path) or (os.path.isfile(path) and not os.path.islink(path))
+
+
+def _write_secrets(path: Path, secrets: Mapping[str, str]) -> None:
+    try:
+        with as_user_of(path.parent):
+            replace_file(path, format_dotenv(secrets).encode())
+    except OSError as error:
+        raise UnavailableError(f"can't write {path}: {error.strerror}") from None
+
+
+async def _export(session: CommandContext, secrets: str | None) -> None:
+    request = routes.export_server_secrets() if secrets else routes.export_server()
+    output, export = session.output, await session.client.ask(request)
+    if secrets:
+        _write_secrets(Path(secrets), export.get("secrets", {}))
     if output.json:
         output.value(export["file"])
     else:

@@ -7,12 +7,14 @@ from contextlib import contextmanager
 
 from ood.cli.connection import responses, routes
 from ood.cli.data.database import add_database
+from ood.cli.data.rollback import run_rollback
 from ood.cli.deploying.deploy import run_deployment
 from ood.cli.server_file.lifecycle import REBUILD, RESTART, START, STOP, pending_action
 from ood.cli.session import CommandContext
 from ood.cli.settings.config import show_warnings
 from ood.errors import ConflictError, OodError
 from ood.model.deployment.prebuilt import new_artifact_remedy
+from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.remarks import about_app
 from ood.model.server_file import (
     ADD_DATABASE,
@@ -22,6 +24,8 @@ from ood.model.server_file import (
     LOOSEN,
     OPENING,
     PUBLISH,
+    RELEASE,
+    ROLL_BACK,
     SERVICES,
     ServerPlan,
     ServerStep,
@@ -85,8 +89,16 @@ class StepRunner:
             await self._ask(routes.publish_app(app), {})
         elif step.action == DEPLOY:
             await self._deploy(step)
+        elif step.action == ROLL_BACK:
+            await self._roll_back(step)
         else:
             await self._ask(routes.set_services(), body[SERVICES])
+
+    async def _roll_back(self, step: ServerStep) -> None:
+        present = (await self._ask(routes.get_app_config(step.app))).get("release")
+        if (present or OWN_DIRECTORY) != step.body[RELEASE]:  # a component follows its parent
+            self._announce(step.app, step.action)
+            self._report(await run_rollback(self._session, step.app, step.body))
 
     async def _rebuild(self, app: str) -> None:
         await self._deploy(ServerStep(app, REBUILD, {"repeat": True}))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import yaml
@@ -33,11 +33,13 @@ class InvalidFileError(OodError):
 class YamlFile:
     """A file's values, each as it was written: ``no``, ``010`` and ``1.10`` remain text.
 
+    :param variables: the values for ``fromEnv``.
     :ivar directory: where its relative paths begin.
     :raises OodError: it is unreadable or malformed.
     """
 
-    def __init__(self, path: str) -> None:
+    def __init__(self, path: str, variables: Mapping[str, str]) -> None:
+        self._variables = variables
         self.name = "standard input" if path == STDIN else path
         self.directory = os.path.dirname(os.path.abspath(path))
         self._lines: dict[str, int] = {}
@@ -158,7 +160,7 @@ class YamlFile:
                 self._fault(path, error.message)
             text = text.removesuffix("\n").removesuffix("\r")
         elif _VARIABLE.fullmatch(name):
-            text = os.environ.get(name, "")
+            text = self._variables.get(name, "")
         else:
             self._fault(path, f"{FROM_ENV} needs the name of a variable")
         if text.encode(errors="ignore").decode() != text:

@@ -13,7 +13,7 @@ from typing import Any
 import msgspec
 from twisted.internet.defer import CancelledError
 
-from ood.api.browser import actor_of, caller_of
+from ood.api.browser import actor_of, apply_of, caller_of
 from ood.api.operation import Operation, RunsOn, stopping_error
 from ood.api.requests import json_body, peek_body, read_query
 from ood.api.responses import WebRequest, error_body
@@ -149,7 +149,7 @@ class ClusterDispatcher(TaskService):
 
         target, headers = (
             request.uri.decode(),
-            origin_headers(actor_of(request)) | consent_headers(),
+            origin_headers(actor_of(request), apply_of(request)) | consent_headers(),
         )
         work = self._members.receive(machine, target, take, method, body, headers=headers)
         if relay.ends_with_client:

@@ -113,7 +113,7 @@ class MemberClient:
         :raises OodError: it refuses, can't be reached, or takes too long.
         """
         slots = self._slots.setdefault(machine, DeferredSemaphore(REQUESTS_AT_ONCE))
-        headers = origin_headers(cause.by) if (cause := current_cause()) else {}
+        headers = origin_headers(cause.by, cause.apply) if (cause := current_cause()) else {}
         headers |= consent_headers()
 
         async def exchange() -> Any:

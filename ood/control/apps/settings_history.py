@@ -23,10 +23,12 @@ from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 from ood.model.schema.needs import needs_its_server
 from ood.model.schema.settings import MACHINE_SETTINGS
 from ood.model.secrecy.settings import HIDDEN, secrets_in
+from ood.model.server_file import undo_command
 from ood.model.settings_history import (
     NEWEST,
     ChangedSetting,
     Difference,
+    RecordedChange,
     SettingsChange,
     SettingValues,
     UndoneChange,
@@ -61,9 +63,9 @@ class SettingsHistory:
                 by=change.by,
                 action=change.action,
                 settings=tuple(_shown(change, key, may_set(key)) for key in change.keys),
-                may_undo=all(map(may_set, change.keys)) and not _changed_again(change, now),
+                may_undo=all(map(may_set, change.keys)) and not change.changed_again(now),
             )
-            for change in self.records.of(name or SERVER).changes
+            for change in self._changes(name)
         ]
 
     @deferred
@@ -79,7 +81,7 @@ class SettingsHistory:
         body = {key: found.before.restoring(key) for key in found.keys}
         body |= {OVERWRITE: True} if overwrite else {}
         check(body)
-        if again := ", ".join(_changed_again(found, now)):
+        if again := ", ".join(found.changed_again(now)):
             raise ConcurrentChangeError(
                 f"can't undo {found.id}, because {again} changed again later",
                 Remedy("undo the later change first; see", _history_command(name)),
@@ -97,19 +99,27 @@ class SettingsHistory:
         else:
             request = RemoteRequest("PATCH", f"/apps/{name}", body)
             result = await self.machines.execute(name, here, request, dict[str, Any])
-        return UndoneChange(tuple(found.keys), tuple(result.get("warnings", ())))
+        warnings = [*result.get("warnings", ())]
+        if self._is_part_of_more(found):
+            warnings.append(f"To undo the rest of that apply: {undo_command(found.id)}")
+        return UndoneChange(tuple(found.keys), tuple(warnings))
+
+    def _is_part_of_more(self, found: Difference) -> bool:
+        parts = self.records.applies().get(found.id, {}).values()
+        return len(parts) > 1 or any(part.apply and part.apply.after for part in parts)
+
+    def _changes(self, name: str | None) -> list[RecordedChange]:
+        return [change for change in self.records.of(name or SERVER).changes if change.keys]
 
     def _values(self, name: str | None) -> SettingValues:
         document = self.store.document
         return SettingValues.of(document.settings if name is None else document.app(name))
 
     def _find(self, name: str | None, wanted: str) -> Difference:
-        for change in self.records.of(name or SERVER).changes:
+        for change in self._changes(name):
             if wanted == change.id or (wanted == NEWEST and change.by != ITSELF):
-                is_foreign = self.machine and change.machine not in ("", self.machine)
-                if is_foreign and name is None and MACHINE_SETTINGS & {*change.keys}:
-                    reason = f"{change.id} changed settings that apply only to {change.machine}"
-                    raise ConflictError(reason, "undo it on that server")
+                if name is None:
+                    check_machine(change, self.machine)
                 return change
         if name is not None and (offered := self.serving.find_undo(name, wanted)):
             return offered
@@ -120,12 +130,15 @@ class SettingsHistory:
         )
 
 
+def check_machine(change: RecordedChange, machine: str) -> None:
+    """Refuse to undo a change of the settings that another member has for itself."""
+    if machine and change.machine not in ("", machine) and MACHINE_SETTINGS & {*change.keys}:
+        reason = f"{change.id} changed settings that apply only to {change.machine}"
+        raise ConflictError(reason, "undo it on that server")
+
+
 def _history_command(name: str | None) -> str:
     return join(("ood", "config", *(("-a", name) if name else ()), "--history"))
-
-
-def _changed_again(change: Difference, now: SettingValues) -> list[str]:
-    return now.only(change.keys).changed_since(change.after)
 
 
 def _shown(change: Difference, key: str, is_readable: bool) -> ChangedSetting:

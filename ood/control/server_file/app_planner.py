@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from ood.control.apps.recipes import NewApp, apply_recipe, find_recipe
 from ood.control.server_file.databases import missing_databases
 from ood.control.server_file.differences import describe_changes
+from ood.control.server_file.origin import ARCHIVE, OriginPlanner
 from ood.control.server_file.reader import SectionReader
 from ood.control.server_file.state import AppState, ServerState, Values, defaults
 from ood.control.settings.checks import check_files, check_user, normalize_new_app
@@ -38,6 +39,7 @@ from ood.model.server_file import (
     DEPLOY,
     FILE_ONLY,
     LOOSEN,
+    ORIGIN,
     PREBUILT,
     PUBLISH,
     RUNNING,
@@ -50,7 +52,7 @@ from ood.model.values.kinds import BOOLEAN
 from ood.recipes.format import PREFIX, is_path, split_source
 from ood.traffic.routes.crawler_spellings import resolve_crawlers
 
-ORIGIN = ("source", "ref")
+DENY = "deny"
 _KEYS = {**APP_KEYS, PREBUILT: Key(BOOLEAN, "")}
 
 
@@ -65,6 +67,7 @@ class AppPlanner:
     """Reads an app's section, and compares it with the app.
 
     :ivar wanted: the settings that the file names; None resets one.
+    :ivar running: None leaves the app as it is.
     """
 
     def __init__(
@@ -75,7 +78,9 @@ class AppPlanner:
         self.differences: list[ServerDifference] = []
         settings = {key: given[key] for key in given if key not in FILE_ONLY}
         self.wanted = reader.settings(APP_KEYS, settings)
-        self.running: bool = self._recorded(given, RUNNING, True)
+        self._running: bool | None = self._recorded(given, RUNNING, None)
+        starts = name not in server.apps or self._state.declared.get(RUNNING) is False
+        self.running = True if starts and self._running is None else self._running
         self._answers: dict[str, str] = self._recorded(given, ANSWERS, {})
         self._prebuilt = {PREBUILT: True} if self._recorded(given, PREBUILT, False) else {}
         self._names_databases = DATABASES in given
@@ -147,14 +152,48 @@ class AppPlanner:
             apply_recipe(recipe, NewApp(order, config), None, ())
         return {"source": source, "ref": ref, ANSWERS: answers, "config": config, **self._prebuilt}
 
-    def update(self, listed: Container[str]) -> list[Stage]:
-        """Plan the changes of an existing app.
+    @cached_property
+    def origin(self) -> OriginPlanner:
+        return OriginPlanner(self._state, self._in_stored_terms())
 
-        :param listed: the apps in the file.
-        """
-        state, app, changes = self._state, self._state.app, self._changes(listed)
+    def declaration(self, *, has_failed: bool) -> Values:
+        """Return the lines to remember; after a failure, only those that have taken effect."""
+        state, wanted = self._state, self._in_stored_terms()
+        lines = {
+            key: value if value is None or APP_KEYS[head_of(key)].restricts_visitors else True
+            for key, value in wanted.items()
+        } | self.origin.declaration()
+        if has_failed:
+            done = (key for key in wanted if wanted[key] == state.values.get(key))
+            return {**state.declared, **{key: lines[key] for key in done}}
+        unknown = self.reader.unresolved & state.declared.keys()
+        return lines | {key: state.declared[key] for key in unknown} | {RUNNING: self._running}
+
+    def left_alone(self) -> list[str]:
+        """Return what was set by hand, and stays because the file has never had it."""
+        state, components = self._state, self._server.document.components(self._name)
+        routes = state.app.routes.items()
+        known = {*self.wanted, *state.declared, *ORIGIN}
+        known |= {f"routes.{path}" for path, route in routes if route.app in components}
+        keys = [key for key in state.own if key not in known and not state.stays(key)]
+        if DENY in known and (denied := self._denied_by_hand()):
+            keys.append(f"{DENY} {' '.join(denied)}")
+        return keys
+
+    def _denied_by_hand(self) -> list[str]:
+        state, wanted = self._state, self.wanted.get(DENY, [])
+        if wanted is None:
+            return []
+        held = {*wanted, *(state.declared.get(DENY) or ())}
+        return [network for network in state.own.get(DENY) or () if network not in held]
+
+    def update(self) -> list[Stage]:
+        """Plan the changes of an existing app."""
+        state, app, changes = self._state, self._state.app, self._changes()
         answers = dict(self._answers.items() - app.answers.items()) if app.source else {}
-        if not (changes or answers or self._databases or state.needs_build):
+        if not (
+            changes or answers or self._databases or state.needs_build or self.origin.fetches()
+        ):
             return []
         implied: Values = {"port": app.port or 1} if "type" in changes else {}
         if changes.get("type") == PROXY:
@@ -167,7 +206,7 @@ class AppPlanner:
         deployment = self._deployment(final, changes, answers)
         loosening = self._loosening(final, changes)
         elsewhere = {*loosening, "private"} if publishes else {*loosening}
-        if deployment and app.source and final.source:
+        if "source" in deployment and app.source:
             elsewhere.update(ORIGIN)  # a deployment saves them once it has succeeded
         settings = {key: value for key, value in changes.items() if key not in elsewhere}
         steps = [self._step(CONFIGURE, settings)] if settings else []
@@ -194,22 +233,21 @@ class AppPlanner:
                     del waiting[key]
         return waiting
 
-    def _changes(self, listed: Container[str]) -> Values:
-        state, wanted, usual = self._state, self._in_stored_terms(), defaults(App)
-        components = self._server.document.components(self._name)
-        kept = {  # ood init has made such a route, together with the component
-            f"routes.{path}"
-            for path, route in state.app.routes.items()
-            if route.app in components and route.app not in listed
-        } | (set() if "source" in self.wanted else {"ref"})
-        omitted = (key for key in state.own if key not in kept and not state.stays(key))
-        changes = {}
-        for key, value in ({key: state.from_recipe.get(key) for key in omitted} | wanted).items():
+    def _changes(self) -> Values:
+        state, usual = self._state, defaults(App)
+        held = (key for key in state.own if state.declared.get(key) is not None)
+        wanted = {key: state.from_recipe.get(key) for key in held if not state.stays(key)}
+        wanted |= self._in_stored_terms()
+        if DENY in wanted and (by_hand := self._denied_by_hand()):
+            denied = [*(wanted[DENY] or ()), *by_hand]
+            wanted[DENY] = state.values[DENY] if {*denied} == {*state.app.deny} else denied
+        changes = self.origin.changes()
+        for key, value in wanted.items():
             origin = state.app.origins.get(key)
             is_removable = (
                 key in state.own or not origin or (head_of(key), origin) == ("env", FOUND)
             )
-            if value is None and (key in state.generated or not is_removable):
+            if key in ORIGIN or (value is None and (key in state.generated or not is_removable)):
                 continue
             if state.values.get(key) != (usual.get(key) if value is None else value):
                 changes[key] = value
@@ -242,7 +280,9 @@ class AppPlanner:
 
     def _deployment(self, final: App, changes: Values, answers: dict[str, str]) -> dict[str, Any]:
         """Return the order for a release, if one is needed. Only a new source brings new code."""
-        if final.source and changes.keys() & ORIGIN:
+        if final.source and self.origin.fetches():
+            if not changes.keys() & ORIGIN:
+                self.differences.append(ServerDifference(self._name, ARCHIVE, "deployed", "new"))
             _parse_source(final.source, final.ref)
             return {"source": final.source, "ref": final.ref, ANSWERS: answers, **self._prebuilt}
         is_changed = bool(answers) or any(map(_needs_build, changes.keys() - {*ORIGIN}))
@@ -266,7 +306,9 @@ class AppPlanner:
                 check_files(final)
 
     def _describe(self, present: Values, changes: Values) -> None:
-        self.differences += describe_changes(self._name, present, changes, self.reader.referenced)
+        self.differences += describe_changes(
+            self._name, present, changes, self.reader.referenced, self.reader.typed
+        )
         self.differences += (
             ServerDifference(self._name, DATABASES, "", engine) for engine in self._databases
         )

@@ -7,10 +7,10 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from ood.control.server_file.state import as_json
 from ood.model.schema.services import ParseOptions, read_services
 from ood.model.server_file import SERVICES
 from ood.model.services import ANY_FORWARDER, Server, Service
+from ood.model.settings_history import as_json
 
 
 def plain_services(services: Iterable[Service]) -> list[dict[str, Any]]:

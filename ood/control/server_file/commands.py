@@ -3,29 +3,35 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
+from ood.common.background import deferred
+from ood.control.apps.settings_history import check_machine
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.server_file.export import export_server
 from ood.control.server_file.planner import Planner
 from ood.control.server_file.state import AppState, ServerState
-from ood.control.settings.provenance import without_release
+from ood.control.server_file.undo import UndoPlanner
 from ood.databases.service import Databases
-from ood.deploy.core.releases import is_from_source
-from ood.deploy.releases.inherited_state import build_settings_digest
-from ood.errors import mask_credentials
+from ood.errors import NotFoundError
 from ood.interfaces.server_file import IServerFile
 from ood.model.document import App, Settings
 from ood.model.schema import AT_START
 from ood.model.schema.settings import effective_settings
 from ood.model.server_file import ServerExport, ServerPlan
+from ood.model.settings_history import NEWEST, RecordedChange
+from ood.persistent_files.records import WrittenPathsFile
+from ood.snapshots.saved_app import FOUND
+from ood.store.settings_records import SERVER, SettingsRecords
 
 
 @implementer(IServerFile)
@@ -34,18 +40,48 @@ class ServerFileCommands:
     """Implements the service's share of ``ood export`` and ``ood apply``.
 
     :ivar at_start: the settings with which the service has started.
+    :ivar apps: the directory with all apps' files.
+    :ivar machine: this server's name in its cluster; empty without one.
     """
 
     deps: Dependencies
     machines: Machines
     databases: Databases
     at_start: Settings
+    records: SettingsRecords
+    apps: Path
+    machine: str
 
-    def export(self) -> Deferred[ServerExport]:
-        return self.deps.in_thread(export_server, self._state())
+    def export(self, *, with_secrets: bool) -> Deferred[ServerExport]:
+        return self.deps.in_thread(partial(export_server, self._state(), with_secrets=with_secrets))
 
     def compare(self, file: Mapping[str, Any]) -> Deferred[ServerPlan]:
         return self.deps.in_thread(Planner(self._state()).plan, file)
+
+    def plan_undo(self, apply: str) -> Deferred[ServerPlan]:
+        return self.deps.in_thread(UndoPlanner(self._state()).plan, *self._find(apply))
+
+    @deferred
+    async def record_applied(self, file: Mapping[str, Any], failed: Container[str]) -> None:
+        declared = await self.deps.in_thread(Planner(self._state()).declarations, file, failed)
+        for name in declared.keys() & {SERVER, *self.deps.store.document.apps}:
+            self.records.update(name, partial(replace, declared=declared[name]))
+
+    def record_undone(self, apply: str) -> None:
+        for name, change in self._find(apply)[1].items():
+            if change.apply:
+                self.records.update(name, partial(replace, declared=change.apply.declared))
+
+    def _find(self, apply: str) -> tuple[str, dict[str, RecordedChange]]:
+        applies = self.records.applies()
+        if apply == NEWEST and applies:
+            apply = max(applies, key=lambda one: max(each.time for each in applies[one].values()))
+        if apply not in applies:
+            what = "apply" if apply == NEWEST else f"apply {apply}"
+            raise NotFoundError(f"the history has no {what} with changes to undo")
+        if SERVER in applies[apply]:
+            check_machine(applies[apply][SERVER], self.machine)
+        return apply, applies[apply]
 
     def _state(self) -> ServerState:
         document, databases = self.deps.store.document, self.databases
@@ -64,22 +100,16 @@ class ServerFileCommands:
             ),
             port_is_free=self.deps.port_is_free,
             runs_here=self.machines.runs_here,
+            declared=self.records.of(SERVER).declared or {},
         )
 
     def _app_state(self, name: str, app: App) -> AppState:
         logins = (*self.databases.of(name), *(each.login for each in self.databases.remote(name)))
-        releases = self.deps.releases.listed(name, app.release) if app.release else ()
-        source = mask_credentials(app.source or "")
         return AppState(
             app,
             logins={login.engine: login.stored() for login in logins},
             has_standby=self.machines.standby(name) is not None,
-            is_prebuilt=next((each.prebuilt for each in releases if each.source == source), False),
-            runs_other_source=bool(source)
-            and any(each.current and not is_from_source(each.source, source) for each in releases),
-            needs_build=any(
-                release.build_settings != build_settings_digest(without_release(app))
-                for release in releases
-                if release.current
-            ),
+            releases=self.deps.releases.listed(name, app.release),
+            record=self.records.of(name),
+            written=WrittenPathsFile(self.apps / name / FOUND).with_new(()),
         )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
@@ -9,10 +10,13 @@ from typing import Any
 
 from ood.common.ports import first_port_to_try
 from ood.control.server_file.balancer import plain_services
+from ood.control.server_file.learned_paths import chosen_paths
+from ood.control.server_file.origin import followed_ref
 from ood.control.server_file.secrecy import presentable
-from ood.control.server_file.state import OTHER_SOURCE, AppState, ServerState, Values, stored_values
+from ood.control.server_file.state import AppState, ServerState, Values, nest, stored_values
 from ood.control.settings.provenance import is_upload
 from ood.control.settings.users import NEW
+from ood.databases.logins import url_of
 from ood.model.apps.types import JOB
 from ood.model.document import FIRST_APP_PORT
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
@@ -34,12 +38,13 @@ from ood.recipes.format import PREFIX
 ASSIGNED_PORTS = 999
 """Number of ports that count as ood's choice: up to 3999, which is more than a server has apps."""
 
-Refer = Callable[[Path], object]
+Refer = Callable[[Path, Any], object]
 
 
-def export_server(server: ServerState) -> ServerExport:
+def export_server(server: ServerState, *, with_secrets: bool = False) -> ServerExport:
     document, apps = server.document, dict(sorted(server.apps.items()))
-    refer = partial(_reference, set())
+    secrets: dict[str, str] = {}
+    refer = partial(_reference, secrets)
     services = plain_services(document.services)
     others = [{**state.own, "port": "", **state.app.answers} for state in apps.values()]
     numbers = {int(number) for number in re.findall(r"\b\d{4,5}\b", str([others, services]))}
@@ -49,43 +54,53 @@ def export_server(server: ServerState) -> ServerExport:
         SETTINGS: _nested(
             SETTINGS_KEYS, stored_values(document.settings), partial(refer, "server")
         ),
-        APPS: {
-            name: _app(name, state, assigned, partial(refer, name)) for name, state in apps.items()
-        },
-        SERVICES: presentable(SERVICES, services, partial(refer, "server")),
+        APPS: {name: _app(server, name, assigned, partial(refer, name)) for name in apps},
+        SERVICES: _referring(SERVICES, services, partial(refer, "server")),
     }
-    return ServerExport(file, [note for name in apps for note in _notes(name, apps[name])])
+    notes = [note for name in apps for note in _notes(name, apps[name])]
+    return ServerExport(file, notes, secrets if with_secrets else {})
 
 
-def _reference(taken: set[str], owner: str, path: Path) -> dict[str, str]:
+def _reference(secrets: dict[str, str], owner: str, path: Path, value: Any) -> dict[str, str]:
     """Return a reference to a variable that is named after a value's place, and is unique."""
     words = re.sub(r"(?<=[a-z])(?=[A-Z])|^(?=\d)", "_", "_".join((owner, *path)))
     name = re.sub(r"[^A-Z0-9]+", "_", words.upper())
-    while name in taken:
+    while name in secrets:
         name += "_"
-    taken.add(name)
+    secrets[name] = value if isinstance(value, str) else json.dumps(value)
     return {FROM_ENV: name}
 
 
+def _referring(key: str, value: Any, refer: Refer) -> Any:
+    """Return the value of ``KEY`` or ``KEY.ENTRY`` with a reference for each secret."""
+
+    def replacement(path: Path) -> object:
+        part = value
+        for name in path[2 if "." in key else 1 :]:
+            part = part[name if isinstance(part, dict) else int(name) - 1]
+        return refer(path, part)
+
+    return presentable(key, value, replacement)
+
+
 def _nested(table: Mapping[str, Key], values: Values, refer: Refer) -> dict[str, Any]:
-    nested: dict[str, Any] = {}
-    for key in sorted(values):
-        head, _, entry = key.partition(".")
-        place = nested.setdefault(head, {}) if entry else nested
-        place[entry or head] = presentable(key, values[key], refer)
+    nested = nest({key: _referring(key, values[key], refer) for key in sorted(values)})
     return {key: nested[key] for key in ("source", "ref", *table) if key in nested}
 
 
-def _app(name: str, state: AppState, assigned_ports: set[int], refer: Refer) -> dict[str, Any]:
+def _app(server: ServerState, name: str, assigned_ports: set[int], refer: Refer) -> dict[str, Any]:
+    state = server.apps[name]
     app = state.app
     exported = _nested(APP_KEYS, _settings(name, state, assigned_ports), refer)
     if state.is_prebuilt:
         exported[PREBUILT] = True
     if app.answers:
-        exported[ANSWERS] = presentable(ANSWERS, dict(sorted(app.answers.items())), refer)
+        exported[ANSWERS] = _referring(ANSWERS, dict(sorted(app.answers.items())), refer)
     if app.is_program and (state.logins or app.recipe):
         exported[DATABASES] = [
-            {engine: refer((engine, "url"))} if login.external else engine
+            {engine: refer((engine, "url"), url_of(server.engines[engine].schemes[0], login))}
+            if login.external
+            else engine
             for engine, login in sorted(state.logins.items())
         ]
     if not app.running and (app.type != JOB or app.schedule):
@@ -95,7 +110,11 @@ def _app(name: str, state: AppState, assigned_ports: set[int], refer: Refer) -> 
 
 def _settings(name: str, state: AppState, assigned_ports: set[int]) -> Values:
     app, values = state.app, dict(state.own)
+    values["ref"] = followed_ref(state) if "ref" in values else None
+    values["shared"] = chosen_paths(state) if "shared" in values else []
     is_omitted = {
+        "ref": not values["ref"],
+        "shared": not values["shared"],
         "formerNames": True,
         "previewPassword": True,
         "port": app.port in assigned_ports,
@@ -126,6 +145,6 @@ def _notes(name: str, state: AppState) -> Iterator[str]:
     if is_upload(state.app.source):
         yield f"{name} was uploaded; to create it on another server, add its source to the file"
     elif state.runs_other_source:
-        yield OTHER_SOURCE.format(name)
+        yield f"{name} runs a release that isn't from its source, which another server would deploy"
     elif state.app.recipe and not state.recipe_name:
         yield f"to create {name} on another server, put its recipe beside the file as {name}.yaml"

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from functools import partial
 from graphlib import TopologicalSorter
+from secrets import token_hex
+from shlex import quote
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
@@ -14,10 +16,11 @@ from ood.control.server_file.app_planner import AppPlanner
 from ood.control.server_file.balancer import parse_services, plain_services
 from ood.control.server_file.differences import describe_changes
 from ood.control.server_file.reader import SectionReader
-from ood.control.server_file.state import OTHER_SOURCE, ServerState, Values, defaults, stored_values
+from ood.control.server_file.state import ServerState, Values, defaults, stored_values
 from ood.errors import Fault, InvalidError
 from ood.model.apps.types import JOB
 from ood.model.conflicts import check_change
+from ood.model.data.tables import abbreviate_names
 from ood.model.document import Document, Settings, free_port
 from ood.model.schema import SETTINGS_KEYS, changed_settings
 from ood.model.server_file import (
@@ -30,8 +33,9 @@ from ood.model.server_file import (
     ServerPlan,
     ServerStep,
 )
-from ood.model.settings_history import head_of
+from ood.model.settings_history import ID_BYTES, head_of
 from ood.model.values.names import APP_NAME_ALLOWED, parse_app_name
+from ood.store.settings_records import SERVER
 
 AFTER_APPS = "acmeDns"
 """Begins the settings of a DNS provider, which ood checks with the apps' domains."""
@@ -43,14 +47,19 @@ class _Change(NamedTuple):
 
 
 class Planner:
-    """Makes the plan for one file."""
+    """Makes the plan for one file.
 
-    def __init__(self, server: ServerState) -> None:
+    :param is_typed: whether a person has written it, so that differences may show its values.
+    """
+
+    def __init__(self, server: ServerState, *, is_typed: bool = True) -> None:
+        self._is_typed = is_typed
         self._server, self._document = server, server.document
-        self._plan = ServerPlan()
+        self._plan = ServerPlan(id=token_hex(ID_BYTES))
         self._faults: list[Fault] = []
         self._queues: list[list[_Change]] = []  # the changes in each keep their order
         self._last: Values = {}
+        self._declared = dict(server.declared)
 
     def plan(self, file: Mapping[str, Any]) -> ServerPlan:
         if SETTINGS in file:
@@ -68,33 +77,76 @@ class Planner:
         self._order_steps()
         if self._last:
             self._plan.steps.append(ServerStep("", CONFIGURE, self._last))
+        self._plan_running(apps, final)
+        for name in filter(self._server.apps.__contains__, apps):
+            self._leave_alone(f"settings of {name}", apps[name].left_alone())
+            self._plan.notes.extend(filter(None, [apps[name].origin.note(name)]))
+        others = [name for name in self._server.apps if name not in apps]
+        self._leave_alone("apps", (name for name in others if final.apps[name].part_of not in apps))
+        return self._plan
+
+    def declarations(self, file: Mapping[str, Any], failed: Container[str]) -> dict[str, Values]:
+        """Return what a file has declared once it is applied, by the name of its record.
+
+        :param failed: the apps whose steps have failed; an empty name for the server.
+        """
+        if SETTINGS in file:
+            self._plan_settings(file[SETTINGS])
+        if SERVICES in file:
+            self._plan_services(file[SERVICES])
+        declared = {} if self._faults or "" in failed else {SERVER: self._declared}
+        for name, app in self._read_apps(file.get(APPS, {})).items():
+            if name in self._server.apps:
+                declared[name] = app.declaration(has_failed=name in failed)
+        return declared
+
+    def _leave_alone(self, what: str, names: Iterable[str]) -> None:
+        if listed := [*names]:
+            self._plan.notes.append(
+                f"{what} that aren't in the file, and are left alone: {abbreviate_names(listed)}"
+            )
+
+    def _plan_running(self, apps: Mapping[str, AppPlanner], final: Document) -> None:
+        running = self._plan.running
         order = TopologicalSorter({name: final.apps[name].depends_on for name in apps})
         # Components come last, because they are also started and stopped with their parent.
         names = [name for name in order.static_order() if name in apps]
         for name in sorted(names, key=lambda name: len(final.ancestors(name))):
-            if final.apps[name].type != JOB or final.apps[name].schedule:
-                self._plan.running[name] = apps[name].running
-        self._plan.notes.extend(
-            OTHER_SOURCE.format(name)
-            for name, state in self._server.apps.items()
-            if name in apps and state.runs_other_source
-        )
-        others = [name for name in self._server.apps if name not in apps]
-        if others := [name for name in others if final.apps[name].part_of not in apps]:
-            self._plan.notes.append(f"not in the file, and left alone: {', '.join(others)}")
-        return self._plan
+            app, wanted = final.apps[name], apps[name].running
+            if app.type == JOB and not app.schedule:
+                continue
+            parent = app.part_of or ""
+            if (
+                wanted is None
+                and parent in running
+                and running[parent] != final.apps[parent].running
+            ):
+                wanted = running[parent]
+            running[name] = app.running if wanted is None else wanted
+            if wanted is None and not app.running:
+                self._plan.notes.append(
+                    f"{name} stays stopped; to start it: ood start {quote(name)}"
+                )
 
     def _reader(self, prefix: str, present: Values) -> SectionReader:
-        return SectionReader(prefix, present, self._faults, self._plan.unset)
+        return SectionReader(
+            prefix, present, self._faults, self._plan.unset, is_typed=self._is_typed
+        )
 
     def _plan_settings(self, given: Mapping[str, Any]) -> None:
         stored, usual = stored_values(self._document.settings), defaults(Settings)
         present = usual | stored
         reader = self._reader(f"{SETTINGS}.", present)
-        wanted: Values = {key: None for key in stored if not SETTINGS_KEYS[head_of(key)].stays}
+        wanted, held = reader.settings(SETTINGS_KEYS, given), self._server.declared
+        omitted = [
+            key for key in stored if not (key in wanted or SETTINGS_KEYS[head_of(key)].stays)
+        ]
+        self._leave_alone("server settings", (key for key in omitted if not held.get(key)))
+        self._declared = {key: value is not None for key, value in wanted.items()}
+        self._declared[SERVICES] = held.get(SERVICES, [])
         changes = {
             key: value
-            for key, value in (wanted | reader.settings(SETTINGS_KEYS, given)).items()
+            for key, value in (dict.fromkeys(filter(held.get, omitted)) | wanted).items()
             if present.get(key) != (usual.get(key) if value is None else value)
         }
         self._plan.at_next_start.extend(self._server.at_next_start)
@@ -106,17 +158,22 @@ class Planner:
                 first = {key: changes[key] for key in changes if key not in self._last}
                 steps = [ServerStep("", CONFIGURE, first)] if first else []
                 self._queues.append([_Change(steps, partial(replace, settings=settings))])
-            self._plan.differences.extend(describe_changes("", present, changes, reader.referenced))
+            self._plan.differences.extend(
+                describe_changes("", present, changes, reader.referenced, reader.typed)
+            )
 
     def _plan_services(self, given: Any) -> None:
         parse = partial(parse_services, stored=self._document.services)
         present = {SERVICES: plain_services(self._document.services)}
         reader = self._reader("", present)
         with reader.collecting():
-            wanted = {
-                SERVICES: reader.value(SERVICES, given, lambda raw: plain_services(parse(raw)))
-            }
-            services = parse(wanted[SERVICES])
+            services = parse(reader.value(SERVICES, given, lambda raw: plain_services(parse(raw))))
+            self._declared[SERVICES] = [service.id for service in services]
+            held = {*self._declared[SERVICES], *self._server.declared.get(SERVICES, ())}
+            by_hand = tuple(each for each in self._document.services if each.id not in held)
+            self._leave_alone(SERVICES, (service.id for service in by_hand))
+            services += by_hand
+            wanted = {SERVICES: plain_services(services)}
             if set(services) != set(self._document.services):
                 step = ServerStep("", SET_SERVICES, wanted)
                 self._queues.append([_Change([step], partial(replace, services=services))])
@@ -168,7 +225,7 @@ class Planner:
         for name, app in apps.items():
             with app.reader.collecting():
                 if name in present:
-                    stages = app.update(apps)
+                    stages = app.update()
                 else:
                     stages = app.creation(assign_port(), fixes_port=claims_ports)
                 self._plan.differences.extend(app.differences)

@@ -10,14 +10,14 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from ood.control.server_file.state import Values, as_json, flatten
+from ood.control.server_file.state import Values, flatten
 from ood.errors import Fault, InvalidError
 from ood.model.http import passwords
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key, check_settable, parse_value
 from ood.model.schema.key import unknown_key_fault
 from ood.model.secrecy.settings import without_secrets
 from ood.model.server_file import FILE_ONLY, FROM_ENV, FROM_FILE, VALUE, is_reference
-from ood.model.settings_history import head_of
+from ood.model.settings_history import as_json, head_of
 
 VERIFIED_MAX = 4096
 """Number of passwords whose match is remembered, since scrypt takes 50 ms for each."""
@@ -36,12 +36,20 @@ class SectionReader:
     :param present: the values that the server has.
     :param faults: collects the errors.
     :param unset: collects the names of empty references.
+    :param is_typed: whether a person has written the values, unlike those of an undo.
+    :ivar typed: the keys whose values that person has written in full.
     :ivar referenced: the keys that have a reference, and so are secret whatever their value.
+    :ivar unresolved: those whose reference is empty.
     """
 
-    def __init__(self, prefix: str, present: Values, faults: list[Fault], unset: list[str]) -> None:
+    def __init__(
+        self, prefix: str, present: Values, faults: list[Fault], unset: list[str], *, is_typed: bool
+    ) -> None:
         self._prefix, self._present, self._faults, self._unset = prefix, present, faults, unset
+        self._is_typed = is_typed
+        self.typed: set[str] = set()
         self.referenced: set[str] = set()
+        self.unresolved: set[str] = set()
         self._unset_by_setting: dict[str, list[str]] = {}
 
     @contextmanager
@@ -67,6 +75,8 @@ class SectionReader:
                 else:
                     parse = partial(parse_value, table, key)
                     wanted[key] = None if value is None else self.value(key, value, parse)
+        if self._is_typed:
+            self.typed = wanted.keys() - self.referenced
         return wanted
 
     def _entries(self, table: Mapping[str, Key], head: str, given: Any) -> Values:
@@ -147,6 +157,7 @@ class SectionReader:
             if not present:
                 raise InvalidError([Fault(key, f"{name} is unset or empty")])
             self._unset.append(name)
+            self.unresolved.add(key)
             self._unset_by_setting.setdefault(head_of(key), []).append(name)
             return present
         if isinstance(given, dict):

@@ -2,35 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, cached_property
 from typing import Any
 
-import msgspec
-
 from ood.control.settings.generated_secrets import generated_variables
-from ood.control.settings.provenance import OWN_WORDS
-from ood.deploy.core.releases import without_version
+from ood.control.settings.provenance import OWN_WORDS, without_release
+from ood.deploy.core.releases import is_from_source, without_version
+from ood.deploy.releases.inherited_state import build_settings_digest
+from ood.errors import mask_credentials
 from ood.interfaces.data import IDatabaseEngine
 from ood.model.apps.variables import is_credential
+from ood.model.deployment.release import Release
 from ood.model.document import BY_HAND, App, Document, Settings
 from ood.model.logins import Login
 from ood.model.schema import APP_KEYS, Key
 from ood.model.schema.key import values_with_defaults
 from ood.model.settings.key import declarations
+from ood.model.settings_history import SettingsRecord, as_json
 from ood.model.values.placeholders import DATABASE
 from ood.recipes.shipped import catalog
 from ood.system.users import usernames
 
 Values = dict[str, Any]
 """Settings as JSON values, by ``KEY`` or ``KEY.ENTRY``."""
-OTHER_SOURCE = "{} runs a release that isn't from its source"
-
-
-def as_json(value: object) -> Any:
-    """Return plain values that can be compared: lists instead of tuples."""
-    return msgspec.json.decode(msgspec.json.encode(value))  # noqa: TID251 - ood has written it
 
 
 def flatten(table: Mapping[str, Key], plain: Mapping[str, Any]) -> Values:
@@ -43,6 +39,15 @@ def flatten(table: Mapping[str, Key], plain: Mapping[str, Any]) -> Values:
                 {f"{key}.{name}": value[name] for name in value} if has_entries else {key: value}
             )
     return flat
+
+
+def nest(values: Values) -> dict[str, Any]:
+    """Reverse :func:`flatten`."""
+    nested: dict[str, Any] = {}
+    for key, value in values.items():
+        head, _, entry = key.partition(".")
+        (nested.setdefault(head, {}) if entry else nested)[entry or head] = value
+    return nested
 
 
 def stored_values(settings: App | Settings) -> Values:
@@ -58,17 +63,53 @@ def defaults(kind: type[App | Settings]) -> Values:
 class AppState:
     """An app with its databases.
 
-    :ivar needs_build: whether its build settings have changed since its release.
-    :ivar is_prebuilt: whether its ``source`` is an artifact.
-    :ivar runs_other_source: whether an upload or a rollback has overridden its ``source``.
+    :ivar releases: those on this server, newest first.
+    :ivar written: the places in its releases that ood has seen it write to.
     """
 
     app: App
     logins: Mapping[str, Login] = field(default_factory=dict)
     has_standby: bool = False
-    needs_build: bool = False
-    is_prebuilt: bool = False
-    runs_other_source: bool = False
+    releases: Sequence[Release] = ()
+    record: SettingsRecord = field(default_factory=SettingsRecord)
+    written: Sequence[str] = ()
+
+    @property
+    def declared(self) -> Mapping[str, Any]:
+        return self.record.declared or {}
+
+    @property
+    def current(self) -> Release | None:
+        return next((release for release in self.releases if release.current), None)
+
+    def newest_from(self, source: str) -> Release | None:
+        shown = mask_credentials(source)
+        return next((release for release in self.releases if release.source == shown), None)
+
+    @property
+    def is_prebuilt(self) -> bool:
+        """Whether its ``source`` is an artifact."""
+        release = self.newest_from(self.app.source or "")
+        return bool(release and release.prebuilt)
+
+    @property
+    def runs_other_source(self) -> bool:
+        """Whether an upload or a rollback has overridden its ``source``."""
+        source = mask_credentials(self.app.source or "")
+        return bool(source and self.current and not is_from_source(self.current.source, source))
+
+    @property
+    def needs_build(self) -> bool:
+        """Whether its build settings await a release. One that was rolled back has had them."""
+        if self.current is None:
+            return False
+        built = {each.build_settings for each in self.releases if each.name >= self.current.name}
+        return build_settings_digest(without_release(self.app)) not in built
+
+    def earlier(self, key: str) -> list[Any]:
+        """Return the values that a setting has had, newest first."""
+        changes = (change for change in self.record.changes if key in change.keys)
+        return [change.before.values.get(key, defaults(App).get(key)) for change in changes]
 
     @cached_property
     def values(self) -> Values:
@@ -109,7 +150,7 @@ class AppState:
         return names.get(own, "")
 
     def stays(self, key: str) -> bool:
-        """Whether a setting keeps its value if the file omits it."""
+        """Whether a setting keeps its value if its line is deleted."""
         head, _, name = key.partition(".")
         value = self.values.get(key)
         if head == "env" and value:
@@ -125,6 +166,7 @@ class ServerState:
     """The server at one moment.
 
     :ivar apps: without clones and previews.
+    :ivar declared: the server's own settings and services in the file that was applied last.
     """
 
     document: Document
@@ -133,3 +175,4 @@ class ServerState:
     at_next_start: list[str]
     port_is_free: Callable[[int], bool]
     runs_here: Callable[[App], bool]
+    declared: Mapping[str, Any] = field(default_factory=dict)

@@ -10,10 +10,13 @@ import hashlib
 import os
 import stat
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
+from typing import BinaryIO
 
 import msgspec
 
+from ood.common import userfiles
 from ood.common.background import InThread
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.releases.files import PARTIAL
@@ -67,10 +70,22 @@ def platform() -> str:
 
 def sha256_of(path: Path) -> str:
     """Return the SHA-256 of a file; blocks on the disk."""
-    found = hashlib.sha256()
     with path.open("rb") as file:
-        while piece := file.read(PIECE_BYTES):
-            found.update(piece)
+        return _sha256(file)
+
+
+def archive_hash(source: str) -> str:
+    """Return the SHA-256 of a source; empty unless it is a readable file. Blocks on the disk."""
+    if os.path.isabs(source):
+        with suppress(OSError), open(userfiles.open_file(source), "rb") as file:
+            return _sha256(file)
+    return ""
+
+
+def _sha256(file: BinaryIO) -> str:
+    found = hashlib.sha256()
+    while piece := file.read(PIECE_BYTES):
+        found.update(piece)
     return found.hexdigest()
 
 

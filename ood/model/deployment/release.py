@@ -280,6 +280,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar replaced: the release that the app ran when it was deployed; empty if none or unknown.
     :ivar origin: its source without a version; empty in releases of older versions.
     :ivar carried: the keys of ``config`` that an earlier release's source has declared.
+    :ivar archive_hash: the SHA-256 of its source, if that was an archive on this server.
     """
 
     name: str
@@ -309,6 +310,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     replaced: str = ""
     origin: str = ""
     carried: Mapping[str, Declaration] = {}
+    archive_hash: str = ""
 
     @property
     def is_built(self) -> bool:

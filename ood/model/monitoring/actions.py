@@ -11,6 +11,8 @@ RUNNING, DONE, PARTIAL, FAILED, INTERRUPTED = OUTCOMES
 PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "ood")
 ACTOR_HEADER = "Ood-Actor"
 """Names the sender of a request that a cluster member passes on; it grants nothing."""
+APPLY_HEADER = "Ood-Apply"
+"""Has the ID of the apply that a request belongs to, whose changes are undone together."""
 
 
 class Actor(msgspec.Struct, frozen=True, rename="camel"):
@@ -25,9 +27,9 @@ class Actor(msgspec.Struct, frozen=True, rename="camel"):
     name: str = ""
 
 
-def origin_headers(actor: Actor | None) -> dict[str, str]:
+def origin_headers(actor: Actor | None, apply: str) -> dict[str, str]:
     """Return the headers with which a cluster member passes on an actor's request."""
-    return {ACTOR_HEADER: f"{actor.via}:{quote(actor.name)}"} if actor else {}
+    return {ACTOR_HEADER: f"{actor.via}:{quote(actor.name)}", APPLY_HEADER: apply} if actor else {}
 
 
 class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

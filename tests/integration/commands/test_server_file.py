@@ -20,7 +20,7 @@ SERVER = """if (process.env.CRASH) throw new Error('told to crash');
 require('http').createServer((_, r) => r.end(process.env.STRIPE_KEY)).listen(process.env.PORT)"""
 
 
-class ServerFileTests(TestCase):
+class ServerFileCase(TestCase):
     def setUp(self) -> None:
         self.service = shared_service(self)
         self.file, self.source = (self.service.directory / name for name in ("a.yaml", "shop"))
@@ -38,15 +38,18 @@ class ServerFileTests(TestCase):
         with urlopen(self.service.json("status", app)["urls"][-1]) as response:
             return response.read().decode()
 
-    def assert_round_trip(self, **variables: str) -> None:
-        export = self.service.ood("export")
-        self.assertNotIn("its source", self.apply(export, "--check"))
+    def assert_round_trip(self) -> None:
+        secrets = "--secrets", str(self.service.directory / "secrets.env")
+        export = self.service.ood("export", *secrets)
+        self.assertEqual(self.apply(export, *secrets), "Nothing to change.\n")
         self.apply("{settings: {}, services: []}")
         for app in self.service.json("export")["apps"]:
             self.service.ood("delete", app, "--purge", "--yes")
-        self.apply(export, **variables)
+        self.apply(export, *secrets)
         self.assertEqual(self.service.ood("export"), export)
 
+
+class ServerFileTests(ServerFileCase):
     def test_guide_creates_an_app_finds_drift_and_rotates_a_secret(self) -> None:
         guide = (ROOT / "docs/guides/server-file.md").read_text()
         text, drift = re.findall(r"(?s)```(?:yaml|text)\n(.*?)```", guide)
@@ -58,7 +61,7 @@ class ServerFileTests(TestCase):
         self.assertNotIn("sk_", self.apply(text.replace("[postgres]", "[]"), STRIPE_KEY="sk_2"))
         self.assertEqual(self.page("shop.example"), "sk_2")
         self.assertIn("- postgres", self.service.ood("export"))
-        self.assert_round_trip(SHOP_EXAMPLE_ENV_STRIPE_KEY="sk_2")
+        self.assert_round_trip()
 
     def test_server_that_was_set_up_by_hand_is_recreated(self) -> None:
         ood, site, (port,) = self.service.ood, self.service.directory / "site", free_ports(1)
@@ -119,7 +122,7 @@ class ServerFileTests(TestCase):
         self.apply(text := text.format(other, ""))
         self.assertEqual(visit(), 200)
         self.service.ood("rollback", "shop.example")
-        self.assertIn("isn't from its source", self.apply(text, "--check"))
+        self.assertIn("keeps the version", self.apply(text, "--check"))
 
     def test_app_from_a_recipe_is_only_published_if_that_is_safe(self) -> None:
         registry = Registry()
@@ -131,7 +134,7 @@ class ServerFileTests(TestCase):
         text += f"  env: {{npm_config_registry: '{registry.url}'}}\n"
         self.assertIn("stays private", self.apply(f"{text}  private: no", status=1))
         self.assertIn("Nothing to change", self.apply(text))
-        self.assert_round_trip(NOTES_ENV_NPM_CONFIG_REGISTRY=registry.url)
+        self.assert_round_trip()
 
     def test_artifact_is_never_built(self) -> None:
         (self.source / "package.json").write_text('{"scripts": {"build": "exit 1"}}')
