@@ -29,12 +29,13 @@ from ood.detect.building.facts import API, DIRECTORY
 from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError, Remedy
 from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.recipes import RECIPE
-from ood.model.apps.types import PROXY
+from ood.model.apps.types import PROXY, STATIC
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, to_plain
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.plan import Plan
 from ood.model.schema import check_app, check_settable
+from ood.model.schema.apptypes import STATIC_KEYS
 from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.model.values import semver
 
@@ -282,7 +283,8 @@ class AppCreator:
             raise InvalidError([Fault("source", "is missing", "the location of the app")])
         origin = {"source": order.source, **({} if order.ref is None else {"ref": order.ref})}
         port = self._configuration.free_port(self._store.document)
-        app = check_app(name, {"port": port, **origin, **values})
+        implied = {"type": STATIC} if STATIC_KEYS & values.keys() else {}
+        app = check_app(name, {"port": port, **implied, **origin, **values})
         check_new_access_rules({}, to_plain(app))
         check_user(app)
         if app.type == PROXY:

@@ -128,7 +128,7 @@ class ExistingAppTarget:
             self.machines.check_here(self.name)  # it may have been moved during the build
             for gap in await self.machines.files_elsewhere(self.name):
                 self.progress.note(
-                    "warning: the release command runs only on this server, and doesn't reach "
+                    "the release command runs only on this server, and doesn't reach "
                     f"{gap.text} ({gap.hint})"
                 )
 

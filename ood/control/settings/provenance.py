@@ -21,13 +21,13 @@ from ood.errors import Fault, InvalidError
 from ood.model.access.changes import admits_more
 from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
 from ood.model.access.weak_rules import weak_rule_warnings
-from ood.model.apps.types import STATIC
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.data.engines import DIALECTS
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import BY_HAND, FOUND, HIDING_KEYS, KEPT, App, Document, to_plain
 from ood.model.logins import DATABASE
 from ood.model.schema import APP_KEYS, check_app, parse_value
+from ood.model.schema.apptypes import STATIC_KEYS
 from ood.model.schema.key import stored_key
 from ood.model.settings.cloning import clone_takes_from_release
 from ood.model.values import placeholders
@@ -238,7 +238,7 @@ def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
     plain = to_plain(app)
     changes = {stored_key(APP_KEYS, plain, key): value for key, value in changes.items()}
     named = {key for change in changes for key in app.origins if _covers(change, key)}
-    if any(APP_KEYS[_split(key)[0]].types == (STATIC,) for key in changes if _has(plain, key)):
+    if any(_split(key)[0] in STATIC_KEYS for key in changes if _has(plain, key)):
         named.add("type")  # the user's settings must be valid without the release's
     origins = {
         key: origin

@@ -237,7 +237,7 @@ class SecurityFixer:
         elif steps.context.cutoff:
             steps.context = replace(steps.context, cutoff=None)
             steps.notes.add(
-                "warning: the security fix couldn't be exempted from minimumReleaseAge alone, so "
+                "the security fix couldn't be exempted from minimumReleaseAge alone, so "
                 "any dependencies that it adds or updates may be newer, too"
             )
 

@@ -71,7 +71,7 @@ class MinimumAge:
             return Options(await self._for_npm(cutoff, exempt) if cutoff else {})
         if not semver.allows(_HAS_AGE[self._name], version := await self._version()):
             self._steps.notes.add(
-                f"warning: {self._name} {version} has no minimum release age, so dependencies "
+                f"{self._name} {version} has no minimum release age, so dependencies "
                 "that the lock file doesn't pin may be newer than minimumReleaseAge"
             )
             return Options({})

@@ -173,9 +173,7 @@ class MigrationStage:
         # A seed may put back as many rows as it has removed, so counting wouldn't show the loss.
         erases = self._schema.build_erases or any(step.erases for step in decision.steps)
         if erases and situation.current and not decision.is_empty:
-            self.notes.append(
-                "warning: a command of this deployment may have dropped or emptied tables"
-            )
+            self.notes.append("a command of this deployment may have dropped or emptied tables")
             self.record_losses()
 
     def _variables(self, of_server: Mapping[str, str]) -> dict[str, str]:

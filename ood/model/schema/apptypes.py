@@ -16,6 +16,8 @@ UNSUPPORTED_KEYS = {
     for kind in APP_TYPES
 }
 """The keys that each type of app doesn't support."""
+STATIC_KEYS = frozenset(name for name, key in APP_KEYS.items() if key.types == (STATIC,))
+"""The keys that only static sites have."""
 
 
 def type_faults(plain: Any, prefix: str = "") -> list[Fault]:
@@ -65,7 +67,7 @@ def _unsupported(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
 
 
 def _instead(key: str, kind: str) -> str:
-    if APP_KEYS[key].types == (STATIC,):
+    if key in STATIC_KEYS:
         return "nothing, or set type to static"
     if key == "schedule":
         return "nothing (--unset schedule), or set type to job; cronRestart restarts workers"

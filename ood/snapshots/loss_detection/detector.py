@@ -99,7 +99,8 @@ class LossWatch:
 
     async def _report(self, stage: str, warn: Callable[[str], None], share: float) -> None:
         self.found = await self.changes(share)
-        self.losses = [f"warning: {text}" for text in self.found.losses(stage)]
+        lead = "warning: " if self.found.rows or self.found.gone else ""  # not for a new type
+        self.losses = [lead + text for text in self.found.losses(stage)]
         self.is_compared = True
         for text in (*self.losses, *(self.faults.values() if share < HALF else ())):
             warn(text)

@@ -149,6 +149,12 @@ class CarriedTests(SideEffectCase):
         self.ood("start", HOST)
         self.assertEqual(self.status("/users/1"), 200)
 
+    def test_new_artifact_takes_a_fallback_without_a_type(self):
+        artifact = self.pack({"dist/index.html": "home"})
+        self.ood("init", HOST, artifact, "--prebuilt", "-s", "fallback", "index.html")
+        self.ood("start", HOST)
+        self.assertEqual(self.status("/users/1"), 200)
+
     def test_detected_site_with_several_pages_gets_a_fallback_only_as_a_setting(self):
         files = {"dist/index.html": PAGE, "dist/a/index.html": PAGE, "dist/assets/a.js": ""}
         self.ood("init", HOST, self.pack(files), "--prebuilt")
