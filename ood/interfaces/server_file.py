@@ -21,6 +21,7 @@ class IServerFile(Interface):
         """Return the plan that makes the server match a file.
 
         :raises InvalidError: with all errors, each with its full key path.
+        :raises QuestionError: the client has to ask its user about losses.
         """
 
     def plan_undo(apply: str) -> Deferred[ServerPlan]:
@@ -28,6 +29,9 @@ class IServerFile(Interface):
 
     def record_applied(file: Mapping[str, Any], failed: Container[str]) -> Deferred[None]:
         """Remember a file's lines, so that the next apply knows which were changed or deleted."""
+
+    def record_losses(apply: str, overruled: Mapping[str, Container[str]]) -> None:
+        """List as problems what an apply has opened with its plan's ``overruled`` rules."""
 
     def record_undone(apply: str) -> None:
         """Remember the lines of the file before an apply again."""

@@ -80,6 +80,8 @@ class ServerPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar at_next_start: saved settings that wait for a restart of the service.
     :ivar id: as the header ``Ood-Apply`` of the requests, it makes them one change with one undo.
     :ivar undoes: the ID of the apply that it undoes, if any.
+    :ivar overruled: by app, the access rules that were tightened by hand, and that it would loosen
+        without the user's consent.
     """
 
     differences: list[ServerDifference] = []
@@ -90,3 +92,4 @@ class ServerPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     at_next_start: list[str] = []
     id: str = ""
     undoes: str = ""
+    overruled: dict[str, list[str]] = {}

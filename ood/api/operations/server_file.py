@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from ood.api.browser import apply_of
 from ood.api.operation import OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.requests import RequestBody, json_type
 from ood.api.responses import WebRequest
@@ -17,7 +18,15 @@ SERVER_FILE = RequestBody(
 )
 APPLIED_FILE = RequestBody(
     "AppliedServerFile",
-    {**SERVER_FILE.keys, "failed": json_type({"type": "array"}, "names of apps")},
+    {
+        **SERVER_FILE.keys,
+        "failed": json_type({"type": "array"}, "names of apps"),
+        "overruled": json_type(
+            {"type": "object"},
+            "lists of keys by app, as in the plan",
+            valid=lambda apps: all(isinstance(keys, list) for keys in apps.values()),
+        ),
+    },
 )
 
 
@@ -42,7 +51,12 @@ class ServerFileHandlers(OperationGroup):
         return await self._run(lambda: self._server().export(with_secrets=True))
 
     @operation(
-        "POST /server-file/plan", "ServerPlan", body=SERVER_FILE, place=RunsOn.ANY, action=None
+        "POST /server-file/plan",
+        "ServerPlan",
+        body=SERVER_FILE,
+        errors=(409,),
+        place=RunsOn.ANY,
+        action=None,
     )
     async def compare_server(self, request: WebRequest) -> object:
         """Validate a file, and list the requests that would make the server match it."""
@@ -55,6 +69,7 @@ class ServerFileHandlers(OperationGroup):
     async def record_apply(self, request: WebRequest) -> None:
         """Remember an applied file, whose deleted lines later plans reset."""
         file = APPLIED_FILE.read(request)
+        self._server().record_losses(apply_of(request), file.get("overruled", {}))
         await self._run(lambda: self._server().record_applied(file, file.get("failed", ())))
 
     @operation(

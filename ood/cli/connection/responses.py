@@ -1097,6 +1097,7 @@ if TYPE_CHECKING:
         atNextStart: list[str]
         id: NotRequired[str]
         undoes: NotRequired[str]
+        overruled: NotRequired[dict[str, list[str]]]
 
     class ServerDifference(TypedDict):
         app: str

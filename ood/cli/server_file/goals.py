@@ -44,8 +44,11 @@ class FileGoal:
                     raise file.error([Fault(f"{APPS}.{step.app}.source", error.message)]) from None
         return plan
 
-    async def record(self, session: CommandContext, failed: Collection[str]) -> None:
-        await session.client.ask(routes.record_apply(), {**self._file.content, "failed": [*failed]})
+    async def record(
+        self, session: CommandContext, plan: ServerPlan, failed: Collection[str]
+    ) -> None:
+        outcome = {"failed": [*failed], "overruled": plan.overruled}
+        await session.client.ask(routes.record_apply(), self._file.content | outcome)
 
 
 class UndoGoal:
@@ -62,9 +65,11 @@ class UndoGoal:
         self._apply = plan.undoes  # from now on, the last apply is this undo
         return plan
 
-    async def record(self, session: CommandContext, failed: Collection[str]) -> None:
+    async def record(
+        self, session: CommandContext, plan: ServerPlan, failed: Collection[str]
+    ) -> None:
         if not failed:
-            await session.client.ask(routes.record_apply_undo(self._apply))
+            await session.client.ask(routes.record_apply_undo(plan.undoes))
 
 
 Goal = FileGoal | UndoGoal

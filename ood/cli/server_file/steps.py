@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import partial
 
 from ood.cli.connection import responses, routes
 from ood.cli.data.database import add_database
@@ -12,10 +13,11 @@ from ood.cli.deploying.deploy import run_deployment
 from ood.cli.server_file.lifecycle import REBUILD, RESTART, START, STOP, pending_action
 from ood.cli.session import CommandContext
 from ood.cli.settings.config import show_warnings
+from ood.cli.side_effects import asking_about_losses
 from ood.errors import ConflictError, OodError
 from ood.model.deployment.prebuilt import new_artifact_remedy
 from ood.model.deployment.release import OWN_DIRECTORY
-from ood.model.remarks import about_app
+from ood.model.remarks import LOSS, about_app, trouble_with
 from ood.model.server_file import (
     ADD_DATABASE,
     CONFIGURE,
@@ -98,7 +100,8 @@ class StepRunner:
         present = (await self._ask(routes.get_app_config(step.app))).get("release")
         if (present or OWN_DIRECTORY) != step.body[RELEASE]:  # a component follows its parent
             self._announce(step.app, step.action)
-            self._report(await run_rollback(self._session, step.app, step.body))
+            attempt = partial(run_rollback, self._session, step.app, step.body)
+            self._report(await asking_about_losses(self._session, attempt))
 
     async def _rebuild(self, app: str) -> None:
         await self._deploy(ServerStep(app, REBUILD, {"repeat": True}))
@@ -143,4 +146,5 @@ class StepRunner:
 
     def _report(self, status: responses.AppStatus) -> None:
         for text in status["trouble"]:
-            self._session.output.remark(about_app(status, text))
+            if text not in trouble_with(status, LOSS):  # those are printed last
+                self._session.output.remark(about_app(status, text))

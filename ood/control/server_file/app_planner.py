@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from ood.control.apps.recipes import NewApp, apply_recipe, find_recipe
 from ood.control.server_file.databases import missing_databases
 from ood.control.server_file.differences import describe_changes
+from ood.control.server_file.losses import overruled_losses
 from ood.control.server_file.origin import ARCHIVE, OriginPlanner
 from ood.control.server_file.reader import SectionReader
 from ood.control.server_file.state import AppState, ServerState, Values, defaults
@@ -25,6 +26,7 @@ from ood.model.apps.types import PROXY
 from ood.model.data.engines import REDIS
 from ood.model.deployment.forges import forge_server
 from ood.model.deployment.release import DeployOrder
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import FOUND, App, to_plain
 from ood.model.logins import DATABASE, NONE
 from ood.model.schema import APP_KEYS, Key, changed_app, check_app, parse_value
@@ -68,6 +70,7 @@ class AppPlanner:
 
     :ivar wanted: the settings that the file names; None resets one.
     :ivar running: None leaves the app as it is.
+    :ivar overruled: the present values of the access rules that unedited lines would replace.
     """
 
     def __init__(
@@ -76,6 +79,9 @@ class AppPlanner:
         self._server, self._name, self.reader = server, name, reader
         self._state = server.apps.get(name) or AppState(App())
         self.differences: list[ServerDifference] = []
+        self.overruled: Values = {}
+        self.losses: list[Loss] = []
+        reader.old_lines = self._state.old_lines
         settings = {key: given[key] for key in given if key not in FILE_ONLY}
         self.wanted = reader.settings(APP_KEYS, settings)
         self._running: bool | None = self._recorded(given, RUNNING, None)
@@ -178,7 +184,22 @@ class AppPlanner:
         keys = [key for key in state.own if key not in known and not state.stays(key)]
         if DENY in known and (denied := self._denied_by_hand()):
             keys.append(f"{DENY} {' '.join(denied)}")
-        return keys
+        return keys + [f"the new {key}" for key in self._replaced_passwords()]
+
+    def _changed_by_hand(self) -> list[str]:
+        """Return the access rules that have changed since their lines were written."""
+        state = self._state
+        return [
+            key
+            for key, value in self.wanted.items()
+            if APP_KEYS[head_of(key)].restricts_visitors and value != state.values.get(key)
+            if value in state.old_lines(key)
+        ]
+
+    def _replaced_passwords(self) -> list[str]:
+        """Return the passwords that stay, because the file's may have leaked."""
+        keys = (key for key in self._changed_by_hand() if head_of(key) == "basicAuth")
+        return [key for key in keys if self.wanted[key] and self._state.values.get(key)]
 
     def _denied_by_hand(self) -> list[str]:
         state, wanted = self._state, self.wanted.get(DENY, [])
@@ -202,6 +223,10 @@ class AppPlanner:
         final = replace(final, port=changes.get("port", app.port))
         self._check(final, changes)
         self._describe(state.values, changes | ({ANSWERS: answers} if answers else {}))
+        self.overruled = {
+            key: state.values.get(key) for key in self._changed_by_hand() if key in changes
+        }
+        self.losses = overruled_losses(self._name, final, self.overruled)
         publishes = app.private and not final.private
         deployment = self._deployment(final, changes, answers)
         loosening = self._loosening(final, changes)
@@ -241,6 +266,7 @@ class AppPlanner:
         if DENY in wanted and (by_hand := self._denied_by_hand()):
             denied = [*(wanted[DENY] or ()), *by_hand]
             wanted[DENY] = state.values[DENY] if {*denied} == {*state.app.deny} else denied
+        wanted |= {key: state.values[key] for key in self._replaced_passwords()}
         changes = self.origin.changes()
         for key, value in wanted.items():
             origin = state.app.origins.get(key)

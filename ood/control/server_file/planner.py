@@ -21,6 +21,7 @@ from ood.errors import Fault, InvalidError
 from ood.model.apps.types import JOB
 from ood.model.conflicts import check_change
 from ood.model.data.tables import abbreviate_names
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import Document, Settings, free_port
 from ood.model.schema import SETTINGS_KEYS, changed_settings
 from ood.model.server_file import (
@@ -50,12 +51,14 @@ class Planner:
     """Makes the plan for one file.
 
     :param is_typed: whether a person has written it, so that differences may show its values.
+    :ivar losses: those that the plan's settings would cause.
     """
 
     def __init__(self, server: ServerState, *, is_typed: bool = True) -> None:
         self._is_typed = is_typed
         self._server, self._document = server, server.document
         self._plan = ServerPlan(id=token_hex(ID_BYTES))
+        self.losses: list[Loss] = []
         self._faults: list[Fault] = []
         self._queues: list[list[_Change]] = []  # the changes in each keep their order
         self._last: Values = {}
@@ -229,6 +232,9 @@ class Planner:
                 else:
                     stages = app.creation(assign_port(), fixes_port=claims_ports)
                 self._plan.differences.extend(app.differences)
+                if app.losses:
+                    self.losses += app.losses
+                    self._plan.overruled[name] = [*app.overruled]
                 self._queues.append(
                     [
                         _Change(steps, partial(Document.with_app, name=name, app=result))

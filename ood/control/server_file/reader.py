@@ -38,6 +38,7 @@ class SectionReader:
     :param unset: collects the names of empty references.
     :param is_typed: whether a person has written the values, unlike those of an undo.
     :ivar typed: the keys whose values that person has written in full.
+    :ivar old_lines: returns a key's earlier values, among which a password's hash may be.
     :ivar referenced: the keys that have a reference, and so are secret whatever their value.
     :ivar unresolved: those whose reference is empty.
     """
@@ -48,6 +49,7 @@ class SectionReader:
         self._prefix, self._present, self._faults, self._unset = prefix, present, faults, unset
         self._is_typed = is_typed
         self.typed: set[str] = set()
+        self.old_lines: Callable[[str], list[Any]] = lambda _: []
         self.referenced: set[str] = set()
         self.unresolved: set[str] = set()
         self._unset_by_setting: dict[str, list[str]] = {}
@@ -89,8 +91,8 @@ class SectionReader:
         spellings = {normalized(key.partition(".")[2]): key for key in stored}
 
         def parse(name: str, value: Any) -> Any:
-            if head == "basicAuth" and f"{head}.{name}" in self.referenced:
-                value = _hashed(str(value), self._present.get(f"{head}.{name}"))
+            if head == "basicAuth" and (key := f"{head}.{name}") in self.referenced:
+                value = _hashed(str(value), [self._present.get(key), *self.old_lines(key)])
             (parsed,) = flatten(table, {head: parse_value(table, head, {name: value})}).values()
             return parsed
 
@@ -197,15 +199,18 @@ def _as_text(value: Any) -> Any:
     return json.dumps(value) if isinstance(value, int | float) else value
 
 
-def _hashed(password: str, stored: str | None) -> str:
-    """Return the hash for a password: the stored one if it matches. A hash stands for itself."""
+def _hashed(password: str, known: list[str | None]) -> str:
+    """Return the hash for a password: a known one if it matches. A hash stands for itself."""
 
     def pair(hashed: str) -> bytes:
         return hashlib.sha256(f"{hashed} {password}".encode()).digest()
 
     if passwords.HASH.fullmatch(password):
         return password
-    if not (stored and (pair(stored) in _verified or passwords.verify(stored, password.encode()))):
+    for stored in filter(None, known):
+        if pair(stored) in _verified or passwords.verify(stored, password.encode()):
+            break
+    else:
         stored = passwords.make_hash(password.encode(), secrets.token_bytes(passwords.SALT_BYTES))
     if len(_verified) >= VERIFIED_MAX:
         _verified.clear()

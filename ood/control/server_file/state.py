@@ -111,6 +111,15 @@ class AppState:
         changes = (change for change in self.record.changes if key in change.keys)
         return [change.before.values.get(key, defaults(App).get(key)) for change in changes]
 
+    def old_lines(self, key: str) -> list[Any]:
+        """Return the values that an unedited file may have for an access rule.
+
+        Unless its line has been applied, it may be from any earlier export.
+        """
+        if key in self.declared:
+            return [self.declared[key]]
+        return [value for value in self.earlier(key) if value not in (None, [])]
+
     @cached_property
     def values(self) -> Values:
         """The settings in effect, including defaults."""

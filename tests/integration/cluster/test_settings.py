@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shutil import make_archive
+
 from tests.integration.cluster.case import SITE, ClusterCase
 from tests.support.ood import wait_until
 from tests.support.sources import write_sources
@@ -42,3 +44,21 @@ class SettingsTests(ClusterCase):
             file.write_text(f"apps: {{shop: {{{app}, env: {{A: {value}}}}}}}")
             self.assertIn(f"shop: {action}", one.ood("apply", str(file)))
         self.assertEqual(one.json("export")["apps"], two.json("export")["apps"])
+        before = one.json("export")["apps"]
+        file.write_text(f"apps: {{shop: {{{app}, instances: 2}}}}")
+        self.assertIn("- env.A", one.ood("apply", str(file)))
+        two.ood("apply", "--undo")
+        self.assertEqual(one.json("export")["apps"], before)
+
+    def test_changed_archive_reaches_another_member_and_is_undone(self) -> None:
+        one, _ = self.machines.values()
+        source, file = one.directory / "shop", one.directory / "server.yaml"
+        file.write_text(
+            f"apps: {{shop: {{source: {source}.tar, user: nobody, machines: [server2]}}}}"
+        )
+        for action in ("create", "deploy"):
+            write_sources(source, {"package.json": "{}", "server.js": f"{SITE}// {action}"})
+            make_archive(str(source), "tar", source)
+            self.assertIn(f"shop: {action}", one.ood("apply", str(file)))
+            self.assertIn("Nothing to change", one.ood("apply", str(file)))
+        self.assertIn("shop: rollback", one.ood("apply", "--undo"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import subprocess
 from urllib.request import urlopen
@@ -10,8 +11,9 @@ from urllib.request import urlopen
 from ood.model.http.passwords import make_hash
 from tests.integration.commands.test_server_file import ServerFileCase
 from tests.support.http import get
-from tests.support.ood import free_ports
+from tests.support.ood import free_ports, wait_until
 from tests.support.sources import write_sources
+from tests.support.terminal import Terminal
 
 APP = "shop.example"
 HASH = make_hash(b"swordfish", b"0123456789abcdef")
@@ -171,6 +173,48 @@ class SettingsTests(InUseCase):
         self.apply(text := self.text(env={"MARK": {"fromEnv": "MARK"}}), "--strict", MARK="!")
         self.assertIn("MARK: is unset", self.apply(text, "--strict", status=1))
         self.assert_keeps(text, "v1!")
+
+
+class LossTests(InUseCase):
+    def problems(self) -> str:
+        return self.service.run("problems").stdout
+
+    def test_script_that_lifts_an_emergency_rule_leaves_a_problem_with_its_undo(self) -> None:
+        self.create("-s", "allow", "127.0.0.0/8")
+        self.file.write_text(self.ood("export"))
+        self.set("allow", "192.0.2.1")
+        output = self.ood("apply", str(self.file))
+        self.assertRegex(output, r"(?s)Applied.*Warning: .*open to 127")
+        (undo,) = re.findall(r"apply --undo \w+", output)
+        wait_until(lambda: undo in self.problems(), "the problem is listed")
+        self.ood(*undo.split())
+        self.assertEqual(self.visit(), 403)
+        wait_until(lambda: undo not in self.problems(), "the problem is over")
+        self.assertNotIn("Warning", self.apply(self.text(allow="127.0.0.1")))
+        self.set("allow", "192.0.2.1")
+        self.assertIn(
+            "open to 127", json.loads(self.ood("apply", "--json", str(self.file)))["losses"][0]
+        )
+
+    def test_terminal_is_asked_before_an_emergency_rule_is_lifted(self) -> None:
+        self.apply(self.text(allow="127.0.0.1"))
+        self.set("allow", "192.0.2.1")
+        for answer, expected in (("n", (1, 403)), ("y", (0, 200))):
+            with Terminal(
+                "apply", str(self.file), environment=self.service.environment
+            ) as terminal:
+                status = terminal.ended({r"anyway\? \[y/N\]: ": answer})
+            self.assertEqual((status, self.visit()), expected)
+            self.assertNotIn("Warning", terminal.seen)
+        self.assertNotIn("Warning", self.apply(self.text()))
+
+    def test_password_that_was_replaced_by_hand_stays_until_its_line_changes(self) -> None:
+        self.apply(text := self.text(basicAuth={"ann": {"fromEnv": "A"}}), A="leaked")
+        self.set("basicAuth.ann", HASH)
+        for password in ("leaked", "", "leaked"):
+            self.assertIn("Nothing to change", self.apply(text, A=password))
+        self.apply(text, A="new")
+        self.assertNotEqual(self.setting("basicAuth.ann"), HASH)
 
 
 class ExportTests(InUseCase):
