@@ -129,6 +129,17 @@ class Draft:
         return self._commit
 
     @property
+    def outline(self) -> Release:
+        return Release(
+            name=self._target.name,
+            time=to_rfc3339(wall_time()),
+            source=_shown(self._source, self._version()),
+            digest=self.digest,
+            commit=self._commit,
+            prebuilt=self._situation.order.prebuilt,
+        )
+
+    @property
     def is_pending(self) -> bool:
         return self._migration.is_pending
 
@@ -456,10 +467,8 @@ class Draft:
             self._situation.project,
             self._databases.provided,
         )
-        record = Release(
-            name=self._target.name,
-            time=to_rfc3339(wall_time()),
-            source=_shown(self._source, self._version()),
+        record = structs.replace(
+            self.outline,
             version=self._version(),
             script=self._situation.order.script or app.script,
             found=_with_variables(self._build.found, self._env()),
@@ -474,17 +483,14 @@ class Draft:
                 *self._migration.notes,
                 *project.notes,
             ),
-            digest=self.digest,
             archive_hash=self._archive_hash,
             built_in=build_variables_digest(app.env),
             node=self._node.choice,
-            commit=self._commit,
             tables=self._migration.record,
             missing_databases=provided.missing,
             unused_databases=provided.unused,
             plan=self._plan(),
             build_settings=build_settings_digest(app),
-            prebuilt=self._situation.order.prebuilt,
         )
         if record.is_built or record.prebuilt or self._may_build_when_installing():
             record = with_variables(record, app, self._inherited.url)

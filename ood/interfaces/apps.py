@@ -22,7 +22,8 @@ from ood.model.status import AppStatus, LogLine, StatsHistory
 from ood.model.values.node_versions import NodeChoice
 
 if TYPE_CHECKING:
-    from ood.model.document import App, Document
+    from ood.model.data.persistent_files import DroppedFiles
+from ood.model.document import App, Document
 
 T = TypeVar("T")
 
@@ -137,6 +138,7 @@ class IReleaseDraft(Interface):
     """A release that is being built, with a method for each stage, called in this order."""
 
     digest = Attribute("Identifies its sources; set by ``fetch``.")
+    outline = Attribute("Its record, with only its name and source; set by ``fetch``.")
     commit = Attribute("The git commit of its sources, or None; set by ``fetch``.")
     build_migrates = Attribute("Whether the build may change the app's data; set by ``provision``.")
     migrates = Attribute("Whether ``migrate`` has anything to run; set by ``validate``.")
@@ -302,8 +304,27 @@ class IAppData(Interface):
     def written(name: str, app: App) -> Deferred[WrittenPaths]:
         """Return the files that the app wrote into its active release."""
 
-    def changing(name: str, app: App, release: str) -> Deferred[Sequence[str]]:
-        """Return non-persistent files that an app rewrites in ``cwd`` during a build."""
+    def prepare_build(name: str, app: App, following: App, release: Release) -> Awaitable[None]:
+        """Add the app's env files and root's edits to the fetched sources of its next release.
+
+        :param following: the app's settings with ``release``.
+        """
+
+    def dropped(
+        name: str, app: App, following: App, release: Release | None, *, is_built: bool
+    ) -> Deferred[Sequence[DroppedFiles]]:
+        """Return the files that can't follow the app to a release, or else to ``cwd``."""
+
+    def adopt(
+        name: str, app: App, following: App, release: Release | None
+    ) -> Deferred[Sequence[str]]:
+        """Count the data in ``cwd``, or from the last source, as written by the app.
+
+        Fires with the paths to add to ``shared``, besides those that :meth:`written` then finds.
+        """
+
+    def copy_to_own_directory(name: str, app: App) -> Awaitable[None]:
+        """Give ``cwd`` the data of a stopped app's release, except for :meth:`dropped` files."""
 
     def share(name: str, app: App, before: App | None) -> Deferred[None]:
         """Make the app's files available to a new release.

@@ -41,6 +41,8 @@ FOUND = "found"
 
 KEPT = "a later release"
 """Origin of an access rule that has outlasted its release in a rollback or restore."""
+IN_PLACE = "inPlace"
+"""The answer that marks an app which ran in its own directory before it got a source."""
 BY_HAND = "set"
 """Origin of a default that a user set, or a variable that a user removed: releases leave both."""
 
@@ -68,6 +70,17 @@ class Settings(ServiceSettings, frozen=True):
 
 class App(AppSettings, frozen=True, dict=True):
     """An app or program that ood runs. Durations are milliseconds, and sizes are bytes."""
+
+    @property
+    def is_set_up_in_place(self) -> bool:
+        """Whether it began in its own directory; it then keeps its script and home directory."""
+        return self.source is None or IN_PLACE in self.answers
+
+    def with_source(self, source: str | None, ref: str | None) -> App:
+        """Return the app with another source, which changes nothing about how it runs."""
+        is_first = self.source is None and source is not None and self.cwd and self.is_program
+        answers = {**self.answers, IN_PLACE: "yes"} if is_first else self.answers
+        return msgspec.structs.replace(self, source=source, ref=ref, answers=answers)
 
     @property
     def is_program(self) -> bool:

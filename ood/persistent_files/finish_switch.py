@@ -20,13 +20,14 @@ from ood.common.background import Background, run_shielded
 from ood.common.clock import Condition
 from ood.common.reporting import log_on_error
 from ood.common.userfiles import acting_as
-from ood.deploy.core.releases import build_start_ns
 from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
 from ood.persistent_files import own_directory, parking
 from ood.persistent_files.handover import file_handover, written_files
 from ood.persistent_files.records import read_pending_switch
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, directories_in_use
+from ood.persistent_files.source_change import SourceChange
+from ood.persistent_files.twin_data import TwinData
 from ood.system import processes
 from ood.system.accounts import find_account
 from ood.system.processes import Process
@@ -190,15 +191,14 @@ def _gather(
             app_files.note_replaced(before)
         changed = bool(pending.releases or pending.is_switching or (tell and earlier))
         is_postponed = False
-        copied: list[str] = []
         if app.release is not None or (before is not None and before.release is not None):
-            copied = own_directory.mark_copies_used(app_files, app.shared)
+            own_directory.mark_copies_used(app_files)
         lingering: list[Process] = []
         if app.release is not None and app_files.has_release(app.release):
             current = app_files.current(app)
             parking.update_shortcuts(current)
-            if before is not None and before.release != app.release and before.cwd:
-                lingering += _leave_directory(before, current, copied)
+            if before is not None and before.release is None and before.cwd:
+                lingering += _leave_directory(before.cwd, current, app.shared)
             if pending.releases:
                 lingering += _gather_into(current, app, commanded)
             if pending.is_switching and app.is_program and not (pending.releases or lingering):
@@ -252,7 +252,7 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
             if not static:
                 file_handover.link_parked_entries(source, current)
             if replaced and not static:
-                own_directory.preserve_dropped_files(source, current, app.cwd)
+                SourceChange(source, current, app.cwd).preserve_dropped_files()
         if ended:
             del pending.releases[name]
             pending.gathered.append(name)
@@ -277,18 +277,15 @@ def _leave_releases(app_files: AppFiles) -> list[Process]:
     return running
 
 
-def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str]) -> list[Process]:
-    """Look for files that stay behind in ``cwd``, if the app ran there, or a copy of it."""
-    app_files = current.app_files
-    if before.release is None:
-        running = _processes_in(app_files, Path(before.cwd))
-        own_directory.copy_late_writes(current, before.cwd, build_start_ns(current.name), copied)
-        return running
-    if app_files.has_release(before.release):
-        old, new = app_files.release(before.release).record, current.record
-        if old is not None and new is not None and old.source == before.cwd != new.source:
-            own_directory.copy_late_writes(current, before.cwd, None)
-    return []
+def _leave_directory(cwd: str, current: ReleaseTree, shared: Collection[str]) -> list[Process]:
+    """Collect what the app has written in its own directory during the switch."""
+    found = _processes_in(current.app_files, Path(cwd))
+    with acting_as(current.app_files.account.identity):
+        # Not a shell of the directory's owner, which may stay for days.
+        running = [each for each in found if "OOD_APP" in processes.environment(each.pid)]
+    own_directory.copy_late_writes(current, cwd, shared)
+    TwinData(current.app_files).note_synced()
+    return running
 
 
 def _processes_in(app_files: AppFiles, directory: Path) -> list[Process]:

@@ -1,7 +1,7 @@
 """Handles the persistent files in an app's own directory (``cwd``) once it runs releases.
 
-No manifest tells code from data there. So ood copies only what it knows to be data, names the rest,
-and changes nothing in that directory. All of it is done with the permissions of the app's user.
+The data is copied, and nothing in that directory changes. All of it is done with the permissions
+of the app's user.
 """
 
 from __future__ import annotations
@@ -13,81 +13,174 @@ import shutil
 import stat
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
+from time import time_ns
 
 from ood.common.userfiles import acting_as
 from ood.deploy.core.releases import build_start_ns
 from ood.detect.core.framework_caches import cache_predicate
-from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, UNWATCHED
+from ood.model.data.persistent_files import ASIDE, DATABASES
+from ood.persistent_files.checkout import Checkout, is_same_content, list_entries
 from ood.persistent_files.core.file_changes import (
     LOCKS,
-    PLACEHOLDERS,
     SQLITE_SIDECARS,
     database_of_sidecar,
+    directories_with_files,
     is_below,
     is_build_output,
     is_link,
-    is_same_version,
+    is_source,
+    is_within,
+    outermost_paths,
+    persistent_paths,
 )
-from ood.persistent_files.records import is_installed_file
-from ood.persistent_files.release_tree import AppFiles, ReleaseTree
-from ood.system.readonly import make_writable
+from ood.persistent_files.core.local_data import MixedDirectory
+from ood.persistent_files.records import WrittenPathsFile
+from ood.persistent_files.release_tree import AppFiles, ReleaseTree, path_below
+from ood.persistent_files.source_change import remember_guesses
+from ood.persistent_files.twin_data import TwinData
+from ood.system.redaction import is_env_file
 
-FROM_CWD = "because the app may have written them in its own directory, which no longer has them"
-FROM_SOURCE = (
-    "because they may be data that came with the previous directory or archive, and the new "
-    "source lacks them or has different versions"
-)
 READ_EARLIER = (
     "the app changed these files after its new workers may have read them; restart the app if it "
     "caches them. The old workers' versions stay in"
 )
-DIVERGED = "the app gets these files as its earlier releases left them. Its later changes remain in"
+TOO_LATE = "because the old workers changed them while the new ones used their own copies"
 COPIED = ".ood-copied"
 """Directory in the data directory with a mark for each persistent path that is only a copy from
 ``cwd``. It is there so that every backup, snapshot and move has the marks that fit its files.
 """
 
+_IN_THE_WAY = (FileNotFoundError, FileExistsError, NotADirectoryError, IsADirectoryError)
+
+
+class OwnDirectory:
+    """The data in an app's own directory, as far as the release ``new`` doesn't come with it."""
+
+    def __init__(self, new: ReleaseTree, cwd: str) -> None:
+        self._new, self._cwd = new, cwd
+        self._is_source = new.record is not None and new.record.source == cwd
+        self.checkout = Checkout(cwd, new.app_files.account)
+
+    @cached_property
+    def mixed(self) -> MixedDirectory:
+        new, files = self._new, self.checkout.files
+        if state := path_below(str(new.app_files.home.parents[1]), self._cwd):
+            files = {path: files[path] for path in files if not is_below(path, [state])}
+        return self.checkout.compare(new, files, {new.key(place): place for place in new.shipped})
+
+    @property
+    def env_files(self) -> list[str]:
+        checkout = self.checkout
+        return [
+            path
+            for path in filter(is_env_file, checkout.files)
+            if path.isprintable() and not (is_build_output(path) or is_link(checkout.files[path]))
+            if not checkout.is_tracked(path) or checkout.is_edited(path)
+        ]
+
+    @cached_property
+    def data(self) -> set[str]:
+        mixed = self.mixed
+        # An idle database may be written at any moment, even if the release has an equal copy.
+        databases = {path for path in mixed.files if mixed.is_database(path)} - {*mixed.tracked}
+        return mixed.missing | mixed.replaced | databases
+
+    @property
+    def unclear(self) -> set[str]:
+        if self._is_source or not (found := self.mixed.unclear):
+            return set()
+        return found.difference(find_rewritten_files(self._new, self._cwd))
+
+    @cached_property
+    def _persistent(self) -> set[str]:
+        """The paths to list in the setting ``shared``; they needn't cover all of the data."""
+        mixed, data = self.mixed, self.data
+        others = (
+            path
+            for path in mixed.files.keys() - data
+            if not (path.endswith(LOCKS) or database_of_sidecar(path, mixed.files))
+        )
+        held = directories_with_files((*others, *mixed.following))
+        return persistent_paths(data, mixed.files, held, ("",))
+
+    def adopt_data(self, shared: Collection[str]) -> list[str]:
+        """Return the paths that must be persistent; later commits can still add files to them."""
+        new, listed = self._new, {path.rstrip("/") for path in shared}
+        found = sorted(key for key in self._persistent if not is_within(key, listed))
+        places = (new.places(key)[-1] for key in found if key not in self.mixed.following)
+        WrittenPathsFile(new.app_files.home / "beside.json").with_new(places)
+        remember_guesses(new, self.mixed, self.data)
+        return [*outermost_paths((*found, *find_rewritten_files(new, self._cwd)))]
+
+    def diverged(self, shared: Collection[str]) -> list[str]:
+        """Return the persistent paths at which the data directory has changes of its own."""
+        app_files = self._new.app_files
+        keys, twins = outermost_paths((*shared, *self._persistent)), TwinData(app_files)
+        present = (key for key in keys if self.checkout.status(key))
+        if self._new.has_handover:  # to undo a return loses only what was written since
+            present = (key for key in present if twins.has_changed(Path(self._cwd, key)))
+        return [key for key in present if _is_diverged(app_files, twins, self._cwd, key)]
+
+    def copy_scattered(self, shared: Collection[str]) -> None:
+        """Copy the data outside the persistent paths into the release."""
+        new, files, listed = self._new, self.mixed.files, {path.rstrip("/") for path in shared}
+        places = {path: new.places(path)[0] for path in self.data if not is_within(path, listed)}
+        for path, place in places.items():
+            source, target = Path(self._cwd, path), new.tree.path / place
+            present = new.tree.version(place)
+            if present and present != new.shipped.get(place) and present[0] >= files[path][0]:
+                continue
+            with acting_as(new.app_files.account.identity), suppress(*_IN_THE_WAY):
+                if path.endswith("/"):
+                    target.mkdir(parents=True, exist_ok=True)
+                elif is_link(files[path]):
+                    target.parent.mkdir(parents=True, exist_ok=True)
+                    target.symlink_to(self._link_target(source))
+                else:
+                    copy_file(source, target)
+        new.tree.sync(place for place in places.values() if not place.endswith("/"))
+
+    def _link_target(self, link: Path) -> str:
+        real = os.path.realpath(link)
+        is_inside = path_below(real, os.path.realpath(self._cwd))
+        return os.path.relpath(real, os.path.realpath(link.parent)) if is_inside else real
+
 
 def copy_persistent_paths(new: ReleaseTree, cwd: str, persistent: Iterable[str]) -> None:
     """Copy persistent files from an app's own directory ``cwd`` to its data directory.
 
-    Earlier copies are brought up to date, unless a release has used them.
+    Earlier copies are brought up to date, unless they have changes that ``cwd`` lacks.
 
     :param new: the release that is being deployed.
     :param persistent: the paths to copy, relative to ``cwd``.
     """
-    app_files = new.app_files
+    app_files, twins = new.app_files, TwinData(new.app_files)
+    app_files.pending.copied_ns = time_ns()
     for key in (path.rstrip("/") for path in persistent):
-        if key in new.migration.keys:  # the copy is ahead
-            continue
-        if not is_unused_copy(app_files, key) and app_files.data.status(key) is not None:
-            with acting_as(app_files.account.identity):
-                is_ahead = _last_change(Path(cwd, key)) > _last_change(app_files.data.path / key)
-            if is_ahead:
-                app_files.add_note(f"{DIVERGED} {cwd}", key)
-            continue
+        source, target = Path(cwd, key), app_files.data.path / key
         with acting_as(app_files.account.identity):
-            exists = os.path.exists(Path(cwd, key))
-        if not exists:
+            is_separate = os.path.exists(source) and source.resolve() != target.resolve()
+        if key in new.migration.keys or not is_separate:  # a migrated copy is ahead
             continue
+        if _is_diverged(app_files, twins, cwd, key):
+            twins.note_diverged([key], ())
+            continue
+        twins.note_diverged((), [key])
         if not is_unused_copy(app_files, key):
             app_files.data.write(_mark(key), b"")
         with acting_as(app_files.account.identity):
-            source, target = Path(cwd, key), app_files.data.path / key
             for end in ("",) if source.is_dir() else (*SQLITE_SIDECARS, ""):
                 _mirror(Path(os.path.realpath(source) + end), Path(f"{target}{end}"))
         copies = (app_files.data.entries(key + end) for end in ("", *SQLITE_SIDECARS))
         app_files.data.sync(entry.path for entries in copies for entry in entries)
 
 
-def _last_change(path: Path) -> int:
-    """Return when a file, its database's log, or a file below it was last written; 0 if never."""
-    times = [status.st_mtime_ns for _, status in _files(str(path))]
-    for file in (path, Path(f"{path}-wal")):
-        with suppress(OSError):
-            times += [file.stat().st_mtime_ns] if file.is_file() and file.stat().st_size else []
-    return max(times, default=0)
+def _is_diverged(app_files: AppFiles, twins: TwinData, cwd: str, key: str) -> bool:
+    copy = app_files.data.path / key
+    is_free = is_unused_copy(app_files, key) or twins.may_replace(key, copy)
+    return not (is_free or twins.are_equal(Path(cwd, key), copy))
 
 
 def is_unused_copy(app_files: AppFiles, key: str) -> bool:
@@ -100,16 +193,13 @@ def is_unused_copy(app_files: AppFiles, key: str) -> bool:
     return app_files.data.is_real(_mark(key))
 
 
-def mark_copies_used(app_files: AppFiles, persistent: Iterable[str]) -> list[str]:
-    """Mark the persistent paths copied from ``cwd`` as a release's live data; return them.
+def mark_copies_used(app_files: AppFiles) -> None:
+    """Mark the persistent paths copied from ``cwd`` as a release's live data.
 
     From then on, they are no longer overwritten from ``cwd``, the directory that the app ran in.
     """
-    if not (app_files.home / "data").is_dir():
-        return []
-    copied = [key for path in persistent if is_unused_copy(app_files, key := path.rstrip("/"))]
-    app_files.data.remove(COPIED)
-    return copied
+    if (app_files.home / "data").is_dir():
+        app_files.data.remove(COPIED)
 
 
 def _mark(key: str) -> str:
@@ -131,8 +221,12 @@ def _mirror(source: Path, target: Path) -> None:
             for name in {*os.listdir(source), *os.listdir(target)}:
                 _mirror(source / name, target / name)
             target.chmod(source.stat().st_mode | stat.S_IRWXU)
-        elif source.is_file() and not (target.exists() and _is_older(source, target)):
-            _copy(source, target)
+        elif (
+            source.is_file()
+            and not (target.exists() and _is_older(source, target))
+            and os.access(source, os.R_OK, effective_ids=True)
+        ):
+            copy_file(source, target)
 
 
 def _is_older(source: Path, copy: Path) -> bool:
@@ -153,11 +247,7 @@ def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
         files = dict(_files(cwd))
         found = {database for path in files if (database := database_of_sidecar(path, files))}
         for path, status in files.items():
-            if (
-                status.st_mtime_ns < since_ns
-                or _is_source(path)
-                or database_of_sidecar(path, files)
-            ):
+            if status.st_mtime_ns < since_ns or is_source(path) or database_of_sidecar(path, files):
                 continue
             target = release.tree.path / release.places(path)[0]
             with suppress(OSError):  # it is named after the switch
@@ -171,18 +261,16 @@ def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
 def copy_late_writes(
     release: ReleaseTree,
     cwd: str,
-    since_ns: int | None,
-    copied: Collection[str] = (),
+    shared: Collection[str],
     *,
     started: bool = True,
 ) -> None:
     """Copy into a release the files that the app wrote in ``cwd`` during the deployment.
 
-    Other files that the release lacks are reported.
+    Those that conflict with the new workers' own are set aside.
 
     :param cwd: the directory that the app ran in before it had releases.
-    :param since_ns: when the deployment began; None if the app didn't run in ``cwd`` then.
-    :param copied: the persistent paths that were copied already; new workers may have changed them.
+    :param shared: the persistent paths, of whose copies new workers may have changed some.
     :param started: whether the new workers have started; until then, nothing is reported.
     """
     app_files, is_cache, shipped = (
@@ -190,12 +278,15 @@ def copy_late_writes(
         cache_predicate(release.shipped),
         release.shipped,
     )
-    migration = release.migration
+    migration, since_ns, conflicts = release.migration, build_start_ns(release.name), []
+    copied, copied_ns = {path.rstrip("/") for path in shared}, app_files.pending.copied_ns
     with acting_as(app_files.account.identity):
         files = dict(_files(cwd))
         databases = {database_of_sidecar(path, files) for path in files}
         for path, status in files.items():
             if is_cache(path) or path.endswith(LOCKS) or database_of_sidecar(path, files):
+                continue
+            if status.st_mtime_ns < since_ns:
                 continue
             is_migrated = path in migration.copies or is_below(path, migration.copies)
             if is_migrated and status.st_mtime_ns < migration.began_ns:
@@ -203,81 +294,49 @@ def copy_late_writes(
             place = release.places(path)[0]
             source, target = Path(cwd, path), release.tree.path / place
             exists = os.path.lexists(target)
-            is_code = _is_source(path) and (
+            is_code = is_source(path) and (
                 exists or os.path.dirname(place) in release.shipped_directories
             )
             if is_code and release.resolve(place)[0] is release.tree:  # persistent files are data
                 continue
             with suppress(OSError):  # it is named below
-                if exists and (since_ns is None or _is_copy(source, status, target)):
+                if exists and _is_copy(source, status, target):
                     continue
-                is_persistent = path in copied or is_below(path, copied)
-                if is_persistent and exists and status.st_ctime_ns < target.stat().st_mtime_ns:
+                if exists and is_within(path, copied) and status.st_ctime_ns <= copied_ns:
                     continue
-                is_late = since_ns is not None and status.st_mtime_ns >= since_ns
                 is_free = not exists or shipped.get(place) == _version(target.lstat())
+                is_free = is_free or target.lstat().st_mtime_ns < since_ns
                 is_ahead = exists and 0 < migration.began_ns <= target.lstat().st_mtime_ns
                 is_open = path in databases or (exists and path.endswith(DATABASES))
-                if is_late and is_free and not is_ahead and not is_open:
-                    _copy(source, target, durable=True)
+                if is_free and not is_ahead and not is_open:
+                    copy_file(source, target, durable=True)
                     if exists and started:
                         app_files.add_note(f"{READ_EARLIER} {cwd}", path)
                     continue
-            if started:
-                text = f"these files are missing or different in the release; they stay in {cwd}"
-                app_files.add_note(text, path)
+            conflicts.append(path)
+    if started:
+        _set_aside(app_files, cwd, conflicts)
 
 
-def preserve_dropped_files(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
-    """Save files of the old release that the new one lacks, in case they are the app's data.
-
-    They go to ``.set-aside``. A release that was built from a directory or archive may include
-    files that the app had written there. Releases from git or npm can't, and are skipped.
-
-    :param cwd: the directory that the app ran in before it had releases.
-    """
-    record = old.record
-    if record is None or record.commit or record.source.startswith("npm:") or old.was_a_directory:
-        return
-    is_from_cwd = bool(cwd) and record.source == cwd
-    is_cache = cache_predicate(old.shipped)
-    is_edited = new.record is not None and new.record.source == record.source
-    for path, version in old.files.items():
-        if is_installed_file(path) or is_cache(path) or path.endswith("/") or is_link(version):
-            continue
-        if not is_same_version(path, old.shipped.get(path), version):
-            continue
-        place = new.counterpart(path, old)
-        tree, inner = new.resolve(place)
-        exists = tree.status(inner) is not None
-        if is_build_output(path):  # an upload can be there, too, if it is older than the build
-            is_rebuilt = exists or (is_edited and os.path.dirname(place) in new.shipped_directories)
-            if is_rebuilt or _is_source(path) or version[0] >= build_start_ns(old.name):
+def _set_aside(app_files: AppFiles, cwd: str, paths: Iterable[str]) -> None:
+    data = app_files.data
+    for path in paths:
+        kept = f"{ASIDE}/cwd/{path}"
+        with acting_as(app_files.account.identity):
+            if is_same_content(Path(cwd, path), data.path / kept):
                 continue
-        if _is_source(path) and (exists or os.path.dirname(place) in new.shipped_directories):
-            continue
-        if exists and is_edited and not path.endswith(DATABASES):
-            continue
-        if exists and tree.has_same_content(inner, old.tree, path):
-            continue
-        with acting_as(old.app_files.account.identity), suppress(OSError):
-            if is_from_cwd and filecmp.cmp(Path(cwd, path), old.tree.path / path):
-                continue
-        make_writable(old.tree, path)
-        old.app_files.set_aside(old.tree, path, FROM_CWD if is_from_cwd else FROM_SOURCE)
+            kept = data.unused_path(kept)
+            for end in (*SQLITE_SIDECARS, ""):
+                _mirror(Path(cwd, path + end), data.path / (kept + end))
+        app_files.note_missed(kept, path)
+        app_files.add_note(f"set aside in {data.path / ASIDE / 'cwd'}, {TOO_LATE}", path)
 
 
 def _files(cwd: str) -> Iterator[tuple[str, os.stat_result]]:
-    for directory, inner, names in os.walk(cwd):
-        inner[:] = [name for name in inner if name not in UNWATCHED]
-        for path in (Path(directory, name) for name in names):
+    for path, version in list_entries(Path(cwd)):
+        if not (path.endswith("/") or is_link(version)):
             with suppress(OSError):
-                if path.is_file():
-                    yield os.path.relpath(path, cwd), path.stat()
-
-
-def _is_source(path: str) -> bool:
-    return path.endswith(CODE) or os.path.basename(path) in MANIFESTS | PLACEHOLDERS
+                yield path, Path(cwd, path).stat()
 
 
 def _version(status: os.stat_result) -> tuple[int, int]:
@@ -292,7 +351,7 @@ def _is_copy(source: Path, status: os.stat_result, target: Path) -> bool:
     return _version(status) == _version(target.stat()) or filecmp.cmp(source, target)
 
 
-def _copy(source: Path, target: Path, *, durable: bool = False) -> None:
+def copy_file(source: Path, target: Path, *, durable: bool = False) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
     partial = target.with_name(".ood.tmp")
     shutil.copy2(source, partial)

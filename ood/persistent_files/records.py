@@ -5,8 +5,11 @@
 ``manifests/RELEASE.handover``  the files passed on or received: :class:`HandoverRecord`
 ``manifests/RELEASE.attached``  while its release command runs: :class:`AttachmentRecord`
 ``manifests/RELEASE.created``   from then until the switch: :attr:`HandoverRecord.created`
+``manifests/RELEASE.edits``     until the switch: :attr:`HandoverRecord.edited`
 ``manifests/RELEASE.programs``  its programs, if it is read-only: :mod:`ood.system.readonly`
 ``beside.json``                 the paths that are persistent because the app wrote to them
+``guessed.json``                files taken for data that may be the project's, with versions
+``synced.json``                 when ``cwd`` had the releases' data: :mod:`.twin_data`
 ``pending.json``                the work left after a switch: :class:`PendingSwitch`
 ``set-aside.json``              the app's data in ``.set-aside``: :func:`read_set_aside`
 ==============================  ==============================================================
@@ -43,6 +46,13 @@ _INSTALLED_IN = re.compile(rf"((?:[^/]*/)*?)(?:{'|'.join(map(re.escape, UNWATCHE
 """Matches an installed file; the group is the directory, with a slash, that it is installed in."""
 
 
+class EditRecord(msgspec.Struct):
+    """The digests of a file before and after an administrator's edit."""
+
+    original: str
+    digest: str
+
+
 class HandoverRecord(msgspec.Struct):
     """A record of the persistent files that a release has received or passed on.
 
@@ -66,6 +76,9 @@ class HandoverRecord(msgspec.Struct):
     :ivar displaced: paths at which persistent files have replaced shipped ones.
     :ivar shortcuts: maps each persistent path in the data directory to its path in the release.
     :ivar restored_ns: when a restore gave the app other files, in another release; 0 if none has.
+    :ivar originals: digests of its code as it was built.
+    :ivar edited: the edits that it has inherited.
+    :ivar sealed: files that the app had changed before ood made them root's.
     """
 
     carried: dict[str, FileVersion] = {}
@@ -81,6 +94,9 @@ class HandoverRecord(msgspec.Struct):
     displaced: list[str] = []
     shortcuts: dict[str, str] = {}
     restored_ns: int = 0
+    originals: dict[str, str] = {}
+    edited: dict[str, EditRecord] = {}
+    sealed: dict[str, FileVersion] = {}
 
 
 class AttachmentRecord(msgspec.Struct):
@@ -120,6 +136,7 @@ class PendingSwitch(msgspec.Struct):
     :ivar releases: the releases that may have uncollected writes, each with the app's subdirectory.
     :ivar replaced: the release that was current before the switch.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
+    :ivar copied_ns: when the last copy of the persistent paths from ``cwd`` began.
     :ivar notes: messages that the administrator hasn't seen yet.
     :ivar is_switching: whether files may be waiting in the data directory, to move into the current
         release once ``releases`` is empty.
@@ -133,6 +150,7 @@ class PendingSwitch(msgspec.Struct):
     notes: list[str] = []
     is_switching: bool = False
     gathered: list[str] = []
+    copied_ns: int = 0
 
 
 def read(file: Path, kind: type[T]) -> T | None:

@@ -6,6 +6,7 @@ import hashlib
 import os
 import posixpath
 import re
+import stat
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -15,6 +16,7 @@ from time import time_ns
 
 from ood.detect.core.file_roles import may_be_data
 from ood.detect.core.framework_caches import working_directory
+from ood.model.apps.types import STATIC
 from ood.model.data.persistent_files import ASIDE, CODE, STAGING, FileVersion
 from ood.model.deployment.release import Release
 from ood.model.document import App
@@ -209,12 +211,17 @@ class AppFiles:
             return release
         return ReleaseTree(self, release.tree, earlier)
 
+    def note_missed(self, kept: str, key: str) -> None:
+        """Raise a problem if the app will miss data at ``key`` that was set aside as ``kept``."""
+        if is_content(key) and may_be_data(self.as_linked(key, kept)):
+            self._data_set_aside[kept] = key
+
     def set_aside(
-        self, tree: UserTree, path: str, why: str, *, move: bool = False, key: str = ""
+        self, tree: UserTree, path: str, why: str | None, *, move: bool = False, key: str = ""
     ) -> None:
         """Keep a file where no release uses it, and tell the admin.
 
-        :param why: describes such files.
+        :param why: describes such files; None if they are not worth mentioning.
         :param move: whether it disappears from ``tree``; a directory has to.
         :param key: where the app will miss it. If it is data, that becomes a problem.
         """
@@ -224,9 +231,10 @@ class AppFiles:
             if move or not self.data.has_same_content(to, tree, path):
                 to = self.data.unused_path(to)
                 (self.data.move_from if move else self.data.hard_link)(tree, path, to)
-            if key and is_content(key) and may_be_data(self.as_linked(key, to)):
-                self._data_set_aside[to] = key
-            self.add_note(f"set aside in {self.data.path / place}, {why}", path)
+            if key:
+                self.note_missed(to, key)
+            if why is not None:
+                self.add_note(f"set aside in {self.data.path / place}, {why}", path)
 
 
 class ReleaseTree:
@@ -253,6 +261,7 @@ class ReleaseTree:
         self.has_handover = self._handover.exists()
         self.attachment_record = self._manifest.with_suffix(".attached")
         self.created_record = self._manifest.with_suffix(".created")
+        self.edits_record = self._manifest.with_suffix(".edits")
         self.unlisted: Collection[str] = ()
         self._executables: set[str] = set()  # noted as its files are listed
 
@@ -264,6 +273,11 @@ class ReleaseTree:
     @cached_property
     def record(self) -> Release | None:
         return records.read(self._record, Release)
+
+    @property
+    def is_static(self) -> bool:
+        record = self.record
+        return record is not None and {**record.found, **record.config}.get("type") == STATIC
 
     @property
     def is_complete(self) -> bool:
@@ -289,6 +303,13 @@ class ReleaseTree:
 
     def write_manifest(self, shipped: Files) -> None:
         records.write(self._manifest, records.manifest_of(shipped, time_ns()))
+
+    def replace_manifest(self, shipped: Files) -> None:
+        """Change which files count as the release's own."""
+        self.write_manifest(shipped)
+        derived = ("shipped", "shipped_directories", "code_paths", "changes", "deleted")
+        for cached in ("_entries", "files", *derived):
+            vars(self).pop(cached, None)
 
     def adopt(self, successor: ReleaseTree | None) -> None:
         """Tell code from data in a former directory: data is what its ``successor`` lacks."""
@@ -338,6 +359,11 @@ class ReleaseTree:
     def code_paths(self) -> Container[str]:
         """The paths that are closed to the app's own files, unless ``shared`` lists them."""
         return CodeLoadPaths(self.shipped) if self.app_files.sandboxed else ()
+
+    def has_code_at(self, place: str) -> bool:
+        """Whether it has shipped code or a directory there, which no written file replaces."""
+        is_code = place in self.shipped and belongs_to_release(place, self.shipped[place])
+        return is_code or place in self.shipped_directories
 
     def digest(self, path: str) -> str:
         return hashlib.sha256(self.tree.head(path, COMPARED_BYTES_MAX)).hexdigest()
@@ -443,6 +469,26 @@ class ReleaseTree:
             self.handover.declared = places
             vars(self).pop("changes", None)
 
+    def is_admins_edit(self, path: str) -> bool:
+        """Whether a changed file counts as the administrator's work, as only root can write it."""
+        account, status = self.app_files.account, self.tree.status(path)
+        if status is None or not stat.S_ISREG(status.st_mode):
+            return False
+        is_added = path in self.handover.edited and not self.handover.edited[path].original
+        if self.is_static or (is_added and not self.app_files.sandboxed):
+            return True  # nothing runs here, or the app could add such a file anyway
+        is_writable = status.st_mode & stat.S_IWOTH or (
+            status.st_mode & stat.S_IWGRP and status.st_gid
+        )
+        if is_writable or account.uid == 0 or status.st_uid != 0:
+            return False
+        sealing = self._manifest.with_suffix(".programs")
+        if not self.handover.originals and sealing.exists():  # ood 1.0 didn't record ``sealed``
+            is_later = sealing.stat().st_mtime_ns <= status.st_mtime_ns <= status.st_ctime_ns
+            if path in self.shipped and not is_later:
+                return False
+        return self.handover.sealed.get(path) != (status.st_mtime_ns, status.st_size)
+
     def is_declared(self, path: str) -> bool:
         return is_within(path, self.handover.declared)
 
@@ -469,11 +515,11 @@ class ReleaseTree:
             if identify_executable(self.tree, path):
                 self.app_files.add_note("kept executables written by the app", path)
 
-    def set_aside(self, path: str, why: str) -> None:
+    def set_aside(self, path: str, why: str | None) -> None:
         is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))
         if not path.endswith("/") and not is_process_id:
-            is_missed = path not in self.changes.planted and not is_within(
-                path, self.changes.rebuilt
+            is_missed = not (
+                why is None or path in self.changes.planted or is_within(path, self.changes.rebuilt)
             )
             if 0 < self.files[path][0] < self.handover.restored_ns:
                 why, is_missed = "because a restore has replaced them", False

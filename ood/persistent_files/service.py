@@ -31,8 +31,14 @@ from ood.common.userfiles import is_read_only_release
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
-from ood.model.data.persistent_files import UNWATCHED, Storage, WorkerFiles, WrittenPaths
-from ood.model.deployment.release import data_directory
+from ood.model.data.persistent_files import (
+    UNWATCHED,
+    DroppedFiles,
+    Storage,
+    WorkerFiles,
+    WrittenPaths,
+)
+from ood.model.deployment.release import Release, data_directory
 from ood.model.document import App
 from ood.persistent_files import parking, records, switch_steps
 from ood.persistent_files.finish_switch import LateWriteCollector
@@ -174,8 +180,27 @@ class AppData(Service):
             return succeed(WrittenPaths())
         return self._run(switch_steps.find_written_paths, name, app, moving=app)
 
-    def changing(self, name: str, app: App, release: str) -> Deferred[Sequence[str]]:
-        return self._run(switch_steps.find_changing_files, name, app, release)
+    async def prepare_build(self, name: str, app: App, following: App, release: Release) -> None:
+        await wait_shielded(
+            self._run(switch_steps.prepare_build, name, app, following, release, moving=app)
+        )
+
+    def dropped(
+        self, name: str, app: App, following: App, release: Release | None, *, is_built: bool
+    ) -> Deferred[Sequence[DroppedFiles]]:
+        moving = app if following.release else None
+        return self._run(
+            switch_steps.find_dropped_files, name, app, following, release, is_built, moving=moving
+        )
+
+    def adopt(
+        self, name: str, app: App, following: App, release: Release | None
+    ) -> Deferred[Sequence[str]]:
+        return self._run(switch_steps.adopt_data, name, app, following, release, moving=app)
+
+    async def copy_to_own_directory(self, name: str, app: App) -> None:
+        await self._collector.pause(name)
+        await self._run(switch_steps.copy_to_own_directory, name, app)
 
     @deferred
     async def share(self, name: str, app: App, before: App | None) -> None:
@@ -303,6 +328,11 @@ class AppData(Service):
                 return False
             files, static = set(release.files), not app.is_program
             shipped = files if static else (files & release.shipped.keys()) - release.changes.data
+            changed = () if static else shipped & release.changes.aside
+            statuses = {path: release.tree.status(path) for path in changed}
+            if foreign := [path for path, status in statuses.items() if status and status.st_uid]:
+                release.handover.sealed |= {path: release.files[path] for path in foreign}
+                release.save()
             ReleaseFiles(self._apps).make_read_only(
                 name, release.name, account, static=static, shipped=shipped
             )

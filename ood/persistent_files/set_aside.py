@@ -47,6 +47,8 @@ def find_set_aside_data(home: Path, app: App) -> Iterator[SetAsideFile]:
             # A database would meet the log of the one that it replaces.
             if release is not None and not is_sqlite_database(data, path):
                 tree, inner = release.resolve(release.places(recorded[path])[0])
+                if tree.is_same_file(inner, data, path):  # a rollback has brought it back
+                    continue
                 status = tree.status(inner)
                 if status is None or status.st_uid == app_files.account.uid:
                     target = tree.path / inner

@@ -8,17 +8,24 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
-from ood.deploy.core.releases import build_start_ns
-from ood.model.data.persistent_files import WrittenPaths
+from ood.model.data.persistent_files import DroppedFiles, WrittenPaths
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.persistent_files import own_directory, parking, records
-from ood.persistent_files.core.file_changes import is_below, outermost_paths
+from ood.persistent_files import edits, own_directory, parking, records
+from ood.persistent_files.core.file_changes import is_below, is_within, outermost_paths
 from ood.persistent_files.core.load_paths import CodeLoadPaths
+from ood.persistent_files.directory_return import DirectoryReturn
 from ood.persistent_files.handover import abandoned_logs, written_files
 from ood.persistent_files.handover.committed_files import CommittedFiles
 from ood.persistent_files.handover.file_handover import FileHandover, complete_handover
 from ood.persistent_files.release_command import attachment, created_files
-from ood.persistent_files.release_tree import BESIDE, AppFiles, ReleaseTree, create_data_directory
+from ood.persistent_files.release_tree import (
+    BESIDE,
+    AppFiles,
+    ReleaseTree,
+    create_data_directory,
+)
+from ood.persistent_files.succession import Succession
 from ood.system.accounts import find_account
 
 
@@ -40,18 +47,41 @@ def find_written_paths(home: Path, app: App) -> WrittenPaths:
         )
 
 
-def find_changing_files(home: Path, app: App, release: str) -> Sequence[str]:
-    """Return the files in ``cwd`` that the app keeps rewriting, but that aren't persistent yet.
-
-    :param home: the app's directory in the state directory, ``apps/APP``.
-    :param release: the new release, which the app's own directory ``app.cwd`` is compared with.
-    """
+def prepare_build(home: Path, app: App, following: App, release: Release) -> None:
+    """Add an app's env files and its administrator's edits to freshly fetched sources."""
     with AppFiles.of(home, app) as app_files:
-        found = own_directory.find_rewritten_files(
-            app_files.release(release, app.directory), app.cwd
-        )
-    persistent = [path.rstrip("/") for path in app.shared]
-    return [path for path in found if path not in persistent and not is_below(path, persistent)]
+        Succession(app_files, app, following, release).prepare_build()
+
+
+def find_dropped_files(
+    home: Path, app: App, following: App, release: Release | None, is_built: bool
+) -> Sequence[DroppedFiles]:
+    """Return what an app would lose with a release, or else in its own directory."""
+    if not (home / "releases").is_dir():  # as on another cluster member
+        return []
+    with AppFiles.of(home, app) as app_files:
+        if app_files.has_release(following.release):
+            return [*Succession(app_files, app, following, release).dropped(is_built=is_built)]
+        if following.release or not app_files.has_release(app.release):
+            return []
+        return [*DirectoryReturn(app_files.current(app), app.cwd).dropped()]
+
+
+def adopt_data(home: Path, app: App, following: App, release: Release | None) -> Sequence[str]:
+    """Count the data that is mixed with an app's code as its own; return new persistent paths."""
+    with AppFiles.of(home, app) as app_files:
+        if not app_files.has_release(following.release):
+            return []
+        found = Succession(app_files, app, following, release).adopt_data()
+    persistent = {path.rstrip("/") for path in app.shared}
+    return [path for path in outermost_paths(found) if not is_within(path, persistent)]
+
+
+def copy_to_own_directory(home: Path, app: App) -> None:
+    """Bring a stopped app's own directory up to date with the data of its release."""
+    with AppFiles.of(home, app) as app_files:
+        if app_files.has_release(app.release):
+            DirectoryReturn(app_files.current(app), app.cwd).copy()
 
 
 def copy_late_files(home: Path, app: App, before: App) -> None:
@@ -62,10 +92,7 @@ def copy_late_files(home: Path, app: App, before: App) -> None:
     """
     with AppFiles.of(home, app) as app_files:
         new = app_files.release(str(app.release), app.directory)
-        copied = [key for key in app.shared if own_directory.is_unused_copy(app_files, key)]
-        own_directory.copy_late_writes(
-            new, before.cwd, build_start_ns(new.name), copied, started=False
-        )
+        own_directory.copy_late_writes(new, before.cwd, app.shared, started=False)
 
 
 def attach_app_files(home: Path, app: App, before: App, release: str, directory: str) -> None:
@@ -136,11 +163,19 @@ def hand_over_files(
             new.handover.created = _created_files(new, before)
         if not new.has_manifest and not new.was_a_directory:
             new.write_manifest(new.files)
+        if not new.has_handover:
+            edits.record_originals(new, static=not app.is_program)
+        if before is not None:
+            edits.EditCarrier(new).carry(Succession(app_files, before, app, None).edits)
+            if not app.is_program:
+                new.save()
+                return
         old = None if before is None else _predecessor(app_files, before, new)
         is_idle = new.name not in app_files.pending.releases
+        cwd = before.cwd if before and before.release is None and before.is_program else ""
+        if cwd:
+            own_directory.copy_persistent_paths(new, cwd, outermost_paths(app.shared))
         if before is not None:
-            if before.release is None and before.cwd and before.is_program:
-                own_directory.copy_persistent_paths(new, before.cwd, outermost_paths(app.shared))
             app_files.pending.releases[new.name] = new.directory
             app_files.pending.is_switching = True
             app_files.save()
@@ -151,6 +186,8 @@ def hand_over_files(
             if old is not None:
                 created_files.set_aside_replaced_keys(old, new)
         handover.run(is_idle=is_idle, overlaps=overlaps)
+        if cwd:
+            own_directory.OwnDirectory(new, cwd).copy_scattered(app.shared)
         if before is None:
             parking.update_shortcuts(new)
             if not app_files.pending.releases:

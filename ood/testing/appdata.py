@@ -9,7 +9,8 @@ from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from ood.interfaces import IAppData
-from ood.model.data.persistent_files import WrittenPaths
+from ood.model.data.persistent_files import DroppedFiles, WrittenPaths
+from ood.model.deployment.release import Release
 from ood.model.document import App
 
 OLD_USER = 1234
@@ -70,8 +71,21 @@ class MemoryAppData:
         """Fire with :attr:`wrote`, which the test sets."""
         return succeed(WrittenPaths() if app.release is None else self.wrote)
 
-    def changing(self, name: str, app: App, release: str) -> Deferred[Sequence[str]]:
+    async def prepare_build(self, name: str, app: App, following: App, release: Release) -> None:
+        """Do nothing: there are no files."""
+
+    def dropped(
+        self, name: str, app: App, following: App, release: Release | None, *, is_built: bool
+    ) -> Deferred[Sequence[DroppedFiles]]:
         return succeed(())
+
+    def adopt(
+        self, name: str, app: App, following: App, release: Release | None
+    ) -> Deferred[Sequence[str]]:
+        return succeed(())
+
+    async def copy_to_own_directory(self, name: str, app: App) -> None:
+        """Do nothing: there are no files."""
 
     def share(self, name: str, app: App, before: App | None) -> Deferred[None]:
         self.shared[str(app.release)] = app.shared

@@ -166,6 +166,7 @@ class _MemoryDraft:
     build_migrates = is_pending_in_build = False
     digest = ""
     commit = None
+    outline = Release(name="", time="", source="")
 
     def __init__(
         self,

@@ -264,6 +264,6 @@ class LaterTests(SourceCase):
         app = self.app(self.NAME)
         self.assertEqual(app.shared, ("uploads",))
         self.assertEqual(self.data.shared[str(app.release)], ("uploads",))
-        self.assertIn("blog.example has written to uploads", self.notes[-1])
+        self.assertIn("persistent files of blog.example: uploads", self.notes[-1])
         self.successResultOf(self.controller.rollback(self.NAME, None))
         self.assertEqual(self.data.shared[str(self.app(self.NAME).release)], ("uploads",))

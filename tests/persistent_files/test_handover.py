@@ -68,6 +68,7 @@ class HandoverCase(AppDataCase):
     """Switches releases in the steps that a deployment takes.
 
     :ivar notes: what the last switch has told.
+    :ivar dropped: the files that it has announced as lost.
     :cvar year: when builds begin. A directory that has changed since then is in use.
     """
 
@@ -78,6 +79,7 @@ class HandoverCase(AppDataCase):
         self.app = replace(self.app, release=None)
         self.count = 0
         self.notes = ""
+        self.dropped: list[str] = []
 
     def path(self, number: int) -> Path:
         return self.apps / f"shop/releases/{self.year}0102-030405-{number:04}"
@@ -96,6 +98,11 @@ class HandoverCase(AppDataCase):
     def switch(self, number: int, workers: Workers | None = None, *, fails: bool = False) -> Path:
         before, done = self.app, self.successResultOf
         notes = list(done(self.keeper.gather("shop", before)))
+        following = replace(before, release=self.path(number).name)
+        dropped = done(self.keeper.dropped("shop", before, following, None, is_built=True))
+        self.dropped = [files.names for files in dropped]
+        adopted = done(self.keeper.adopt("shop", before, following, None))
+        before = replace(before, shared=(*before.shared, *adopted))
         wrote = done(self.keeper.written("shop", before))
         self.app = replace(before, shared=tuple(dict.fromkeys((*before.shared, *wrote.persistent))))
         candidate = replace(self.app, release=self.path(number).name)
@@ -169,7 +176,7 @@ class WhatIsDataTests(HandoverCase):
         self.update("node_modules/nuxt/package.json")
         self.assert_lacks("thumbnails", ".nuxt", "node_modules/.cache")
         self.assert_has("fake/a.png")
-        self.assertRegex(self.notes, "^left behind.*: thumbnails$")
+        self.assertEqual(self.notes, "")
 
     def test_links_and_empty_directories_are_kept(self) -> None:
         release = self.update("public/a.css")
@@ -280,6 +287,17 @@ class CodeWinsTests(HandoverCase):
         self.assert_has(*shipped, text="version 2")
         self.assert_set_aside(dict.fromkeys(shipped, "edited"))
         self.assertEqual(self.missed_data(), ["pages/about.html"])
+        self.assertEqual(self.dropped, ["pages/about.html, server.js"])
+        self.switch(1)
+        self.assert_has(*shipped, text="edited")
+        self.assertEqual(self.missed_data(), [])
+
+    def test_file_that_new_code_displaces_is_a_loss_and_returns_with_a_rollback(self) -> None:
+        put(self.update(), "settings.js")
+        self.update("settings.js")
+        self.assertEqual(self.dropped, ["settings.js"])
+        self.switch(1)
+        self.assert_has("settings.js")
 
     def missed_data(self) -> list[str]:
         return [file.name for file in find_set_aside_data(self.apps / "shop", self.app)]
@@ -680,21 +698,23 @@ class OwnDirectoryTests(HandoverCase):
         self.cwd = self.apps.with_name("site")
         self.app = replace(self.app, cwd=str(self.cwd))
 
-    def test_first_release_gets_shared_and_late_files_and_names_the_rest(self) -> None:
+    def test_first_release_gets_old_and_late_files(self) -> None:
         put(self.cwd, "server.js", "uploads/a.png", "reports/a.pdf")
         os.utime(self.cwd / "reports/a.pdf", (0, 0))
         self.app = replace(self.app, shared=("uploads",))
         self.update("server.js", workers=lambda *_: put(self.cwd, "uploads/b.png", "late.json"))
         self.assert_has("uploads/a.png", "uploads/b.png", "late.json")
         self.assert_has("server.js", text="version 1")
-        self.assertRegex(self.notes, f"^[^\n]*stay in {self.cwd}: reports/a.pdf$")
+        self.assert_has("reports/a.pdf")
+        self.assertEqual((self.notes, self.dropped), ("", []))
 
     def test_files_that_are_rewritten_during_the_build_have_to_be_shared(self) -> None:
         release = self.path(self.build("server.js", "db.json", "same.json", "kept/a.json")).name
         put(self.cwd, "server.js", "db.json", "kept/a.json", "uploads/a.png", "a.db", "b", "b-wal")
         put(self.cwd, "same.json", text="version 1")
-        found = self.keeper.changing("shop", replace(self.app, shared=("kept/",)), release)
-        self.assertEqual(self.successResultOf(found), ["a.db", "b", "db.json"])
+        app = replace(self.app, shared=("kept/",))
+        found = self.keeper.adopt("shop", app, replace(app, release=release), None)
+        self.assertEqual(sorted(self.successResultOf(found)), ["a.db", "b", "db.json", "uploads"])
 
     def test_shared_copy_that_new_workers_have_changed_is_not_named(self) -> None:
         def write(_old: Path, new: Path) -> None:
@@ -704,14 +724,14 @@ class OwnDirectoryTests(HandoverCase):
         put(self.cwd, "db.json")
         self.app = replace(self.app, shared=("db.json",))
         self.update("db.json", workers=write)
-        self.assertNotIn("stay in", self.notes)
+        self.assertEqual(self.notes, "")
 
     def test_files_that_change_under_the_new_workers_are_named(self) -> None:
         self.update("db.json", "a.db", workers=lambda *_: put(self.cwd, "db.json", "a.db"))
         self.assert_has("db.json")
         self.assert_has("a.db", text="version 1")
         self.assertRegex(self.notes, f"may have read them.* {self.cwd}: db.json")
-        self.assertIn(f"they stay in {self.cwd}: a.db", self.notes)
+        self.assert_set_aside({"a.db": "written"})
 
     def test_copy_from_a_failed_deployment_is_renewed_also_after_a_restore(self) -> None:
         put(self.cwd, "uploads/a.png")
@@ -725,7 +745,7 @@ class OwnDirectoryTests(HandoverCase):
         self.assertEqual(os.listdir(self.data), ["uploads"])
 
     @run
-    async def test_files_of_cwd_that_a_migration_has_not_had_are_named(self) -> None:
+    async def test_files_of_cwd_that_a_migration_has_not_had_are_a_loss(self) -> None:
         self.app = replace(self.app, shared=("uploads",))
         put(self.data, "uploads/earlier.png")
         put(self.cwd, "uploads/a.png")
@@ -734,7 +754,7 @@ class OwnDirectoryTests(HandoverCase):
         async with self.keeper.attached("shop", self.app, self.app, self.path(number).name, ""):
             pass
         self.switch(number)
-        self.assertRegex(self.notes, f"stay in {self.cwd}: uploads/a.png$")
+        self.assertEqual(self.dropped, ["uploads"])
 
     def test_release_after_a_return_to_cwd_has_the_last_releases_files(self) -> None:
         put(self.update(), "uploads/a.png")
@@ -743,23 +763,18 @@ class OwnDirectoryTests(HandoverCase):
         self.update()
         self.assert_has("uploads/a.png")
 
-    def test_return_to_cwd_keeps_and_names_what_the_release_wrote(self) -> None:
+    def test_return_to_cwd_keeps_what_the_release_wrote(self) -> None:
         put(self.update("img/logo.png"), "uploads/a.png", *MANY)
         before, self.app = self.app, replace(self.app, release=None)
-        notes = "\n".join(self.successResultOf(self.keeper.gather("shop", self.app, before)))
-        self.assertIn("its own directory: uploads", notes)
-        self.assertIn(f"its own directory: {MANY[0]}", notes)
+        self.successResultOf(self.keeper.gather("shop", self.app, before))
         for path in ("uploads/a.png", f"{ASIDE}/{before.release}/{MANY[0]}"):
             self.assertEqual((self.data / path).read_text(), "written")
         self.assertEqual(self.successResultOf(self.keeper.gather("shop", self.app)), [])
         for number in (1, self.build("img/logo.png")):
             self.switch(number)
             self.assert_has("uploads/a.png", *MANY)
-        before, self.app = self.app, replace(self.app, release=None)
-        notes = "\n".join(self.successResultOf(self.keeper.gather("shop", self.app, before)))
-        self.assertIn("its own directory: uploads", notes)
 
-    def test_shared_code_that_was_edited_after_a_return_to_cwd_is_named(self) -> None:
+    def test_shared_code_that_was_edited_after_a_return_to_cwd_is_carried(self) -> None:
         put(self.cwd, "pages/a.md", "pages/same.md")
         self.app = replace(self.app, shared=("pages",))
         self.update("pages/a.md")
@@ -769,56 +784,50 @@ class OwnDirectoryTests(HandoverCase):
         for name in ("a.md", "b.md"):
             os.utime(self.cwd / "pages" / name, (0, 0))
         self.update("pages/a.md")
-        self.assertRegex(self.notes, f"stay in {self.cwd}: pages/a.md, pages/b.md$")
-
-    def test_writes_since_a_return_to_cwd_are_named_as_missing(self) -> None:
-        put(self.cwd, "var/app.db", "unchanged.json")
-        self.app = replace(self.app, shared=("var", "unchanged.json"))
-        self.update()
-        self.assertNotIn("Its later changes remain", self.notes)
-        before, self.app = self.app, replace(self.app, release=None)
-        self.successResultOf(self.keeper.gather("shop", self.app, before))
-        later = (self.data / "var/app.db").stat().st_mtime + 1
-        put(self.cwd, "var/app.db-wal")
-        os.utime(self.cwd / "var/app.db-wal", (later, later))
-        self.update()
-        self.assertRegex(self.notes, f"(?m)Its later changes remain.* {self.cwd}: var$")
+        self.assert_has("pages/a.md", "pages/b.md", text="edited")
 
     def deploy_from(self, source: Path, *files: str, commit: Commit | None = None) -> None:
         number = self.build(*files)
         for file in self.path(number).rglob("built.*"):  # the others came with the source
             os.utime(file)
         record = Release(name=self.path(number).name, time="", source=str(source), digest="0")
-        record = replace(record, commit=commit)
+        record = replace(record, commit=commit, build=True, time="2100-01-01T00:00:00Z")
         Path(f"{self.path(number)}.json").write_bytes(msgspec.json.encode(record))
         with AppFiles.opened(self.apps / "shop", find_account(None, None)) as site:
             release = site.release(record.name)
             release.write_manifest(release.files)
         self.switch(number)
 
-    def test_files_from_a_lost_cwd_are_set_aside_when_the_source_changes(self) -> None:
+    def test_files_from_a_lost_cwd_are_kept_when_the_source_changes(self) -> None:
         data = ("uploads/a.png", "uploads/a.html", "db.json")
         self.deploy_from(self.cwd, "server.js", "removed.js", "dist/built.png", *data)
         self.deploy_from(self.apps.with_name("other"), "server.js", "db.json")
-        self.assert_set_aside(dict.fromkeys(data, "version 1"))
+        self.assert_has("uploads/a.png", "uploads/a.html", text="version 1")
+        self.assert_lacks("removed.js", "dist")
+        self.assertEqual(self.dropped, ["db.json"])
 
-    def test_files_that_a_fresh_checkout_in_cwd_lacks_are_set_aside(self) -> None:
+    def test_files_that_a_fresh_checkout_in_cwd_lacks_are_kept(self) -> None:
         self.deploy_from(self.cwd, "page.json", "app.db", "uploads/a.png")
         self.deploy_from(self.cwd, "page.json", "app.db")
-        self.assert_set_aside(dict.fromkeys(("app.db", "uploads/a.png"), "version 1"))
+        self.assert_has("uploads/a.png", text="version 1")
+        self.assert_set_aside({"app.db": "version 1"})
 
-    def test_data_of_an_archive_is_set_aside_when_another_source_takes_its_place(self) -> None:
+    def test_next_archive_keeps_uploads_and_quietly_drops_other_files(self) -> None:
         self.app = replace(self.app, cwd="")
-        self.deploy_from(Path("/old.tgz"), "server.js", "removed.js", "db.json", "uploads/a.png")
+        self.deploy_from(Path("/old.tgz"), "server.js", "old.png", "db.json", "uploads/a.png")
         self.deploy_from(Path("/v2.tgz"), "server.js", "db.json")
-        self.assert_set_aside(dict.fromkeys(("db.json", "uploads/a.png"), "version 1"))
+        self.assert_has("uploads/a.png", text="version 1")
+        self.assert_lacks("old.png")
+        self.assertEqual((self.notes, self.dropped), ("", []))
+        self.assertEqual(next(self.data.glob(f"{ASIDE}/*/db.json")).read_text(), "version 1")
 
-    def test_upload_among_the_build_output_of_an_archive_is_set_aside(self) -> None:
+    def test_upload_among_the_build_output_of_an_archive_is_kept(self) -> None:
         self.app = replace(self.app, cwd="")
         output = ("dist/app.js", "dist/built.png", "dist/logo.png")
         self.deploy_from(Path("/old.tgz"), "dist/uploads/a.jpg", *output)
         self.deploy_from(Path("/git"), "dist/logo.png", commit=COMMIT)
-        self.assert_set_aside({"dist/uploads/a.jpg": "version 1"})
+        self.assert_has("dist/uploads/a.jpg", text="version 1")
+        self.assert_lacks("dist/app.js", "dist/built.png")
 
     def test_files_that_a_repository_drops_are_not_set_aside(self) -> None:
         self.deploy_from(Path("/git"), "server.js", "logo.png", "en.json", commit=COMMIT)
@@ -838,12 +847,13 @@ class OwnDirectoryTests(HandoverCase):
         with AppFiles.opened(home, find_account(None, None)) as site:
             self.assertEqual(set(site.release(release.name).changes.files), {"added.pdf"})
 
-    def test_files_that_cwd_still_has_are_only_named(self) -> None:
-        self.deploy_from(self.cwd, "server.js", "uploads/a.png")
-        put(self.cwd, "uploads/a.png", text="version 1")
-        self.deploy_from(self.apps.with_name("other"), "server.js")
-        self.assert_set_aside({})
-        self.assertIn(f"stay in {self.cwd}: uploads/a.png", self.notes)
+    def test_file_that_was_taken_for_data_returns_to_a_source_that_has_it(self) -> None:
+        self.deploy_from(Path("/old.tgz"), "server.js", "locales/en.json", "src/a.ts", "src/a.png")
+        self.deploy_from(Path("/git"), "server.js", commit=COMMIT)
+        self.assert_has("locales/en.json", text="version 1")
+        self.assert_lacks("src")
+        self.deploy_from(Path("/git"), "server.js", "locales/en.json", commit=COMMIT)
+        self.assert_has("locales/en.json", text="version 3")
 
     def test_directory_restored_as_a_release_keeps_what_the_next_one_lacks(self) -> None:
         release = self.path(self.build("server.js", "removed.js", "db.json"))

@@ -80,13 +80,13 @@ class MergeTests(WikiCase):
         self.update()
         self.update(SAMPLE)
         self.assert_has(SAMPLE, text="version 3")
-        self.assertRegex(self.notes, f"^warning: the app deleted.*: {SAMPLE}$")
+        self.assertRegex(self.notes, f"^the app deleted.*: {SAMPLE}$")
 
     def test_edited_page_stays_when_a_commit_deletes_it(self) -> None:
         put(self.update("pages/old.md"), "pages/old.md")
         self.update()
         self.assert_has("pages/old.md")
-        self.assertRegex(self.notes, "^warning: a commit deleted.*: pages/old.md$")
+        self.assertRegex(self.notes, "^a commit deleted.*: pages/old.md$")
 
     def test_code_and_files_that_backups_lack_return(self) -> None:
         self.app = replace(self.app, backup_exclude=("videos",))

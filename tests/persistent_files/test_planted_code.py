@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from pathlib import Path
 
 from msgspec.structs import replace
 
-from tests.persistent_files.test_handover import put
-from tests.persistent_files.test_read_only_releases import SealingCase
+from tests.persistent_files import test_handover
+from tests.persistent_files.test_read_only_releases import USER, SealingCase
 
 SHIPPED = (
     "lib/index.js", "util.js", "config/default.json", "public/app.js", "photos/a.png",
@@ -24,6 +25,13 @@ DATA = (
     "public/upload.js", "util/a.js", "util.json", "lib/site.db", ".secret", "config/local.json",
     "views.json",
 )  # fmt: skip
+
+
+def put(directory: Path, *paths: str, text: str = "written") -> None:
+    """Write files that belong to the site."""
+    test_handover.put(directory, *paths, text=text)
+    for path in paths:
+        shutil.chown(directory / path, USER)
 
 
 class PlantedTests(SealingCase):

@@ -17,10 +17,11 @@ from ood.cli.connection.access import ApiError
 from ood.cli.console.prompts import ROOT
 from ood.cli.pm2.convert import ImportedApp, convert_entry
 from ood.cli.pm2.files import app_entries, is_dump, load_pm2_file, merge_dump_entries, non_app_notes
+from ood.cli.pm2.origin import detect_origin
 from ood.cli.root import command
 from ood.cli.runtime_facts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import OodError
+from ood.errors import OodError, mask_credentials
 from ood.model.apps.types import HTTP_TYPES, JOB, NODE, PROGRAMS, WORKER
 
 
@@ -39,6 +40,14 @@ async def _add(session: CommandContext, one: ImportedApp) -> None:
     one.changed = bool(added.get("changed", True))
     if one.changed and one.values.get("type") == JOB:  # it would start its schedule at once
         await session.client.ask(routes.stop_app(one.name))
+    if one.changed and one.origin:
+        try:
+            await session.client.ask(routes.change_app(one.name), one.origin)
+        except ApiError as error:
+            one.notes.append(f"source: not set: {error}")
+            one.origin = {}
+    else:
+        one.origin = {}
 
 
 def _deduplicate_names(found: Sequence[ImportedApp]) -> None:
@@ -91,6 +100,8 @@ def _report(
     *,
     dry_run: bool = False,
 ) -> None:
+    for one in found:
+        one.origin = {key: mask_credentials(value) for key, value in one.origin.items()}
     if invocation.output.json:
         errors = {name: str(error) for name, error in refused.items()}
         invocation.output.value([{**vars(one), "error": errors.get(one.name)} for one in found])
@@ -99,8 +110,9 @@ def _report(
     for one in found:
         error = refused.get(one.name)
         say(f"{one.name}: not added: {error}" if error else f"{one.name}:")
-        width = max(map(len, one.values), default=0)
-        for key, value in one.values.items():
+        values = one.values | one.origin
+        width = max(map(len, values), default=0)
+        for key, value in values.items():
             say(f"  {key:<{width}}  {value if isinstance(value, str) else json.dumps(value)}")
         for note in one.notes:
             say(f"  - {note}")
@@ -135,6 +147,7 @@ def import_command(invocation: Invocation, file: str, choice: str | None, dry_ru
     _deduplicate_names(found)
     for one in found:
         _detect_runtime(one)
+        detect_origin(one)
     for note in non_app_notes(plain):
         invocation.output.remark(note)
     if dry_run:

@@ -90,6 +90,7 @@ class ImportedApp:
     :ivar name: PM2's name, converted to a valid app name.
     :ivar values: the app's ood settings.
     :ivar notes: messages about PM2 settings that were dropped, or work differently.
+    :ivar origin: the settings ``source`` and ``ref`` for its git checkout.
     :ivar changed: whether this import has created the app.
     """
 
@@ -97,6 +98,7 @@ class ImportedApp:
     values: dict[str, Any]
     notes: list[str] = field(default_factory=list)
     changed: bool = False
+    origin: dict[str, str] = field(default_factory=dict)
 
 
 def _instances(value: Any, cpus: int) -> Any:

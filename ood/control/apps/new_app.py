@@ -69,10 +69,10 @@ class NewAppTarget:
     def building(self) -> AbstractAsyncContextManager[None]:
         return nullcontext()
 
-    def fetched(self, _: str) -> None:
+    async def fetched(self, _: Release) -> None:
         """Do nothing: a first deployment has no rehearsal."""
 
-    async def compare(self, _: Release) -> None:
+    async def compare(self, _: Release, *, is_built: bool) -> None:
         """Do nothing: a new app has nothing to lose."""
 
     async def validate(self, release: Release) -> None:

@@ -263,7 +263,8 @@ class Deployments:
         async with self.housekeeping_lock(name):
             app = changed_app(name, without_release(self._app(name)), values)
             order = msgspec.structs.replace(complete_order(app, order), if_new=False)
-            plan = await self._releases.with_draft(name, app, order, progress.step, dry_run)
+            stages = partial(dry_run, fetched=partial(self._switcher.prepare_build, name))
+            plan = await self._releases.with_draft(name, app, order, progress.step, stages)
         overlap = app.overlap if "overlap" in values else self._app(name).overlap
         running = msgspec.structs.replace(self._app(name), overlap=overlap)
         await self._deps.inspect_storage(name)

@@ -80,17 +80,18 @@ class ExistingAppTarget:
     def building(self) -> AbstractAsyncContextManager[None]:
         return self.deps.building(self.name, self.progress.note)
 
-    def fetched(self, digest: str) -> None:
-        check_not_rolled_back(self.deps, self.name, self.order, digest)
+    async def fetched(self, release: Release) -> None:
+        check_not_rolled_back(self.deps, self.name, self.order, release.digest)
         self.deps.deploying(self.name, self.order)
-        self.policy.digests[self.name] = digest
+        self.policy.digests[self.name] = release.digest
+        await self.switcher.prepare_build(self.name, release)
 
     async def validate(self, release: Release) -> None:
         with start_command_hint(self.name, release.plan):
             await self.switcher.check(self.name, release, self.order, is_new=True)
 
-    async def compare(self, release: Release) -> None:
-        await self.gate.check_deployment(release, self.order)
+    async def compare(self, release: Release, *, is_built: bool) -> None:
+        await self.gate.check_deployment(release, self.order, is_built=is_built)
 
     async def copy_ahead(self, risk: DataRisk) -> None:
         await self.policy.copy_ahead(risk)
@@ -136,9 +137,7 @@ class ExistingAppTarget:
         if not self.app.is_program:
             return nullcontext()
         new, _ = configure_for_release(self.name, self._now(), release, self.order)
-        return self.switcher.with_data(
-            self.name, self.progress.note, release.name, new.directory, new.shared
-        )
+        return self.switcher.with_data(self.name, self.progress.note, release, new)
 
     @asynccontextmanager
     async def cleaning_up(self, release: Release) -> AsyncIterator[None]:
@@ -190,7 +189,6 @@ class ExistingAppTarget:
         ):
             await self._verify_site(new)
         async with switcher.handing_over(name, note):
-            await switcher.share_changing(name, release.name, note)
             await switcher.share_data(name, release, self.order, note)
             await self.deps.inspect_storage(name)
             app = self._now()

@@ -7,7 +7,7 @@ later ones.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import Protocol
 
@@ -36,10 +36,10 @@ class DeploymentTarget(Protocol):
     def building(self) -> AbstractAsyncContextManager[None]:
         """Return a context manager that wraps all of the project's build commands."""
 
-    def fetched(self, digest: str, /) -> None:
-        """Note which sources the release has, so that a rehearsal vouches only for these."""
+    async def fetched(self, release: Release, /) -> None:
+        """Note which sources the release has, and add the app's local files to them."""
 
-    async def compare(self, release: Release, /) -> None:
+    async def compare(self, release: Release, /, *, is_built: bool) -> None:
         """Ask for consent to what the app would lose with a release."""
 
     async def validate(self, release: Release) -> None:
@@ -95,7 +95,7 @@ class Pipeline:
 
         await draft.fetch()
         self._progress.fetched(draft.commit)
-        target.fetched(draft.digest)
+        await target.fetched(draft.outline)
         await target.copy_ahead(DataRisk.NONE)  # a routine snapshot needs no plan
         self._report.report_planned(await draft.plan())
         if target.order.verify:  # now, because a migration may break the current release
@@ -105,14 +105,14 @@ class Pipeline:
 
         # The project's own build script may migrate, as on Vercel.
         if draft.build_migrates:
-            await target.compare(draft.expected())
+            await target.compare(draft.expected(), is_built=False)
         build = self._migrating(draft, BUILD, _risk(draft.is_pending_in_build))
         async with build if draft.build_migrates else nullcontext():
             release = await draft.build()
 
         await target.validate(release)
         await draft.validate()
-        await target.compare(release)
+        await target.compare(release, is_built=True)
 
         if draft.migrates:
             risk = _risk(draft.is_pending)
@@ -141,7 +141,11 @@ def _risk(is_pending: bool) -> DataRisk:
     return DataRisk.MIGRATION if is_pending else DataRisk.NONE
 
 
-async def dry_run(draft: IReleaseDraft) -> Plan:
+async def dry_run(
+    draft: IReleaseDraft, fetched: Callable[[Release], Awaitable[None]] | None = None
+) -> Plan:
     """Fetch the source for a new release and return its deployment plan, without building it."""
     await draft.fetch()
+    if fetched is not None:
+        await fetched(draft.outline)
     return await draft.plan()

@@ -79,17 +79,15 @@ class SwitchGate:
         return self._deps.store.document.app(self._name)
 
     async def check_deployment(
-        self, release: Release, order: DeployOrder, files: Collection[str] = ()
+        self, release: Release, order: DeployOrder, *, is_built: bool
     ) -> None:
-        """Ask for consent to what a new release would lose.
-
-        :param files: those that can't be carried along.
-        """
+        """Ask for consent to what a new release would lose."""
         deps, app, current = self._deps, self._app, self._current
         new, _ = configure_for_release(self._name, app, release, order)
         if current is not None and _may_change_start(current, release):
             app = replace(app, start_command=None)
-        has = replace(_holdings(deps, app, current), files=frozenset(files))
+        files = await self._dropped_files(new, release, is_built=is_built)
+        has = replace(_holdings(deps, app, current), files=files)
         gets = _holdings(deps, replace(new, node_choice=release.node), release)
         gets = replace(gets, variables=frozenset(new.env))
         skips_build = release.prebuilt and current is not None and app.is_program
@@ -99,6 +97,13 @@ class SwitchGate:
         if (earlier := next(same, None)) and not (self._runs(release) or _migrates(release)):
             has, gets = await self._with_columns(has, gets, earlier)
         self._decide(has, gets, {*self._asked_for(release, new)})
+
+    async def _dropped_files(
+        self, following: App, release: Release | None, *, is_built: bool
+    ) -> frozenset[str]:
+        data = self._deps.data
+        dropped = await data.dropped(self._name, self._app, following, release, is_built=is_built)
+        return frozenset(map(str, dropped))
 
     def _runs(self, release: Release) -> bool:
         return self._current is not None and self._current.digest == release.digest
@@ -129,13 +134,11 @@ class SwitchGate:
         if is_next_version or not new.is_program or (release.node and not release.node.lacking):
             yield "node"
 
-    async def check_rollback(self, release: Release | None, files: Collection[str] = ()) -> None:
-        """Ask for consent to what another release, or the app's own directory, would lose.
-
-        :param files: those that can't be carried along.
-        """
+    async def check_rollback(self, release: Release | None) -> None:
+        """Ask for consent to what another release, or the app's own directory, would lose."""
         earlier, _ = configure_for_release(self._name, self._app, release)
-        has, gets = replace(holdings_of(self._app), files=frozenset(files)), holdings_of(earlier)
+        files = await self._dropped_files(earlier, release, is_built=True)
+        has, gets = replace(holdings_of(self._app), files=files), holdings_of(earlier)
         has, gets = await self._with_columns(has, gets, release)
         is_undo = (earlier.release or "") in self._deps.losses.releases(self._name)
         is_undo = is_undo or self._is_later_version(release)

@@ -7,10 +7,11 @@ first made available to both releases.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import (
     asynccontextmanager,
 )
+from functools import partial
 
 import msgspec
 
@@ -35,7 +36,7 @@ from ood.model.conflicts import check_change
 from ood.model.data.persistent_files import WrittenPaths
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
-from ood.model.document import App, Document
+from ood.model.document import FOUND, App, Document
 from ood.model.plan import NONE
 from ood.model.schema import changed_app
 from ood.model.values.node_versions import NodeChoice
@@ -50,32 +51,35 @@ class ReleaseSwitcher:
     ) -> None:
         self._store, self._releases, self._data = deps.store, deps.releases, deps.data
         self._machines, self._snapshots, self._access_rules = machines, deps.snapshots, access_rules
-        # Apps that were stopped to leave their own directory, with their settings until then.
+        # Apps that were stopped to leave or enter their own directory, with their settings.
         self._stopped: dict[str, App] = {}
+
+    async def prepare_build(self, name: str, release: Release) -> None:
+        """Add the app's env files and root's edits to the fetched sources of a release."""
+        app = self._app(name)
+        following = msgspec.structs.replace(app, release=release.name)
+        if app.origins.get("directory") == FOUND:  # it is detected again
+            following = msgspec.structs.replace(following, directory="")
+        await self._data.prepare_build(name, app, following, release)
 
     @asynccontextmanager
     async def with_data(
-        self,
-        name: str,
-        note: Callable[[str], None],
-        release: str,
-        directory: str,
-        persistent: Sequence[str],
+        self, name: str, note: Callable[[str], None], release: Release, following: App
     ) -> AsyncIterator[None]:
         """Give the release command the app's files, so that it doesn't migrate an empty copy."""
         async with self.handing_over(name, note):
+            await self._adopt(name, following, release, note)
             before = self._app(name)
             await self._add_persistent(
                 name, (await self._data.written(name, before)).persistent, note
             )
-            await self.share_changing(name, release, note)
             app = self._app(name)
             if app.release is None:
                 app = changed_app(
-                    name, app, {"shared": [*dict.fromkeys((*app.shared, *persistent))]}
+                    name, app, {"shared": [*dict.fromkeys((*app.shared, *following.shared))]}
                 )
                 await run_shielded(self._stop_writers(name, app.shared))
-            async with self._data.attached(name, app, before, release, directory):
+            async with self._data.attached(name, app, before, release.name, following.directory):
                 yield
 
     async def _stop_writers(self, name: str, persistent: Sequence[str]) -> None:
@@ -84,12 +88,15 @@ class ReleaseSwitcher:
         A release gets a copy of those paths, and writes to two copies can't be merged.
         """
         app = self._app(name)
-        writes = app.release is None and app.is_program and app.running
-        if not writes or not self._machines.runs_here(app):
-            return
-        if name not in self._stopped and any(
+        if app.release is None and any(
             userfiles.exists(f"{app.cwd}/{path}") for path in persistent
         ):
+            await self._stop(name)
+
+    async def _stop(self, name: str) -> None:
+        app = self._app(name)
+        writes = app.is_program and app.running and self._machines.runs_here(app)
+        if writes and name not in self._stopped:
             await self._snapshots.pause(name)
             self._stopped[name] = app
 
@@ -104,13 +111,7 @@ class ReleaseSwitcher:
                 await self.share_data(name, record, None, remarks.append)
                 await self.switch_with_data(name, record, None, Verification.SKIP)
             else:
-                persistent = ", ".join(self._app(name).shared)
-                await self._switch(name, None, None, Verification.SKIP)
-                if persistent:
-                    remarks.append(
-                        f"{name} now uses the files in its own directory; the persistent files of "
-                        f"its releases ({persistent}) remain in its data directory"
-                    )
+                await self._return_to_own_directory(name)
         return remarks
 
     @asynccontextmanager
@@ -122,6 +123,10 @@ class ReleaseSwitcher:
         )  # an earlier switch may have been interrupted
         try:
             yield
+            if before.release is None and before.cwd and self._app(name).release:
+                note(
+                    f"{name} now runs in a release; a restart won't pick up changes in {before.cwd}"
+                )
         finally:
             await self.collect_late_writes(name, before, note)
 
@@ -135,6 +140,9 @@ class ReleaseSwitcher:
         self, name: str, release: Release, order: DeployOrder | None, note: Callable[[str], None]
     ) -> None:
         """Prepare ``release`` on the app's machines, and share the data written so far with it."""
+        await self._adopt(
+            name, _switched(self._store.document, name, release, order), release, note
+        )
         before = self._app(name)
         here = self._machines.runs_here(before)
         app = _switched(self._store.document, name, release, order)
@@ -144,17 +152,17 @@ class ReleaseSwitcher:
         )
         await self._add_persistent(name, (*wrote.persistent, *elsewhere), note)
         app, _ = configure_for_release(name, self._app(name), release, order)
-        if app.is_program and here:
+        if here:
             await self._data.share(name, app, before)
 
-    async def share_changing(self, name: str, release: str, note: Callable[[str], None]) -> None:
-        """Mark the files that an app rewrites in its own directory as persistent.
-
-        The app is then stopped while they are copied for the last time.
-        """
+    async def _adopt(
+        self, name: str, following: App, release: Release, note: Callable[[str], None]
+    ) -> None:
+        """Make the data in an app's own directory, or from its last source, persistent."""
         app = self._app(name)
-        if app.release is None and app.cwd and app.is_program and self._machines.runs_here(app):
-            await self._add_persistent(name, await self._data.changing(name, app, release), note)
+        if app.is_program and following.is_program and self._machines.runs_here(app):
+            found = await self._data.adopt(name, app, following, release)
+            await self._add_persistent(name, found, note)
 
     async def _add_persistent(
         self, name: str, found: Sequence[str], note: Callable[[str], None]
@@ -168,7 +176,7 @@ class ReleaseSwitcher:
                         name, with_persistent_paths(document.app(name), new)
                     )
                 )
-            note(f"{name} has written to {', '.join(new)}; its next releases get these files too")
+            note(f"keeping the persistent files of {name}: {', '.join(new)}")
 
     async def switch_with_data(
         self, name: str, release: Release, order: DeployOrder | None, verification: Verification
@@ -179,21 +187,53 @@ class ReleaseSwitcher:
         before = self._stopped.get(name)
         if before is None:
             await self._switch(name, release, order, verification)
+        else:
+            copy = partial(self._data.share, name, app, before)
+            await self._switch_stopped(name, release, order, verification, copy)
+
+    async def _return_to_own_directory(self, name: str) -> None:
+        app = self._app(name)
+        here = app.is_program and self._machines.runs_here(app)
+        copy = partial(self._data.copy_to_own_directory, name, app)
+        wrote = await self._data.written(name, app) if here else WrittenPaths()
+        if here and (app.shared or wrote.persistent or wrote.scattered):
+            await self.check(name, None, None, is_new=False)
+            await self._stop(name)
+            await self._switch_stopped(name, None, None, Verification.SKIP, copy)
             return
-        paused = self._app(name)
+        await self._switch(name, None, None, Verification.SKIP)
+        if here:
+            await copy()  # it may have written its first file meanwhile
+
+    async def _switch_stopped(
+        self,
+        name: str,
+        release: Release | None,
+        order: DeployOrder | None,
+        verification: Verification,
+        copy: Callable[[], Awaitable[None]],
+    ) -> None:
+        """Copy a stopped app's data and switch; start it again if it was stopped for that."""
+        paused, before = self._app(name), self._stopped.get(name)
+        listed = self._releases.listed(name, paused.release)
+        previous = next((record for record in listed if record.current), None)
 
         def back(document: Document) -> Document:
             """Undo the switch, but not the settings that a user has changed meanwhile."""
             now = msgspec.structs.replace(document.app(name), running=False)
-            if now.release is not None:
+            if now.release != paused.release:
                 script = paused.script if order and order.script is not None else now.script
                 now = msgspec.structs.replace(now, script=script, node_choice=paused.node_choice)
-            return document.with_app(name, as_before_switch(name, now, paused, None))
+                if order is not None:
+                    now = msgspec.structs.replace(
+                        now, source=paused.source, ref=paused.ref, answers=paused.answers
+                    )
+            return document.with_app(name, as_before_switch(name, now, paused, previous))
 
         try:
-            await self._data.share(name, app, before)
+            await copy()
             await self._switch(name, release, order, verification)
-            if before.has_workers:
+            if before is not None and before.has_workers:
                 await self._store.update(
                     lambda document: with_app_values(document, name, running=True)
                 )
@@ -259,7 +299,7 @@ class ReleaseSwitcher:
 
     def _order_made_by(self, name: str, app: App, release: Release | None) -> DeployOrder | None:
         """Return the order of an earlier release, if it lacks settings that the app has now."""
-        if release is None or app.source is not None:
+        if release is None or not app.is_set_up_in_place:
             return None
         try:
             check_files(self._releases.placed(name, configure_for_release(name, app, release)[0]))

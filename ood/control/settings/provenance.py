@@ -360,11 +360,12 @@ def complete_order(app: App, order: DeployOrder) -> DeployOrder:
     if app.source is None:
         return order
     answers = {**app.answers, **order.answers}
-    if order.script is not None:
+    script = order.script if app.is_set_up_in_place else None
+    if order.script is not None and script is None:
         answers[SCRIPT] = order.script
     ref = order.ref if order.source or order.ref else app.ref
     source = order.source or (without_version(app.source) if ref else app.source)
-    return msgspec.structs.replace(order, source=source, ref=ref, answers=answers, script=None)
+    return msgspec.structs.replace(order, source=source, ref=ref, answers=answers, script=script)
 
 
 def configure_for_release(
@@ -380,15 +381,17 @@ def configure_for_release(
     changes: dict[str, object] = {"release": None if release is None else release.name}
     own = (release.label, release.digest) if release else ()
     changes["rolled_back"] = {key: each for key, each in app.rolled_back.items() if key not in own}
-    if order is not None and app.source is not None:
-        answers = {key: value for key, value in order.answers.items() if key != DATABASE}
-        changes.update(answers=answers)
+    if order is not None and order.script is not None and app.is_set_up_in_place:
+        changes.update(script=order.script)
+    if order is not None and order.source is not None:
+        if app.source is not None:
+            answers = {key: value for key, value in order.answers.items() if key != DATABASE}
+            changes.update(answers={**app.answers, **answers} if app.cwd else answers)
         # Developers set no source, and an uploaded artifact only overrides it while it is live.
         keeps_source = app.access_id or (order.prebuilt and not is_upload(app.source))
-        if not (keeps_source and is_upload(order.source)):
-            changes.update(source=order.source, ref=order.ref)
-    elif order is not None and order.script is not None:
-        changes.update(script=order.script)
+        is_default = app.source is None and (order.source, order.ref) == (app.cwd, None)
+        if not (is_default or (keeps_source and is_upload(order.source))):
+            app = app.with_source(order.source, order.ref)
     changed = msgspec.structs.replace(app, **changes)
     if release is None and not app.origins:
         return changed, ()

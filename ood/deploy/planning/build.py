@@ -10,7 +10,7 @@ from shlex import join, quote
 from typing import NamedTuple
 
 from ood.deploy.planning.advice import how_to_set
-from ood.deploy.planning.request import declared_commands, is_set_up_in_place
+from ood.deploy.planning.request import declared_commands, keeps_build_output
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import (
     BUILD_COMMAND,
@@ -147,7 +147,7 @@ def _builds(situation: Situation, recipe: BuildRecipe, name: str) -> Iterator[Bu
     facts = situation.facts.build
     if task := _declared(situation, BUILD, BUILD_COMMAND, facts.command_directory):
         yield task
-    elif situation.order.build or not (is_set_up_in_place(situation) and facts.is_built):
+    elif situation.order.build or not (keeps_build_output(situation) and facts.is_built):
         for number, build in enumerate(recipe.builds, 1):
             own = f"{name} {number}".strip() if len(recipe.builds) > 1 else name
             yield _detected(situation, recipe, build, BUILD, own)

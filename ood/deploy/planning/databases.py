@@ -236,7 +236,7 @@ class DatabaseDecision:
         if kept := {name: value for name, value in self._before.items() if value == FILE}:
             served = {name for engine in self._engines for name in self._facts.access(engine).env}
             return env | {name: FILE for name in kept if env or name not in served}
-        if not variables or app.source is None:
+        if not variables or app.is_set_up_in_place:
             return {}
         had_none = self._situation.current_facts and not (earlier.uses_sqlite or earlier.file)
         chosen = self._given.get(variables[0].name, FILE if app.release is None or had_none else "")

@@ -54,7 +54,7 @@ def declared_commands(situation: Situation) -> dict[str, str]:
     """
     app, commands = situation.app, situation.commands
     is_answered = situation.order.answers.get(SCRIPT) != situation.project.config.get(SCRIPT)
-    if app.source is not None and app.start_command is None and (app.script or is_answered):
+    if not app.is_set_up_in_place and app.start_command is None and (app.script or is_answered):
         commands.pop(START_COMMAND, None)
     return commands
 
@@ -91,7 +91,17 @@ def is_set_up_in_place(situation: Situation) -> bool:
     Such an app already has all its settings.
     """
     app = situation.app
-    return app.source is None and app.type != STATIC and bool(situation.order.script or app.script)
+    return (
+        app.is_set_up_in_place and app.type != STATIC and bool(situation.order.script or app.script)
+    )
+
+
+def keeps_build_output(situation: Situation) -> bool:
+    """Whether the app's sources are expected to come with their build output."""
+    app, current = situation.app, situation.current
+    was_not_built = current is not None and not current.is_built and current.source != app.cwd
+    is_usual = app.source is None or situation.order.source == app.cwd or was_not_built
+    return is_set_up_in_place(situation) and is_usual
 
 
 def keeps_conventions(situation: Situation) -> bool:

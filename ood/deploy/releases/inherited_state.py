@@ -40,6 +40,7 @@ from ood.errors import (
 from ood.model.data.engines import SQL
 from ood.model.deployment.build_variables import changed_variables, predates_record
 from ood.model.deployment.prebuilt import new_artifact_remedy
+from ood.model.deployment.pushes import may_be_git
 from ood.model.deployment.release import (
     AgedOrder,
     Commit,
@@ -101,6 +102,8 @@ class InheritedState:
         if self.order.prebuilt:
             is_own = current is None or current.source == mask_credentials(own)
             return self._artifact(current.source if current and not is_own else own, account)
+        if current is None and self.order.source is None and (earlier := self._unstored_source()):
+            return resolve_source(earlier[0], self.order.ref or earlier[1], account)
         if current is None:
             return resolve_source(own, self.order.ref, account)
         for owner in filter(None, (self._name, self._app.clone_of)):
@@ -123,6 +126,17 @@ class InheritedState:
             case GitSource(url=url) | ArchiveSource(path=url, certain=False) if commit:
                 return GitSource(url, commit)
         return source
+
+    def _unstored_source(self) -> tuple[str, str | None] | None:
+        """Return the repository and ref of the current release, which ood 1.0 didn't store."""
+        current = self.current
+        if current is None or not current.commit or current.prebuilt or self._app.clone_of:
+            return None
+        found = None if userfiles.exists(current.source) else _WITH_REF.fullmatch(current.source)
+        url, ref = (
+            (found[1], current.source.rpartition(" ")[2]) if found else (current.source, None)
+        )
+        return (url, ref) if url != self._app.cwd and may_be_git(url, ref) else None
 
     def _artifact(self, text: str, account: SystemUser) -> Source:
         """Return a prebuilt source, or the copy of it if it was uploaded earlier."""

@@ -45,6 +45,22 @@ class WrittenPaths:
 
 
 @dataclass(frozen=True)
+class DroppedFiles:
+    """Files that an app has, and that a switch of releases can't carry along.
+
+    :ivar names: a printable list of the first few.
+    :ivar directory: where they are now, and stay.
+    """
+
+    names: str
+    reason: str
+    directory: str
+
+    def __str__(self) -> str:
+        return f"{self.names} in {self.directory} ({self.reason})"
+
+
+@dataclass(frozen=True)
 class WorkerFiles:
     """The clues that an app's workers give to where it keeps its data.
 

@@ -434,9 +434,9 @@ def resolve_app(apps: str, name: str, app: App, url: PublicUrl = public_url) -> 
     if app.is_program:
         hosts, data = app.hosts(name), data_directory(apps, name)
         known = {PORT: str(app.port), HOSTS: ",".join(hosts), URL: url(name, app)}
-        home = {}
+        home = {} if app.is_set_up_in_place else {"HOME": data}
         if app.source is not None:
-            known[DATA], home = data, {"HOME": data}
+            known[DATA] = data
         args = tuple(unescape(fill_placeholders(one, known)) for one in app.args)
         env = {**home, **{key: fill_placeholders(value, known) for key, value in app.env.items()}}
         if (args, env) != (app.args, app.env):

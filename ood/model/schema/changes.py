@@ -25,6 +25,9 @@ def changed_app(name: str, app: App, changes: Mapping[str, Any]) -> App:
     :raises InvalidError: with all errors.
     """
     changed = check_app(name, _changed(to_plain(app), APP_KEYS, changes))
+    if app.source is None and changed.source is not None:
+        first = msgspec.structs.replace(changed, source=None)
+        changed = first.with_source(changed.source, changed.ref)
     # A public app gets requests for its former link, so that must never work again.
     return changed if changed.private else msgspec.structs.replace(changed, link_key="")
 

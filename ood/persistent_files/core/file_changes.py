@@ -134,7 +134,7 @@ def classify_changes(
     data = changed - aside - unfinished
     new = {outermost_new(path, held) for path in data}
     output = {top for top in new if posixpath.basename(top) in OUTPUT}  # a later build may go there
-    persistent = _persistent_paths(data, now, held | built | output, tops)
+    persistent = persistent_paths(data, now, held | built | output, tops)
     inside = own | {
         path for path in differences if is_below(path, persistent)
     }  # whatever their names
@@ -150,7 +150,7 @@ def classify_changes(
     )
 
 
-def _persistent_paths(
+def persistent_paths(
     data: Collection[str], now: Files, held: Collection[str], tops: Collection[str]
 ) -> set[str]:
     """Return the files, and the directories without shipped files, to list in ``persistent``."""
@@ -201,17 +201,22 @@ def belongs_to_release(path: str, version: FileVersion) -> bool:
 
     That holds for code, prerendered pages, symlinks and package manifests.
     """
-    return is_link(version) or _is_code(path)
+    return is_link(version) or is_code(path)
 
 
 def is_content(path: str) -> bool:
     """Whether a written file may hold people's work, rather than that of a build or a tool."""
     if path.endswith((*UNFINISHED, *SQLITE_SIDECARS)) or not UNWATCHED.isdisjoint(path.split("/")):
         return False
-    return not (is_build_output(path) if path.endswith(".html") else _is_code(path))
+    return not (is_build_output(path) if path.endswith(".html") else is_code(path))
 
 
-def _is_code(path: str) -> bool:
+def is_source(path: str) -> bool:
+    """Whether a file's name is that of a project's source code or documentation."""
+    return path.endswith(CODE) or posixpath.basename(path) in MANIFESTS | PLACEHOLDERS
+
+
+def is_code(path: str) -> bool:
     name = posixpath.basename(path)
     if name in MANIFESTS or (name.endswith(CODE) and not name.endswith(".md")):
         return True

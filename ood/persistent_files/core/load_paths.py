@@ -43,6 +43,14 @@ _PACKAGE_DIRECTORY = re.compile(rf"(^|/){PACKAGES}(/@[^/]+)?\Z")
 """Matches a directory whose entries are packages."""
 
 
+def is_script(path: str) -> bool:
+    return posixpath.splitext(path)[1] in LOADABLE
+
+
+def is_configuration(path: str) -> bool:
+    return _CONFIGURATION.fullmatch(posixpath.basename(path)) is not None
+
+
 class CodeLoadPaths:
     """The set of paths at which a new file could change the code that a release loads.
 

@@ -22,7 +22,7 @@ ENTRIES_MAX = 20_000
 
 
 def report_abandoned_logs(old: ReleaseTree) -> None:
-    """Warn if the app's log rotation will no longer delete the logs of the release ``old``."""
+    """Report if the app's log rotation will no longer delete the logs of the release ``old``."""
     app_files, own_path = old.app_files, f"/releases/{old.name}/".encode()
     parked = (
         (app_files.data, path) for path, _ in islice(app_files.data.scan(UNWATCHED), ENTRIES_MAX)
@@ -38,7 +38,7 @@ def report_abandoned_logs(old: ReleaseTree) -> None:
                     ("ood", "run", app_files.home.name, "--", "find", directory, *old_logs)
                 )
                 app_files.pending.notes.append(
-                    "warning: log files of earlier releases pile up, because the app rotates them "
+                    "log files of earlier releases pile up, because the app rotates them "
                     "by their absolute path; a developer can make it relative. To delete those "
                     f"older than 30 days: {command}"
                 )

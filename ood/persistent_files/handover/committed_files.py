@@ -21,8 +21,8 @@ from ood.system.filecopy import copy_content
 
 COMMITTED = ".committed"
 """Directory in the data directory for the versions that wait."""
-HIDDEN = "warning: committed, but hidden by the app's own version"
-KEPT = "warning: a commit deleted these files, but they stay because the app changed them"
+HIDDEN = "committed, but hidden by the app's own version"
+KEPT = "a commit deleted these files, but they stay because the app changed them"
 DIGESTS_MAX = 5_000
 """Files to remember for each release, the smallest first; others are compared by size."""
 
@@ -95,7 +95,7 @@ class CommittedFiles:
                 ("ood", "restart", app_files.home.name),
             )
             notes[key] = (
-                f"warning: the committed {format_paths([key])} isn't in use, because the app has "
+                f"the committed {format_paths([key])} isn't in use, because the app has "
                 "its own version. To use the committed version: "
                 f"{' && '.join(map(join, replace))}. To "
                 f"keep the app's version: {join((*run, 'rm', committed))}"

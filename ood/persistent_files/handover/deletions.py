@@ -12,7 +12,7 @@ from ood.persistent_files.release_tree import ReleaseTree
 
 DELETED = "because the app deleted them"
 ABANDONED = "because the app's data has changed since they were written"
-RETURNED = "warning: the app deleted these files, but they are back because a commit changed them"
+RETURNED = "the app deleted these files, but they are back because a commit changed them"
 
 
 def set_aside_deleted(release: ReleaseTree) -> list[str]:
@@ -104,6 +104,9 @@ def drop_outdated_files(release: ReleaseTree, current: ReleaseTree, *, is_idle: 
             continue
         version = release.tree.version(path)
         if tree.is_same_file(inner, release.tree, path):
+            continue
+        is_withheld = version is not None and release.handover.aside.get(path) == version
+        if is_withheld and (current.has_code_at(place) or current.is_static):
             continue
         is_shipped = path in release.shipped and not release.is_declared(path)
         if is_shipped and (

@@ -42,7 +42,6 @@ from ood.persistent_files.records import WrittenPathsFile, is_installed_file
 from ood.persistent_files.release_tree import BESIDE, AppFiles, ReleaseTree, path_below
 from ood.system.readonly import files_open_for_writing, make_writable
 
-NOT_IN_CWD = "because the app doesn't see them in its own directory"
 SLOW = (
     "these directories mix committed files with thousands that the app wrote, which slows every "
     "update. If later commits won't change them, add them to the setting shared"
@@ -103,15 +102,13 @@ def move_to_data_directory(release: ReleaseTree) -> None:
     backups and moves then include no release.
     """
     parking.park_all(release)
-    app_files, changes = release.app_files, release.changes
+    changes = release.changes
     handover = FileHandover(release, release, (), ())
     handover.take_from(release, handover.keys)
-    for key in {*map(release.key, changes.persistent), *release.links.values()}:
-        app_files.add_note(f"kept in {app_files.data.path} for its next release, {NOT_IN_CWD}", key)
     for path in sorted(changes.files):
         is_left = release.resolve(path.rstrip("/"))[0] is release.tree
         if is_left and not release.is_settled(path) and release.tree.version(path) is not None:
-            release.set_aside(path, NOT_IN_CWD)
+            release.set_aside(path, None)
     release.save()
 
 
@@ -440,7 +437,11 @@ class FileHandover:
             if is_hidden and is_written and not new.is_settled(path):
                 if not self._data.is_same_file(new.key(path), new.tree, path):
                     new.set_aside(path, CONFLICT)
-            elif path in new.changes.planted and path not in new.shipped:
+            elif (
+                path in new.changes.planted
+                and path not in new.shipped
+                and not new.is_admins_edit(path)
+            ):
                 self._app_files.set_aside(new.tree, path.rstrip("/"), PLANTED, move=True)
         for place, key in new.links.items():
             if place not in links and self._is_obsolete(place, key):

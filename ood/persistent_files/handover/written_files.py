@@ -197,17 +197,14 @@ def collect_late_writes(
     }
     aside = changes.aside - persistent
     for path in sorted(unsettled if static else unsettled & aside):
-        why = PLANTED if path in changes.planted else CODE_WINS
-        source.set_aside(path, STATIC if static else why)
+        why = STATIC if static else PLANTED if path in changes.planted else CODE_WINS
+        # Root's edits have been carried, or reported as a loss.
+        source.set_aside(path, None if source.is_admins_edit(path) else why)
     if replaced and not static:
         deletions.repeat_late_deletions(source, target)
     if not static:
         source.report_executables(unsettled - aside)
         link_written_files(unsettled - aside, source, target, started=True)
-    for directory in source.caches:
-        left = source.files.keys() - source.shipped - changes.data
-        if any(path_below(path, directory) for path in left):
-            app_files.add_note("left behind, because CACHEDIR.TAG marks them as caches", directory)
     for directory in changes.packages:
         app_files.add_note("left behind, because each release installs its own packages", directory)
     source.save()
@@ -241,12 +238,13 @@ def set_aside_unique_files(home: Path, name: str, saved: Path | None = None) -> 
             for path in sorted(release.changes.files):
                 if release.is_settled(path) or release.has_passed_on(path, release, path):
                     continue
-                holders = (other.tree for other in others if path not in other.shipped)
+                is_edit = release.is_admins_edit(path)  # which reaches all its hard links
+                holders = (other.tree for other in others if is_edit or path not in other.shipped)
                 if not any(
                     tree.has_same_content(path, release.tree, path)
                     for tree in chain(copies, holders)
                 ):
-                    release.set_aside(path, REPLACED if copies else REMOVED)
+                    release.set_aside(path, REPLACED if copies else None if is_edit else REMOVED)
         except OSError as error:
             app_files.add_note(
                 f"not removed, because its files can't be saved ({error.strerror})", name

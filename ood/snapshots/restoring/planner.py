@@ -402,7 +402,7 @@ def _port(name: str, app: App, document: Document) -> int:
 
 def _has_shape(present: App, saved: App) -> bool:
     """Whether an existing app is of the same kind as a saved one, so that its settings suit it."""
-    kinds = [(app.type, bool(app.cwd), app.source is None) for app in (present, saved)]
+    kinds = [(app.type, bool(app.cwd), app.is_set_up_in_place) for app in (present, saved)]
     return kinds[0] == kinds[1]
 
 

@@ -60,4 +60,8 @@ class FirstReleaseTests(SynchronousTestCase):
         in_release = service.home / "apps" / HOST / "data/data/count"
         self.assertEqual(self.count(), int(in_release.read_text()))
         self.assertLess(int((site / "data/count").read_text()), int(in_release.read_text()))
-        self.assertIn("remain in its data directory", service.ood("rollback", HOST, "cwd"))
+        before = self.count()
+        with Load(service.http_port) as load:
+            service.ood("rollback", HOST, "cwd")
+        self.assertEqual(load.failures, [])
+        self.assertEqual(self.count(), before + load.answers + 1)

@@ -1,0 +1,161 @@
+"""What an app's next release inherits beside the files that the app wrote, and what it can't."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+
+from ood.deploy.core.releases import build_start_ns
+from ood.detect.core.file_roles import may_be_data
+from ood.model.data.persistent_files import DroppedFiles
+from ood.model.deployment.release import Release
+from ood.model.document import App
+from ood.persistent_files import edits, parking
+from ood.persistent_files.checkout import Checkout
+from ood.persistent_files.core.file_changes import (
+    is_build_output,
+    is_content,
+    is_within,
+)
+from ood.persistent_files.core.load_paths import ASSETS, is_script
+from ood.persistent_files.own_directory import OwnDirectory
+from ood.persistent_files.records import is_installed_file
+from ood.persistent_files.release_tree import AppFiles, ReleaseTree, format_paths
+from ood.persistent_files.source_change import SourceChange
+from ood.persistent_files.twin_data import DIVERGED
+from ood.system.redaction import is_env_file
+
+OUTDATED_EDIT = "the changes don't apply to the new version"
+UNKNOWN_AUTHOR = "the app itself may have changed this code; paths in the setting shared are kept"
+IN_THE_WAY = "the new version has its own files there"
+NOT_PUBLISHED = "a static site has only the files of its source"
+UNCLEAR = "the new version differs; if this is data, add it to the setting shared"
+
+
+class Succession:
+    """An app's current release or own directory, and the release that is to follow it.
+
+    :param following: the app's settings with that release.
+    :param record: that release's, which an unfinished one doesn't have on disk.
+    """
+
+    def __init__(
+        self, app_files: AppFiles, app: App, following: App, record: Release | None
+    ) -> None:
+        self._app, self._following = app, following
+        self.new = app_files.release(str(following.release), following.directory)
+        if record is not None:
+            self.new.record = record
+        self._old: ReleaseTree | None = None
+        if app.release != following.release and app_files.has_release(app.release):
+            self._old = app_files.current(app)
+            self._old.unlisted = parking.large_directories(self._old)
+        self._change = self._old and SourceChange(self._old, self.new, app.cwd)
+        self._own = OwnDirectory(self.new, app.cwd) if app.release is None and app.cwd else None
+        self._is_from_cwd = self.new.record is not None and self.new.record.source == app.cwd
+
+    @cached_property
+    def edits(self) -> list[edits.Edit]:
+        old, new = self._old, self.new
+        if self._own is not None and not self._is_from_cwd:
+            found = edits.edits_in_checkout(self._own.checkout, new)
+            shared = {path.rstrip("/") for path in self._app.shared}
+            return [edit for edit in found if not is_within(edit.path, shared)]
+        if old is None or old.was_a_directory:
+            return []
+        copied = []
+        if self._change and self._change.leaves_cwd:
+            copied = [
+                edit._replace(is_trusted=True)  # the administrator has deployed it
+                for edit in edits.edits_in_checkout(Checkout.of(old), new)
+                if edit.path in old.shipped and edit.path not in old.changes.files
+                if old.shipped[edit.path][0] < build_start_ns(old.name)
+            ]
+        return [*copied, *edits.edits_in_release(old, new, static=not self._app.is_program)]
+
+    def _own_env_files(self) -> list[str]:
+        """Return the keys of the env files that are to be persistent."""
+        if self._own is not None:
+            return [] if self._is_from_cwd else self._own.env_files
+        return self._change.own_env_files() if self._change else []
+
+    def prepare_build(self) -> None:
+        """Add edits and env files to the fetched sources, for the plan and the build."""
+        old, new, keys = self._old, self.new, self._own_env_files()
+        edits.EditCarrier(new).carry_before_build(self.edits)
+        if self._own is not None:
+            source, paths = self._own.checkout, {key: key for key in keys}
+        elif old is not None and self._change:
+            source = Checkout.of(old)
+            for path, place in self._change.missing_env_files():
+                edits.copy_into_release(source, path, new, place)
+            if self._app.cwd and not self._is_from_cwd:
+                keys += map(old.key, filter(is_env_file, old.handover.declared))
+            paths = {key: old.places(key)[-1] for key in keys}
+        else:
+            return
+        for key, path in paths.items():
+            edits.copy_into_release(source, path, new, new.places(key)[-1])
+
+    def adopt_data(self) -> list[str]:
+        """Count the data that is mixed with the code as the app's; return new persistent paths."""
+        keys = self._own_env_files()
+        if self._own is not None:
+            keys += self._own.adopt_data(self._app.shared)
+        elif self._change:
+            self._change.adopt_data()
+        return keys
+
+    def dropped(self, *, is_built: bool) -> Iterator[DroppedFiles]:
+        """Yield what the app has now, and won't have with the next release."""
+        where = str(self._old.tree.path) if self._old else self._app.cwd
+        for reason, paths in self._dropped(is_built=is_built):
+            if names := format_paths(paths):
+                yield DroppedFiles(names, reason, where)
+
+    def _dropped(self, *, is_built: bool) -> Iterator[tuple[str, Iterable[str]]]:
+        old, own, is_static = self._old, self._own, not self._following.is_program
+        # The build may yet create the original of an edit.
+        known = (edit for edit in self.edits if is_built or self.new.tree.status(edit.place))
+        lost = [*filter(edits.EditCarrier(self.new).is_dropped, known)]
+        yield OUTDATED_EDIT, (edit.path for edit in lost if edit.is_trusted)
+        yield UNKNOWN_AUTHOR, (edit.path for edit in lost if not edit.is_trusted)
+        shared = {path.rstrip("/") for path in self._following.shared}
+        if own is not None and is_static:
+            is_known = (own.checkout.tracked or self._app.is_program) and not self._is_from_cwd
+            yield NOT_PUBLISHED, filter(may_be_data, own.data if is_known else ())
+        elif own is not None:
+            yield UNCLEAR, (path for path in own.unclear if not is_within(path, shared))
+            yield DIVERGED, filter(may_be_data, own.diverged((*shared, *self._own_env_files())))
+        if old is None or old.was_a_directory or not self._app.is_program:
+            return
+        if is_static:
+            yield NOT_PUBLISHED, filter(may_be_data, (*old.changes.data, *old.links, *old.unlisted))
+            return
+        changed = (path for path in old.changes.aside if self._is_unclaimed_edit(old, path))
+        for reason, paths in (
+            (UNCLEAR, self._change.unclear if self._change else ()),
+            (UNKNOWN_AUTHOR, changed),
+        ):
+            yield reason, (path for path in paths if not is_within(old.key(path), shared))
+        yield IN_THE_WAY, (path for path in old.changes.data if self._is_displaced(old, path))
+
+    def _is_unclaimed_edit(self, old: ReleaseTree, path: str) -> bool:
+        """Whether a change that isn't carried looks like a person's, rather than a generator's."""
+        if old.is_admins_edit(path) or is_installed_file(path) or is_build_output(path):
+            return False
+        is_server_code = is_script(path) and ASSETS.isdisjoint(path.split("/"))
+        is_written_by_hand = is_server_code or (is_content(path) and may_be_data(path))
+        if path not in old.shipped or not (is_env_file(path) or is_written_by_hand):
+            return False
+        source = Checkout.of(old)
+        original = edits.original_digest(old, source, path, self.new)
+        return source.digest(path) != original and self._differs(old, path)
+
+    def _is_displaced(self, old: ReleaseTree, path: str) -> bool:
+        if not self.new.has_code_at(self.new.counterpart(path, old)) or old.is_declared(path):
+            return False
+        return not (is_build_output(path) or is_installed_file(path)) and self._differs(old, path)
+
+    def _differs(self, old: ReleaseTree, path: str) -> bool:
+        return not old.tree.has_same_content(path, self.new.tree, self.new.counterpart(path, old))
