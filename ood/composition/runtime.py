@@ -107,6 +107,7 @@ class RuntimeSubsystem:
             run=str(base.home.run),
             databases=self.databases,
             settings=lambda: store.document.settings,
+            configured=lambda: store.document.apps,
             url=public_url,
         )
         self.effective = EffectiveDocument(base.overrides, self.releases.placed)

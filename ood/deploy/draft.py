@@ -53,6 +53,7 @@ from ood.deploy.releases.steps import StepRunner
 from ood.deploy.releases.tarball import archive_hash, digest_of
 from ood.deploy.releases.unsynced_caches import mark_synced, mark_unsynced
 from ood.deploy.stages.build import BuildStage, sources_request
+from ood.deploy.stages.clone_registries import inherit_registries
 from ood.deploy.stages.databases import DatabaseStage
 from ood.deploy.stages.migration import MigrationStage
 from ood.deploy.stages.node import NodeStage
@@ -171,6 +172,8 @@ class Draft:
         if inherited.undoes_rollback(self._commit, situation.records):
             steps.begin(HELD_BACK)
             raise NothingNewError
+        if app.clone_of:
+            await inherit_registries(self._deps, app, steps)
         project = ProjectConfig()
         if not await self._is_dependency():
             project = _read_config(name, DiskFiles(self._target, inside_only=True))

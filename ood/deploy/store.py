@@ -102,6 +102,7 @@ class ReleaseStore(TaskService):
     :param in_thread: runs functions that block on the disk.
     :param run: ood's run directory, by which a later ood finds commands that still run.
     :param databases: databases of all apps; None disables them.
+    :param configured: returns all apps' settings.
     :ivar others: releases on other machines; None without a cluster.
     :ivar on_resolved: called when a deployment or dry run has learned what its ref stands for.
     """
@@ -125,6 +126,7 @@ class ReleaseStore(TaskService):
         run: str = "",
         databases: IDatabases | None = None,
         settings: Callable[[], Settings] = Settings,
+        configured: Callable[[], Mapping[str, App]] = dict,
         url: PublicUrl = public_url,
     ) -> None:
         super().__init__()
@@ -143,6 +145,7 @@ class ReleaseStore(TaskService):
             databases=databases,
             in_thread=in_thread,
             url=url,
+            apps=configured,
         )
         self._inherited = os.environ if inherited is None else inherited
         self._sandboxer = sandboxer or Sandboxer(apps, inherited=self._inherited)

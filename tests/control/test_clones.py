@@ -71,6 +71,11 @@ class SettingsTests(SynchronousTestCase):
             values = {"source": "npm:notes", "env": {"npm_config_registry": url}}
             self.assertEqual(cloned(values, secrets=False).env.get("npm_config_registry"), kept)
 
+    def test_key_is_overwritten_in_commands_whatever_its_variable_is_called(self) -> None:
+        key = "sk_live_4eC39HqLyjWDarjtT1"
+        values = {"env": {"STRIPE": key}, "buildCommand": f"./build {key}"}
+        self.assertNotIn(key, str(cloned(values, secrets=False)))
+
     def test_clone_is_harmless_by_default(self) -> None:
         clone = cloned({"allowOutgoing": "25", "onPush": True, "user": "www-data", "cwd": "/srv"})
         self.assertEqual((clone.confine, clone.allow_outgoing), (True, ("none",)))

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from dataclasses import replace as changed
 from functools import cached_property
@@ -20,6 +19,7 @@ from ood.control.clones.rewriting import (
 )
 from ood.control.settings.generated_secrets import generated_variables, new_secret_value
 from ood.control.settings.provenance import without_release
+from ood.deploy.core.registries import registry_variables
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
 from ood.model.access.grants import NO_GRANT
@@ -31,7 +31,7 @@ from ood.model.document import App, to_plain
 from ood.model.http.rules import headers_with
 from ood.model.logins import Login
 from ood.model.schema import changed_app, check_app
-from ood.model.secrecy.settings import secrets_in
+from ood.model.secrecy.values import RANDOM
 from ood.model.security import outgoing
 from ood.model.settings.cloning import COPIED, REWRITTEN, TASKS, clone_takes_from_release
 from ood.model.values import placeholders
@@ -97,7 +97,10 @@ class CloneBlueprint:
         if self.order.secrets:
             return changed(self.addresses, passwords=())
         passwords = {*self.addresses.passwords, *passwords_in(self._env, self._databases)}
-        secrets = (*filter(is_credential, self._env), *generated_variables(self.app))
+        # Overwriting breaks code, so a value that only may be secret is just withheld.
+        keys = {name for name in self._private if RANDOM.search(self._env[name])}
+        keys -= registry_variables(self.app).keys()
+        secrets = (*keys, *filter(is_credential, self._env), *generated_variables(self.app))
         passwords |= {self._env[name] for name in secrets if not self._is_plain(name)}
         return changed(self.addresses, passwords=passwords)
 
@@ -219,7 +222,7 @@ class CloneBlueprint:
         loses_env_file = not order.data and any(".env" in path for path in self.app.shared)
         from_files = self.from_files.keys() - self.app.env.keys() if loses_env_file else ()
         env = self._variables({name: self._env[name] for name in (*from_files, *own.env)})
-        env = dict(self._registry()) | env
+        env = registry_variables(own) | env  # these outlast the original
         return {
             "env": {name: text for name, text in (env | self.overrides).items() if name != "PORT"},
             "confine": own.confine or not order.unisolated,
@@ -227,13 +230,6 @@ class CloneBlueprint:
             "allow_read": own.allow_read if order.secrets else (),
             "allow_write": tuple(path for path in own.allow_write if not path.startswith("/")),
         }
-
-    def _registry(self) -> Iterator[tuple[str, str]]:
-        """Yield a package's registry without secrets: on npm, its name may be a stranger's."""
-        for name, url in self.app.env.items() if (self.app.source or "").startswith("npm:") else ():
-            parts = re.match(r"(https?://)(?:[^/]*@)?([^/?#]+)", url)
-            if parts and name.lower() == "npm_config_registry":
-                yield name, "".join(parts.groups()) if secrets_in("source", url) else url
 
     def _requests(self, own: App) -> dict[str, Any]:
         # A rule without users would open its path.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import (
+    Callable,
     Mapping,
 )
 from dataclasses import dataclass
@@ -32,6 +33,7 @@ class BuildDependencies:
     databases: IDatabases | None
     in_thread: InThread
     url: PublicUrl = public_url
+    apps: Callable[[], Mapping[str, App]] = dict
 
     def resolve_env(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
         """Replace the placeholders in ``env`` as for a worker, and leave removed variables out."""

@@ -126,6 +126,7 @@ class StepRunner:
     :ivar context: may be replaced between steps.
     :ivar reuse: what is taken over from earlier builds.
     :ivar has_migrated: whether a command that may change the app's data has begun.
+    :ivar home_settings: the package managers' settings that a clone has from its original.
     :ivar notes: for the release's record.
     """
 
@@ -144,6 +145,7 @@ class StepRunner:
         self.reuse = reuse
         self.has_migrated = False
         self.notes: set[str] = set()
+        self.home_settings: list[str] = []
         self._step = ""
         self._manager_settings: list[str] = []
         self._fetching = False
@@ -170,7 +172,9 @@ class StepRunner:
         files = DiskFiles(Path(self.context.target), inside_only=True)
         paths = (os.path.join(place, name) for place in {"", directory} for name in SETTINGS_FILES)
         self._manager_settings = [files.text(path) or "" for path in paths]
-        names = self.context.install_names | referenced_variables(self._manager_settings)
+        names = self.context.install_names | referenced_variables(
+            (*self._manager_settings, *self.home_settings)
+        )
         self.context = replace(self.context, install_names=names)
 
     def begin(self, step: str) -> None:
@@ -354,7 +358,7 @@ class StepRunner:
         stages = self.context.sandbox
         if stages is None or not (installing and stages.examiner.app.clone_of):
             return nullcontext()
-        settings = (*self._manager_settings, stages.examiner.app.source or "")
+        settings = (*self._manager_settings, *self.home_settings, stages.examiner.app.source or "")
         return stages.open_ports(registry_ports(self.context.env, settings))
 
     @contextmanager
