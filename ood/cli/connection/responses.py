@@ -358,6 +358,7 @@ if TYPE_CHECKING:
         previewSize: NotRequired[int]
         forgeToken: NotRequired[str | None]
         forgeUrl: NotRequired[str | None]
+        forgeTokenServers: NotRequired[dict[str, str]]
         previewOf: NotRequired[str | None]
         previewBranch: NotRequired[str]
         previewPushed: NotRequired[int]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass
+from shlex import quote
 
 import msgspec
 from twisted.internet import defer
@@ -16,10 +17,19 @@ from ood.control.records.failures import STATUS, FailureRecords
 from ood.errors import OodError, Remedy, WorkerError
 from ood.events.action_log import ActionLog, outcome_of
 from ood.interfaces import IStore
-from ood.model.deployment.forges import INTERRUPTED, PENDING, status_body, status_url
+from ood.model.deployment.forges import (
+    INTERRUPTED,
+    PENDING,
+    forge_server,
+    status_body,
+    status_url,
+    token_server,
+)
 from ood.model.deployment.previews import BranchEvent
 from ood.model.monitoring.actions import DONE, PUSH, Actor
 from ood.notify.senders import NotificationSender, SendError
+
+_REPLACE_TOKEN = Remedy("to replace the token", "ood preview enable APP --forge-token")
 
 RETRY_SECONDS = (2.0, 10.0)
 """Pauses between attempts to post a status; the app's other previews wait meanwhile."""
@@ -86,6 +96,13 @@ class PreviewReporter:
         if not url:
             self.remark(name, "commit statuses need a source on GitHub, GitLab, Gitea or Forgejo")
             return
+        if (server := forge_server(app)) != token_server(app):
+            reason = f"forgeToken was set for {token_server(app)}, so it isn't sent to {server}"
+            moved = f"ood config -a {quote(name)} -s forgeUrl {quote(server)}"
+            remedies = (_REPLACE_TOKEN, Remedy("if it is the same server", moved))
+            self.remark(name, reason)
+            self.failures.add(name, STATUS, OodError(reason, remedies), may_pass=False)
+            return
         body = msgspec.json.encode(status)
         for pause in (*RETRY_SECONDS, None):
             try:
@@ -95,9 +112,9 @@ class PreviewReporter:
                     await deferLater(self.clock, pause)
                     continue
                 self.remark(name, f"can't post to {url}: {error}; check forgeToken and forgeUrl")
-                replace = Remedy("to replace the token", "ood preview enable APP --forge-token")
                 cause = OodError(
-                    f"the git server didn't take one: {error}", () if error.retryable else replace
+                    f"the git server didn't take one: {error}",
+                    () if error.retryable else _REPLACE_TOKEN,
                 )
                 self.failures.add(name, STATUS, cause, may_pass=error.retryable)
             else:

@@ -257,7 +257,11 @@ class FailureRecords(Service):
                 self.clear(name, RESTART)
             if old.update_check and not (new.update_check or _updates(new)):
                 self.clear(name, SOURCE)
-            if new.forge_token != old.forge_token or new.forge_url != old.forge_url:
+            if (new.forge_token, new.forge_url, new.source) != (
+                old.forge_token,
+                old.forge_url,
+                old.source,
+            ):
                 self.expire(name, STATUS)
             if new != old and new.release == old.release:
                 self.expire(name, PREVIEW)

@@ -230,6 +230,8 @@ class AppPlanner:
         publishes = app.private and not final.private
         deployment = self._deployment(final, changes, answers)
         loosening = self._loosening(final, changes)
+        if deployment and changes.get("forgeToken") and not final.forge_url:
+            loosening["forgeToken"] = changes["forgeToken"]  # it is for the new source's server
         elsewhere = {*loosening, "private"} if publishes else {*loosening}
         if "source" in deployment and app.source:
             elsewhere.update(ORIGIN)  # a deployment saves them once it has succeeded

@@ -14,6 +14,7 @@ from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
 from ood.events.action_log import ITSELF, Cause, current_cause
 from ood.interfaces import IStore
+from ood.model.deployment.forges import with_token_servers
 from ood.model.document import Document
 from ood.model.monitoring.actions import COMMAND, Actor
 from ood.model.server_file import RELEASE, RUNNING, SERVICES
@@ -72,7 +73,7 @@ class RecordingStore:
 
         def observed(document: Document) -> Document:
             attempts.append((self.document, document))
-            return change(document)
+            return with_token_servers(self.document, change(document))
 
         after = await self._store.update(observed, must_last=must_last)
         self._record(*attempts[0], EDIT)  # later attempts also have other members' changes

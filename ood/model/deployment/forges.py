@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from hashlib import sha256
 from urllib.parse import quote
 
+from msgspec.structs import replace
+
 from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB
-from ood.model.document import App
+from ood.model.document import App, Document
 
 PENDING, SUCCESS, FAILURE = "pending", "success", "failure"
 OVER_LIMIT, INTERRUPTED = "over limit", "interrupted"
@@ -23,6 +26,8 @@ _DESCRIPTIONS = {
 }
 """Descriptions of commit statuses. They never quote an error, because a repository may be public.
 """
+TOKENS_KEPT = 50
+"""Tokens whose server is remembered: as many as the history of settings can bring back."""
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _WEB = re.compile(r"(https?://)(?:[^/]*@)?([^/]+)/(.+)")
 _OTHER = re.compile(r"(?:ssh|git)://(?:[^/]*@)?([^/:]+)(?::\d+)?/(.+)")
@@ -47,6 +52,33 @@ def is_repository(source: str, repository: str) -> bool:
 def forge_server(app: App) -> str:
     """Return the base URL of the server that gets an app's ``forgeToken``."""
     return (app.forge_url or _location(app.source or "")[0]).rstrip("/")
+
+
+def token_server(app: App) -> str:
+    """Return the only server that may get ``forgeToken``: ``forgeUrl``, or the token's first."""
+    first = None if app.forge_url else app.forge_token_servers.get(_token_id(app))
+    return first or forge_server(app)
+
+
+def with_token_servers(before: Document, after: Document) -> Document:
+    """Record the server of each token that a change sets, unsets or would send elsewhere."""
+    for name, new in after.apps.items():
+        old = before.apps.get(name) or App()
+        if old is new or not (old.forge_token or new.forge_token or old.forge_token_servers):
+            continue
+        servers = {**new.forge_token_servers, **old.forge_token_servers}
+        if (old.forge_token, forge_server(old)) != (new.forge_token, forge_server(new)):
+            for app in (old, new):
+                if app.forge_token and forge_server(app):
+                    servers[_token_id(app)] = servers.pop(_token_id(app), forge_server(app))
+        if servers != new.forge_token_servers:
+            kept = dict([*servers.items()][-TOKENS_KEPT:])
+            after = after.with_app(name, replace(new, forge_token_servers=kept))
+    return after
+
+
+def _token_id(app: App) -> str:
+    return sha256(str(app.forge_token).encode()).hexdigest()[:8]
 
 
 def status_url(app: App, forge: str, commit: str) -> str:

@@ -38,6 +38,7 @@ DROPPED = frozenset(
             "previewBranch",
             "previewPushed",
             "forgeToken",
+            "forgeTokenServers",
             "forgeUrl",
             "updateSchedule",
             "rolledBack",

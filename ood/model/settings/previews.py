@@ -1,8 +1,10 @@
 """The settings for previews of an app's branches. Only administrators can change them."""
 
 import re
+from collections.abc import Mapping
 from typing import Annotated
 
+from ood.model.apps.program import TEXTS
 from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.settings.tasks import TaskSettings
 from ood.model.values import kinds
@@ -113,6 +115,9 @@ class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
             _FORGE_URL, "Base URL of the git server; by default the host in source.", Holds.LOCATION
         ),
     ] = None
+    forge_token_servers: Annotated[
+        Mapping[str, str], _record(TEXTS, "The git server that each forgeToken was set for.")
+    ] = {}
     preview_of: Annotated[str | None, _record(APP, "The app that this one is a preview of.")] = None
     preview_branch: Annotated[str, _record(TEXT, "The branch that this preview shows.")] = ""
     preview_pushed: Annotated[
