@@ -36,6 +36,7 @@ from ood.model.schema.services import (
     read_service,
     read_services,
 )
+from ood.model.secrecy.settings import mask_setting
 from ood.model.services import ANY_FORWARDER, Server, Service, is_service_id
 from ood.net.interfaces import interface_address
 
@@ -312,7 +313,8 @@ class Layer4Routes(LeafResource):
 def _without_secrets(service: Service) -> Service:
     if service.check is None:
         return service
-    check = msgspec.structs.replace(service.check, script=(), send="", expect="")
+    path = mask_setting("services", service.check.path)
+    check = msgspec.structs.replace(service.check, path=path, script=(), send="", expect="")
     return msgspec.structs.replace(service, check=check)
 
 

@@ -11,8 +11,9 @@ from ood.databases.service import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.model.monitoring.notify import Event
+from ood.model.secrecy.settings import secrets_of
 from ood.notify.core.message import LOG_LINES, AppDiagnostics
-from ood.notify.core.secrets import mask, secrets_of, secrets_to_mask
+from ood.notify.core.secrets import mask, secrets_to_mask
 from ood.notify.former_secrets import FormerSecrets
 from ood.procmon.logs import Logs
 from ood.procmon.sandbox_status import MonitoredApp

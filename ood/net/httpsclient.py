@@ -72,6 +72,8 @@ def send_request(
 ) -> Deferred[Any]:
     """Send an HTTP request; fire when the response's head arrives. Redirects aren't followed."""
     producer: Any = FileBodyProducer
+    # Twisted would take a login for a part of the host name, and quote it in its error.
+    url = re.sub(r"^(\w+://)[^/?#]*@", r"\1", url)
     sent: Deferred[Any] = agent.request(
         method.encode(),
         (escape_url(url) if _NEEDS_ESCAPING.search(url) else url).encode(),

@@ -8,7 +8,7 @@ import msgspec
 
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.model.document import App, Document
-from ood.notify.core.secrets import secrets_of
+from ood.model.secrecy.settings import secrets_of
 
 VALUES_MAX = 100
 """Values to keep for one app: all of its variables may be replaced at once."""

@@ -108,6 +108,7 @@ class ServicesTests(RoutesCase):
         probe = {"type": "tcp", "port": 6379, "send": "AUTH s3cret", "expect": "OK"}
         _, made = self.add(check=probe)
         self.assertEqual(made["check"]["send"], "AUTH s3cret")
+        self.assertEqual(self.add(port=81, check={"type": "http", "path": "/?k=s3cret"})[0], 200)
         self.treq = StubTreq(Layer4Routes(self.layer4, TOKEN, may_see_all=lambda _: False))
         for path in ("/services", f"/services/{ID}"):
             status, shown = self.send("GET", path)

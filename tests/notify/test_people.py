@@ -19,9 +19,10 @@ from ood.model.document import App, Document, Settings
 from ood.model.monitoring.notify import NotifyTarget, mask_targets
 from ood.model.monitoring.problems import Problem
 from ood.model.schema import changed_settings, check_settings
+from ood.model.secrecy.settings import secrets_of
 from ood.notify.core.coalesce import MESSAGES_PER_HOUR_MAX, WINDOW_SECONDS
 from ood.notify.core.message import AppDiagnostics
-from ood.notify.core.secrets import mask, secrets_of, secrets_to_mask
+from ood.notify.core.secrets import mask, secrets_to_mask
 from ood.notify.core.selection import HOLD_SECONDS
 from ood.notify.outages import TOLD_PER_HOUR_MAX, OutageDetector
 from ood.notify.senders import NotificationSender

@@ -22,7 +22,8 @@ from ood.interfaces.settings_history import ISettingsHistory
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 from ood.model.schema.needs import needs_its_server
 from ood.model.schema.settings import MACHINE_SETTINGS
-from ood.model.secrecy.settings import HIDDEN, secrets_in
+from ood.model.secrecy.settings import secrets_in
+from ood.model.secrecy.values import HIDDEN
 from ood.model.server_file import undo_command
 from ood.model.settings_history import (
     NEWEST,

@@ -6,13 +6,20 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
+from ood.model.document import App
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS
 from ood.model.secrecy.commands import secrets_in_command
-from ood.model.secrecy.values import Form, Secret, form_of, secrets_in_address, suggests_secret
+from ood.model.secrecy.values import (
+    HIDDEN,
+    Form,
+    Secret,
+    form_of,
+    secrets_in_address,
+    suggests_secret,
+)
 from ood.model.settings.key import Holds, Key
+from ood.model.settings_history import SettingValues
 from ood.model.values import kinds
-
-HIDDEN = "***"
 
 Path = tuple[str, ...]
 """A setting's key, and the names or indexes that lead to a part of its value."""
@@ -47,6 +54,12 @@ def secrets_in(key: str, value: Any, least: Form = Form.WORD) -> list[str]:
     :param least: leaves out those of a more ordinary form.
     """
     return [text for text, form in _found(path_of(key), value) if form >= least]
+
+
+def secrets_of(app: App) -> list[tuple[str, str]]:
+    """Return the key and text of each secret in an app's settings that isn't an ordinary word."""
+    values = SettingValues.of(app).values
+    return [(key, text) for key in values for text in secrets_in(key, values[key], Form.PHRASE)]
 
 
 def mask_setting(key: str, text: str, least: Form = Form.WORD) -> str:

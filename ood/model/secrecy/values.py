@@ -11,6 +11,8 @@ from ood.model.apps.variables import QUANTITY, is_credential
 from ood.model.data.engines import DIALECTS
 from ood.model.values.placeholders import DATABASE, find_placeholders
 
+HIDDEN = "***"
+
 
 class Form(IntEnum):
     """What a possible secret looks like. Output that lists values hides every form."""

@@ -96,7 +96,7 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
         Key(
             UPSTREAMS,
             "Upstream servers that requests are forwarded to (type proxy).",
-            holds=Holds.LOCATION,
+            holds=Holds.NAMES,
             types=HTTP_TYPES,
             needs=Needs.NOTHING,
             for_proxy=True,

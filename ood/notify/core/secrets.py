@@ -8,10 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from urllib.parse import quote, quote_plus, unquote
 
 from ood.errors import mask_credentials
-from ood.model.document import App
-from ood.model.secrecy.settings import HIDDEN, secrets_in
-from ood.model.secrecy.values import Form
-from ood.model.settings_history import SettingValues
+from ood.model.secrecy.values import HIDDEN
 from ood.text.truncation import TRUNCATION_MARK
 
 SECRET_CHARACTERS_MIN = 4
@@ -32,12 +29,6 @@ _CUT_LOGIN = re.compile(
     rf"(://[^:/@\s]{{0,200}}:)[^/@\s]{{1,200}}?(?={re.escape(TRUNCATION_MARK)})"
 )
 """The beginning of a password in a URL that was cut before its ``@``."""
-
-
-def secrets_of(app: App) -> list[tuple[str, str]]:
-    """Return the key and text of each secret in an app's settings that isn't an ordinary word."""
-    values = SettingValues.of(app).values
-    return [(key, text) for key in values for text in secrets_in(key, values[key], Form.PHRASE)]
 
 
 def secrets_to_mask(secrets: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:

@@ -7,7 +7,7 @@ from functools import lru_cache
 from itertools import zip_longest
 
 from ood.diagnostics.errors.core.stacks import CAUSED_BY
-from ood.model.secrecy.settings import HIDDEN
+from ood.model.secrecy.values import HIDDEN
 from ood.notify.core.secrets import QUERY_STRING
 from ood.text.personal_data import mask_digit_groups
 from ood.text.truncation import truncate
