@@ -76,13 +76,19 @@ class OriginPlanner:
         state, ref = self._state, self._wanted.get(REF)
         if REF not in self._wanted:
             is_deleted = self._app.ref is not None and state.declared.get(REF) == self._app.ref
-            return is_deleted and SOURCE in self._wanted and not state.stays(REF)
+            stays = state.stays(REF) or self._is_pinned_by_hand()
+            return is_deleted and SOURCE in self._wanted and not stays
         if state.declared.keys() & ORIGIN:
             return (REF, ref) not in state.declared.items()
         # The first file may have been exported before the latest deployments.
         if self._is_elsewhere:
             return ref not in (self._app.ref, *state.earlier(REF))
         return ref is None or ref != followed_ref(state)
+
+    def _is_pinned_by_hand(self) -> bool:
+        """Whether no file has chosen the app's commit; an earlier ood exported those from CI."""
+        last = next((change for change in self._state.record.changes if REF in change.keys), None)
+        return last is not None and not last.apply and _is_commit(self._state, self._app.ref)
 
     @cached_property
     def _archive(self) -> str:
@@ -95,7 +101,7 @@ class OriginPlanner:
         release = self._state.newest_from(self._source)
         if known := (release and release.archive_hash) or self._state.declared.get(ARCHIVE):
             return bool(known != self._archive)
-        changed_ns = userfiles.status(self._source).st_ctime_ns  # an earlier ood kept no hash
+        changed_ns = userfiles.status(self._source).st_mtime_ns  # an earlier ood kept no hash
         return release is not None and changed_ns > build_start_ns(release.name)
 
     def declaration(self) -> Values:

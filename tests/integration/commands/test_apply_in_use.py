@@ -92,6 +92,8 @@ class CodeTests(InUseCase):
         self.ood("deploy", APP, "--ref", second)
         self.assert_keeps(pinned, "v2")
         self.assert_keeps(self.text(ref=second), "v2")
+        self.assert_keeps(self.text(), "v2")  # as after cleaning up an export of an earlier ood
+        self.apply(pinned)
         self.apply(self.text())
         self.assertEqual(self.page(APP), "v3")
 
