@@ -113,7 +113,7 @@ def _has_secret(arguments: Sequence[str]) -> bool:
     words = [part for word in arguments for part in re.split(r"(?<=^--env)=|(?<=^--args)=", word)]
     for before, word in pairwise(words):
         key = re.sub(r"^(?:--set=|--|-s)", "", before)
-        if secrets_in(key if path_of(key)[0] in APP_KEYS else "source", word):
+        if secrets_in("source", word) or (path_of(key)[0] in APP_KEYS and secrets_in(key, word)):
             return True
     return False
 

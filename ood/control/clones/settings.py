@@ -19,13 +19,13 @@ from ood.control.clones.rewriting import (
 )
 from ood.control.settings.generated_secrets import generated_variables, new_secret_value
 from ood.control.settings.provenance import without_release
-from ood.deploy.core.registries import registry_variables
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
 from ood.model.access.grants import NO_GRANT
 from ood.model.apps.types import BUILT, NODE
 from ood.model.apps.variables import is_credential
 from ood.model.deployment.clones import CloneOrder, PreviewOrder
+from ood.model.deployment.registries import registry_variables
 from ood.model.deployment.release import Release
 from ood.model.document import App, to_plain
 from ood.model.http.rules import headers_with

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Mapping
 
 from ood.common import userfiles
 from ood.deploy.core.installvariables import SETTINGS_FILES
-from ood.deploy.core.registries import registry_settings, registry_variables
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
+from ood.model.deployment.registries import registry_settings, registry_variables
 from ood.model.deployment.release import cache_directory, release_directory, resolve_app
 from ood.model.document import App
 from ood.system.accounts import SystemUser, find_account

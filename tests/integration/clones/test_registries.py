@@ -32,6 +32,7 @@ class RegistryTests(SynchronousTestCase):
         }
         source = commit_sources(self.service.directory / "source", files)
         self.ood("init", "shop", f"file://{source}", *options)
+        self.addCleanup(self.ood, "delete", "shop", "--purge")
         self.private.logins.clear()
 
     def owner(self, name: str) -> str:
@@ -39,24 +40,27 @@ class RegistryTests(SynchronousTestCase):
 
     def clone(self, name: str, *options: str, original: str = "shop") -> str:
         self.ood("clone", original, name, "--no-data", *options)
+        self.addCleanup(self.ood, "delete", name, "--purge")
         return self.owner(name)
 
     def test_registry_in_a_variable_is_used_without_its_login(self) -> None:
         self.init("--env", f"npm_config_registry={self.private.url.replace('//', '//me:word@')}")
-        self.assertEqual((self.clone("a", "--no-secrets"), self.private.logins), ("ours", set()))
+        self.assertEqual(
+            (self.clone("staging", "--no-secrets"), self.private.logins), ("ours", set())
+        )
         # As in the clones of earlier versions.
-        self.ood("config", "-a", "a", "--unset", "env.npm_config_registry")
-        self.ood("update", "a", "--fresh")
-        self.assertEqual(self.owner("a"), "ours")
+        self.ood("config", "-a", "staging", "--unset", "env.npm_config_registry")
+        self.ood("update", "staging", "--fresh")
+        self.assertEqual(self.owner("staging"), "ours")
 
     def test_variable_that_the_project_names_as_a_registry_is_inherited(self) -> None:
         self.init("--env", f"PACKAGES={self.private.url}", npmrc="@acme:registry=${PACKAGES}")
-        self.assertEqual(self.clone("a", "--no-secrets"), "ours")
+        self.assertEqual(self.clone("staging", "--no-secrets"), "ours")
 
     def test_registry_in_the_home_directory_is_used_and_its_token_only_with_secrets(self) -> None:
         self.init("-s", "confine", "false")
         lines = f"@acme:registry={self.private.url}\n{self.private.url[5:]}/:_authToken=word"
         self.ood("run", "shop", "--", "sh", "-c", 'echo "$0" > ~/.npmrc', lines)
-        owners = {self.clone("a", "--no-secrets"), self.clone("b", original="a")}
+        owners = {self.clone("staging", "--no-secrets"), self.clone("nested", original="staging")}
         self.assertEqual((owners, self.private.logins), ({"ours"}, set()))
-        self.assertEqual((self.clone("c"), self.private.logins), ("ours", {"Bearer word"}))
+        self.assertEqual((self.clone("trusted"), self.private.logins), ("ours", {"Bearer word"}))

@@ -106,6 +106,7 @@ class SharedOutputTests(SynchronousTestCase):
         self.ood("init auth --upstream", self.inbox.url)
         self.service.ood("config", *self.options(SETTINGS_KEYS))
         self.ood("init shop", git.url.replace("first-secret", git.token), *self.options(APP_KEYS))
+        self.addCleanup(self.service.run, "delete", "shop", "--purge")
         self.ood("start shop")
         checks = [{"type": "http", "path": "/a?k=MARK1lb"}, {"send": "MARK1", "expect": "MARK1"}]
         checks += [{"type": "script", "script": ["/bin/false", "MARK1lb"]}]
