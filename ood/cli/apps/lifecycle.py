@@ -280,7 +280,7 @@ async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: 
     try:
         settings = await session.client.ask(routes.get_app_config(app))
         served_http = settings["type"] in HTTP_TYPES
-        access_rules = [key for key in HIDING_KEYS if settings.get(key)]
+        access_rules = [key for key in sorted(HIDING_KEYS) if settings.get(key)]
         with session.waiting(f"stopping {app}"):
             await session.client.ask(routes.delete_app(app).with_query(query))
     except ApiError as error:

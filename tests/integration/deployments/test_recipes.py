@@ -43,8 +43,6 @@ class LocalRecipeTests(TestCase):
         for command in (
             ("config", "-a", "front", "-s", "allow", "all"),
             ("deploy", "front", str(front)),
-            ("rollback", "front", "--snapshot", snapshot, "--yes"),
-            ("rollback", "front"),
             ("rename", "wiki", "wiki.example"),
             ("delete", "front", "--yes"),
         ):
@@ -52,8 +50,10 @@ class LocalRecipeTests(TestCase):
             self.assertEqual(
                 get(service.http_port, "front.localhost", "/wiki").status, 403, command
             )
-            if done.returncode:  # else it has carried the rule along
-                self.assertIn("ood private wiki", done.stderr, command)
+            self.assertIn("ood private wiki", done.stderr, command)
+        for options in ((), ("--snapshot", snapshot, "--yes")):  # these keep the rule
+            ood("rollback", "front", *options)
+            self.assertEqual(get(service.http_port, "front.localhost", "/wiki").status, 403)
         states = {app["name"]: app["state"] for app in service.json("status")["apps"]}
         self.assertEqual(states, {"front": "online", "wiki": "online"})
         ood("private", "wiki")
