@@ -14,8 +14,10 @@ from tests.integration.promises.terminal import Outcome
 
 APPLY_SHARE = 0.4
 """Share of the changes of source that are made in the server file."""
+EXPORT_SHARE = 0.3
+"""Share of them after which the file is exported again."""
 WARNING = re.compile(
-    r"(?i).{0,80}(warning|set.aside|left behind|no longer(?! in the plan)).{0,160}"
+    r"(?i).{0,80}(warning|set.aside|left behind|isn't in use|no longer(?! in the plan)).{0,160}"
 )
 
 
@@ -31,7 +33,7 @@ class SourceActions(Actions):
         releases = self._site.machine.json("releases", self._name)["releases"]
         return {release["name"]: release["current"] for release in releases}
 
-    def _expect(self, outcome: Outcome, wanted: Release, *, migrates: bool = False) -> Action:
+    def _expect(self, outcome: Outcome, wanted: Release) -> Action:
         site = self._site
         seen = (yield)[self._name]
         self._terminal.require(outcome)
@@ -40,7 +42,7 @@ class SourceActions(Actions):
         site.live, site.releases[live] = live, replace(wanted, replaced=replaced)
 
         faults = [seen.differences(*self._running(wanted.version)), *site.faults(wanted)]
-        if migrates and not site.has_migrated(wanted.version):
+        if wanted.migrates and not site.has_migrated(wanted.version):
             faults.append("the release command hasn't run")
         faults += [f"it warns: {found[0]}" for found in WARNING.finditer(outcome.text)]
         faults += [f"problem: {each['cause']}" for each in self._terminal.problems(self._name)]
@@ -48,30 +50,31 @@ class SourceActions(Actions):
             raise BrokenPromiseError(f"after {outcome.command}: {'; '.join(filter(None, faults))}")
 
     def _expect_new(self, outcome: Outcome, version: int) -> Action:
-        kind = self._site.kind
-        has_project = self._live.has_project or kind is not Kind.ARTIFACT
-        yield from self._expect(outcome, Release(version, kind, has_project), migrates=has_project)
+        wanted = replace(self._live, version=version)
+        if self._site.kind is not Kind.ARTIFACT:
+            wanted = replace(wanted, has_rules=True, migrates=True)
+        yield from self._expect(outcome, wanted)
 
     # -- sources
 
     def _deploy_from(self, kind: Kind, *options: str) -> Outcome:
         outcome = self._run("deploy", self._name, self._site.address(kind), *options)
-        if kind is not self._site.kind:
+        if self._pick > 1 - EXPORT_SHARE:
             self._site.export()
         return outcome
 
     def _change_source(self, kind: Kind) -> Action:
         site = self._site
         version, declared = site.push(kind), site.server_file["apps"][self._name]
-        is_packed = kind in {Kind.ARCHIVE, Kind.ARTIFACT}
-        if self._pick < APPLY_SHARE and (is_packed or declared.get("source") != site.address(kind)):
+        if self._pick < APPLY_SHARE and site.is_fetched_by_apply(kind):
+            declared.pop("ref", None)
             declared.update(source=site.address(kind), prebuilt=kind is Kind.ARTIFACT)
             outcome = self._apply()
         else:
             if site.pinned and kind is Kind.GIT:
                 self._terminal.require(self._run("config", "-a", self._name, "--unset", "ref"))
             outcome = self._deploy_from(kind, *(["--prebuilt"] if kind is Kind.ARTIFACT else []))
-        site.kind, site.pinned = kind, None
+        site.now_follows(kind)
         yield from self._expect_new(outcome, version)
 
     def from_directory(self) -> Action:
@@ -91,7 +94,7 @@ class SourceActions(Actions):
         site = self._site
         version = site.push()
         outcome = self._deploy_from(Kind.GIT, "--ref", site.newest_commit())
-        site.kind, site.pinned = Kind.GIT, version
+        site.now_follows(Kind.GIT, version)
         yield from self._expect_new(outcome, version)
 
     def update(self) -> Action:
@@ -103,6 +106,7 @@ class SourceActions(Actions):
     def _apply(self) -> Outcome:
         file = self._world.server.elsewhere / "server.yaml"
         file.write_text(yaml.safe_dump(self._site.server_file))
+        self._site.applied = self._site.server_file["apps"][self._name].get("source")
         return self._run("apply", str(file))
 
     def apply_again(self) -> Action:
@@ -128,12 +132,11 @@ class SourceActions(Actions):
         return [name for name in self._site.releases if name in kept]
 
     def _roll_back(self, target: str, *arguments: str) -> Action:
-        wanted = self._site.releases[target]
-        wanted = replace(wanted, has_project=wanted.has_project or self._live.has_project)
+        wanted = replace(self._site.releases[target], has_rules=self._live.has_rules)
         yield from self._expect(self._run("rollback", self._name, *arguments), wanted)
 
     def rollback(self) -> Action:
-        if self._live.replaced in self._targets():
+        if self._live.replaced in set(self._targets()) - {CWD}:  # that has to be named
             yield from self._roll_back(self._live.replaced)
         else:
             yield from self.rollback_older()

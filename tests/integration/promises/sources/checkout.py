@@ -44,13 +44,14 @@ class Kind(Enum):
 class Release:
     """What a release has to serve.
 
-    :ivar has_project: whether ``ood.json`` applies, which it does from the first release with one.
+    :ivar has_rules: whether those of ``ood.json`` apply; once they have, they always do.
+    :ivar migrates: whether it has the release command, which a rollback takes back with the code.
     :ivar replaced: the name of the release that was live before it.
     """
 
     version: int
-    kind: Kind
-    has_project: bool = False
+    has_rules: bool = False
+    migrates: bool = False
     replaced: str = ""
 
 
@@ -61,14 +62,18 @@ class CheckoutSite(Site):
     :ivar kind: that of the source which was named last.
     :ivar pinned: the version that CI has deployed by its commit, until another source is named.
     :ivar live: the name of the live release.
-    :ivar server_file: its content, which is exported again only after a change of ``kind``.
+    :ivar server_file: its content, which may be older than the latest deployments.
+    :ivar used: the sources that the app has had.
+    :ivar applied: the source in the last applied file, if any had one.
     """
 
     def __init__(self, server: Server, shape: Shape, *, imported: bool) -> None:
         super().__init__(server, shape, server.machine)
         self._imported = imported
-        self.kind = Kind.DIRECTORY
+        self.kind = Kind.GIT if imported else Kind.DIRECTORY
         self.pinned: int | None = None
+        self.used = {self.address(self.kind)}
+        self.applied: str | None = None
         self.live = CWD
         self.releases: dict[str, Release] = {}
         self.server_file: dict[str, Any] = {}
@@ -84,7 +89,7 @@ class CheckoutSite(Site):
         }
 
     def _create_files(self) -> None:
-        self.releases[CWD] = Release(self.develop(), Kind.DIRECTORY)
+        self.releases[CWD] = Release(self.develop())
         self.machine.shell("git", "clone", self.address(Kind.GIT), str(self.directory))
         self.machine.reach(self.directory / ".env").write_text(DOTENV)
         self._give_to_owner()
@@ -112,20 +117,26 @@ class CheckoutSite(Site):
             return str(self.directory)
         return self.source.as_uri() if kind is Kind.GIT else f"{self.source}-{kind.value}.tgz"
 
-    def push(self, *kinds: Kind) -> int:
-        """Commit a new version, and bring it to these sources; return its number."""
+    def is_fetched_by_apply(self, kind: Kind) -> bool:
+        """Whether naming this source in the file, after a push to it, asks for new code."""
+        known = {self.applied, self.address(self.kind)} if self.applied else self.used
+        return kind in {Kind.ARCHIVE, Kind.ARTIFACT} or self.address(kind) not in known
+
+    def now_follows(self, kind: Kind, pinned: int | None = None) -> None:
+        self.kind, self.pinned = kind, pinned
+        self.used.add(self.address(kind))
+
+    def push(self, kind: Kind = Kind.GIT) -> int:
+        """Commit a new version, and bring it to a source; return its number."""
         version, shell = self.develop(), self.machine.shell
-        for kind in kinds:
-            if kind is Kind.DIRECTORY:
-                shell(
-                    "env", f"SUDO_UID={self._owner_id()}", "git", "-C", self.address(kind), "pull"
-                )
-                self._give_to_owner()
-                self.releases[CWD] = Release(version, kind)
-            elif kind is not Kind.GIT:
-                omitted = (".git", *(NOT_IN_ARTIFACT if kind is Kind.ARTIFACT else ()))
-                options = [f"--exclude={name}" for name in omitted]
-                shell("tar", "-czf", self.address(kind), *options, "-C", str(self.source), ".")
+        if kind is Kind.DIRECTORY:
+            shell("env", f"SUDO_UID={self._owner_id()}", "git", "-C", self.address(kind), "pull")
+            self._give_to_owner()
+            self.releases[CWD] = Release(version)
+        elif kind is not Kind.GIT:
+            omitted = (".git", *(NOT_IN_ARTIFACT if kind is Kind.ARTIFACT else ()))
+            options = [f"--exclude={name}" for name in omitted]
+            shell("tar", "-czf", self.address(kind), *options, "-C", str(self.source), ".")
         return version
 
     def _owner_id(self) -> int:
@@ -140,7 +151,7 @@ class CheckoutSite(Site):
         def ask(path: str) -> Answer:
             return self._server.ask(self.machine, self.name, path)
 
-        rules = ADMINS_RULES | (PROJECTS_RULES if release.has_project else {})
+        rules = ADMINS_RULES | (PROJECTS_RULES if release.has_rules else {})
         found = [
             f"a stranger gets {status} for /{path}"
             for path, refusal in rules.items()
