@@ -70,6 +70,8 @@ class Succession:
                 for edit in edits.edits_in_checkout(Checkout.of(old), new)
                 if edit.path in old.shipped and edit.path not in old.changes.files
                 if old.shipped[edit.path][0] < build_start_ns(old.name)
+                # In a directory that was named as the source, changes are simply a version.
+                if edit.original == edits.ADDED or self._app.source != self._app.cwd
             ]
         return [*copied, *edits.edits_in_release(old, new, static=not self._app.is_program)]
 

@@ -699,8 +699,8 @@ class Deployments(ControllerCase):
         self.start_app()
         self.successResultOf(self.deploy())
         told("example.com", None)
-        lines = [step.line for step in self.steps if step.step == "starting new workers"]
-        self.assertEqual(lines[:2], ["", "watching worker 0 for 3 s"])
+        lines = [s.line for s in self.steps if s.step == "starting new workers" and not s.note]
+        self.assertEqual(lines, ["", "watching worker 0 for 3 s"])
 
     def test_releases_and_logs_of_a_deleted_app_stay_unless_purged(self):
         self.successResultOf(self.deploy())

@@ -357,7 +357,9 @@ def _attributed(fault: Fault, origins: Mapping[str, str]) -> Fault:
 
 def complete_order(app: App, order: DeployOrder) -> DeployOrder:
     """Fill in a deployment request's source, git ref and prompt answers from the app's settings."""
-    if app.source is None:
+    # A rebuild repeats the running version, which may still be the one in ``cwd``.
+    repeats_cwd = (order.security or order.repeat) and not app.release and app.is_set_up_in_place
+    if app.source is None or repeats_cwd:
         return order
     answers = {**app.answers, **order.answers}
     script = order.script if app.is_set_up_in_place else None

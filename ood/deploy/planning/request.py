@@ -100,7 +100,7 @@ def keeps_build_output(situation: Situation) -> bool:
     """Whether the app's sources are expected to come with their build output."""
     app, current = situation.app, situation.current
     was_not_built = current is not None and not current.is_built and current.source != app.cwd
-    is_usual = app.source is None or situation.order.source == app.cwd or was_not_built
+    is_usual = app.source is None or situation.order.source in {None, app.cwd} or was_not_built
     return is_set_up_in_place(situation) and is_usual
 
 

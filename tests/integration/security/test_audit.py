@@ -314,6 +314,14 @@ class UpdateTests(AuditTestCase):
         self.registry.advise("web", REACT2SHELL, "critical", "<15.1.9")
         self.assertIn("web 15.1.0 still has a critical-severity vulnerability", self.refusal())
 
+    def test_fix_of_an_imported_app_fetches_no_newer_version(self) -> None:
+        self.run_in_source("npm", "install", "--no-audit")
+        self.service.add(self.name, self.source)
+        self.service.ood("config", "-a", self.name, "-s", "source", f"{self.source}-origin.git")
+        holes.publish_holes(self.registry)
+        self.secure()
+        self.assertEqual(self.served(), FIXED)
+
     def test_app_in_its_own_directory_gets_a_release_and_can_return(self) -> None:
         self.run_in_source("npm", "install", "--no-audit")
         self.service.add(self.name, self.source)
