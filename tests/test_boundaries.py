@@ -29,6 +29,7 @@ APP_PACKAGES = (
 OWN_FILES: Mapping[str, str] = {
     "ood/backups/*.py": "ood's home, places of root's choice, and what only root can change",
     "ood/control/records/builds.py": "ood's home",
+    "ood/control/records/columns.py": "the top of an app's directory is root's",
     "ood/control/clones/*.py": "ood's home, and copies that are root's; elsewhere only modes",
     "ood/control/housekeeping/disk_cleanup.py": "ood's home; rm follows no link in a cache",
     "ood/control/renames/*.py": "ood's home; never looks inside an app's directory",

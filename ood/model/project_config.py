@@ -30,6 +30,8 @@ PACKAGE_FILE = "package.json"
 """Alternative location of the configuration, under :data:`PACKAGE_KEY`."""
 PACKAGE_KEY = "ood"
 
+CLIENT_CA = "clientCa"
+"""The access rule whose file may come with a release. Without that, it refuses everybody."""
 WITHIN_RELEASE = frozenset({"node", "npm", "none"})
 """Interpreters that ood provides, or that are part of the release."""
 

@@ -26,6 +26,7 @@ from ood.model.data.engines import DIALECTS
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import BY_HAND, FOUND, HIDING_KEYS, KEPT, App, Document, to_plain
 from ood.model.logins import DATABASE
+from ood.model.project_config import CLIENT_CA
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.apptypes import STATIC_KEYS
 from ood.model.schema.key import stored_key
@@ -36,7 +37,7 @@ PERSISTENT_KEY = "shared"
 """Paths that releases share; the app's own files are added to them."""
 SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
-ACCESS_KEYS = frozenset(HIDING_KEYS) - {"clientCa"}  # its file comes with the release
+ACCESS_KEYS = frozenset(HIDING_KEYS) - {CLIENT_CA}
 """The keys whose access rules apply as soon as, and as long as, a release may answer."""
 _UPLOAD = re.compile(rf"/{UPLOADS_DIRECTORY}/[0-9a-f]+/[^/]+\Z")
 OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.values()))
@@ -127,7 +128,7 @@ def _rules_to_keep(name: str, app: App, target: App, release: Release) -> dict[s
         key: _get(plain, key)
         for key, origin in app.origins.items()
         if origin == KEPT or (is_back and origin != BY_HAND)
-        if (setting := APP_KEYS[_split(key)[0]]).restricts_visitors and not setting.has_paths
+        if APP_KEYS[_split(key)[0]].restricts_visitors and key != CLIENT_CA
     }
     earlier = with_release(name, target, release, {})[0] if rules else app
     if not admits_more(app, earlier):
@@ -152,7 +153,7 @@ def kept_rules_notes(name: str, app: App) -> Iterator[str]:
         unset = (word for key in keys for word in ("--unset", key))
         yield (
             f"{name} keeps the access rules of {KEPT} ({', '.join(keys)}); to remove them: "
-            f"ood config -a {quote(name)} {join(unset)}"
+            + join(("ood", "config", "-a", name, *unset))
         )
 
 

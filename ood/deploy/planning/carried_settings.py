@@ -17,7 +17,7 @@ from ood.detect.schema.facts import RELEASE_COMMAND
 from ood.model.deployment.origins import PACKED, PROCFILE, declaration_of, origin_of
 from ood.model.deployment.release import Release
 from ood.model.plan import NONE, Declaration
-from ood.model.project_config import OWN_FILE, PACKAGE_FILE, ProjectConfig, paths_in
+from ood.model.project_config import CLIENT_CA, OWN_FILE, PACKAGE_FILE, ProjectConfig, paths_in
 from ood.model.schema import APP_KEYS
 from ood.model.values.placeholders import PORT
 
@@ -50,6 +50,8 @@ def with_carried_settings(
         is_deleted = where.origin == origin and origin not in PACKED
         if key not in project.config and lacks(where.file) and not is_deleted:
             values[key], carried[key] = value, where
+    if CLIENT_CA in carried and not (posixpath.isabs(values[CLIENT_CA]) or has(values[CLIENT_CA])):
+        del carried[CLIENT_CA]
     if current.prebuilt or situation.order.prebuilt:  # the files are arranged in another way
         unfit = {key for key, value in values.items() if not _fits(key, value, has)}
         unfit.update(_OF_SCRIPT if "script" in unfit else ())

@@ -358,14 +358,14 @@ class OwnerTests(WaysTestCase):
             self.assertIn(problem, " ".join(done.stderr.split()))
             self.assertEqual(401, self.status("shop.example"))
 
-    def test_update_and_rollback_say_what_they_open(self) -> None:
+    def test_update_says_what_it_opens_and_a_rollback_what_it_keeps(self) -> None:
         source = self.add_project("stage", {})
         for settings in ({"basicAuth": {"ann": HASH}}, {"deny": ["192.0.2.1"]}):
             (source / "ood.json").write_text(json.dumps(settings))
             done = self.service.run("update", "stage")
         self.assertIn("stage is now open without a password", done.stdout + done.stderr)
         done = self.service.run("rollback", "stage")
-        self.assertIn("stage is now open to 192.0.2.1/32", done.stdout + done.stderr)
+        self.assertIn("keeps the access rules of a later release (deny)", done.stdout + done.stderr)
 
     def test_package_file_with_settings_is_not_served(self) -> None:
         package = self.service.directory / "package.json"
@@ -469,6 +469,11 @@ class OwnerTests(WaysTestCase):
 
         self.assertNotIn(b"secret", seen_during("update"))
         self.assertNotIn(b"secret", seen_during("rollback"))
+        self.assertEqual(401, self.status("shop.localhost", "/api/admin"))
+        for name in ("api", "shop"):
+            self.service.ood(
+                "config", "-a", name, "--unset", "basicAuth", "--unset", "basicAuthPaths"
+            )
         self.assertEqual(200, self.status("shop.localhost", "/api/admin"))
         self.service.ood("update", "api")
         self.set("shop", {"headers.X-Stage": "test"})
