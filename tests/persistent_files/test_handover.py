@@ -7,6 +7,7 @@ import os
 import shutil
 import sqlite3
 import subprocess
+import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from threading import Event, Thread
@@ -45,6 +46,15 @@ NEXT = (
 """The layout of a standalone build of Next.js."""
 MANY = [f"img/{number}.png" for number in range(SIBLINGS_MAX + 2)]
 COMMIT = Commit(name="1", author="Ann", message="Begin")
+ADD_ROW = """
+import os, sqlite3
+database = sqlite3.connect("store")
+database.executescript(
+    "pragma journal_mode=wal; create table if not exists t (i); insert into t values (1)"
+)
+print(*database.execute("select count(*) from t").fetchone(), flush=True)
+os._exit(0)
+"""
 
 Workers = Callable[[Path, Path], object]
 """Called with the old and the new release while workers run in both."""
@@ -785,6 +795,20 @@ class OwnDirectoryTests(HandoverCase):
             os.utime(self.cwd / "pages" / name, (0, 0))
         self.update("pages/a.md")
         self.assert_has("pages/a.md", "pages/b.md", text="edited")
+
+    @run
+    async def test_rows_in_the_log_of_a_killed_database_follow_the_app_both_ways(self) -> None:
+        def add_row(directory: Path) -> int:
+            return int(subprocess.check_output([sys.executable, "-c", ADD_ROW], cwd=directory))
+
+        put(self.cwd, "server.js")
+        for rows in (1, 3):
+            self.assertEqual(add_row(self.cwd), rows)
+            self.assertEqual(add_row(self.update("server.js")), rows + 1)
+            self.assertEqual(self.dropped, [])
+            await self.keeper.copy_to_own_directory("shop", self.app)
+            before, self.app = self.app, replace(self.app, release=None)
+            await self.keeper.gather("shop", self.app, before)
 
     def deploy_from(self, source: Path, *files: str, commit: Commit | None = None) -> None:
         number = self.build(*files)
