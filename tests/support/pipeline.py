@@ -22,7 +22,10 @@ class Target:
 
     data_attached = cleaning_up = starting = building
 
-    def fetched(self, digest):
+    async def fetched(self, release):
+        pass
+
+    async def compare(self, release, *, is_built):
         pass
 
     async def validate(self, release):
