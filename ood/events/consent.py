@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from ood.errors import Choice, ConflictError, QuestionError, Remedy
+from ood.errors import Choice, OodError, QuestionError, Remedy
 from ood.model.deployment.side_effects import Loss
 from ood.model.remarks import LOSSES, LOSSES_HEADER
 
@@ -38,7 +38,7 @@ def require_consent(losses: Sequence[Loss], by_hand: str = "") -> list[Loss]:
 
     :param by_hand: the command with which a user does what an automation doesn't.
     :raises QuestionError: the client has to ask its user first.
-    :raises ConflictError: nobody has requested the switch.
+    :raises OodError: nobody has requested the switch.
     """
     header = next(iter(_header.get()), None)
     accepted = {word.strip() for word in (header or "").split(",")}
@@ -46,8 +46,8 @@ def require_consent(losses: Sequence[Loss], by_hand: str = "") -> list[Loss]:
     if not unaccepted or header == "":
         return unaccepted
     message = f"this would have side effects on {'; '.join(map(str, unaccepted))}"
-    if header is None:
-        raise ConflictError(message, by_hand and Remedy("to review that in a terminal", by_hand))
+    if header is None:  # no ConflictError, after which automations try again
+        raise OodError(message, by_hand and Remedy("to review that in a terminal", by_hand))
     error = QuestionError(message, LOSSES, tuple(Choice(loss.id, str(loss)) for loss in unaccepted))
     error.set_remedies("nothing is switched unless you confirm that")
     raise error

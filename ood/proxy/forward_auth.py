@@ -9,7 +9,7 @@ from string import punctuation
 from urllib.parse import quote as quote_url
 
 from msgspec.structs import replace
-from twisted.internet.defer import TimeoutError
+from twisted.internet.defer import Deferred, TimeoutError, gatherResults
 
 from ood.model.access.privacy import STRANGER
 from ood.model.document import HTTPS_PORT
@@ -34,8 +34,11 @@ from ood.proxy.rules.private_apps import without_own_cookies
 
 Admissions = dict[tuple[AuthCheck, bytes], bytes]
 """The fields of the answers that have admitted one request so far, by check and URI."""
-STRANGER_FIELDS = b"User-Agent: Mozilla/5.0 (compatible; ood)\r\nAccept: text/html,*/*\r\n"
-"""Like a browser's: a server may show its login page only to those."""
+STRANGERS_FIELDS = (
+    b"User-Agent: Mozilla/5.0 (compatible; ood)\r\nAccept: text/html,*/*\r\n",
+    b"User-Agent: ood-login-check\r\nAccept: */*\r\n",
+)
+"""Those of a browser and of a script: a server may refuse only one of them."""
 STRANGER_SECONDS = 8.0
 """Timeout of a question about a stranger, shorter than that of a monitoring check."""
 
@@ -88,9 +91,17 @@ def _question(
 async def ask_about_stranger(
     context: ProxyContext, server: AuthServer, host: str, path: str
 ) -> int:
-    """Return a server's status for a visitor without credentials; 0 without a response."""
+    """Return a server's lowest status for visitors without credentials; 0 without a response."""
+    asking = (_ask_as(context, server, host, path, fields) for fields in STRANGERS_FIELDS)
+    statuses = await gatherResults([Deferred.fromCoroutine(each) for each in asking], True)
+    return min((status for status in statuses if status), default=0)
+
+
+async def _ask_as(
+    context: ProxyContext, server: AuthServer, host: str, path: str, fields: bytes
+) -> int:
     uri = quote_url(path, safe=punctuation).encode()
-    visit = Request(b"GET", uri, 1, STRANGER_FIELDS, host.encode(), True, 0, b"", True, 0)
+    visit = Request(b"GET", uri, 1, fields, host.encode(), True, 0, b"", True, 0)
     request = question_about(visit, AuthCheck(server, ()), host.encode(), uri)
     peer = Peer(STRANGER, 1, b"https", HTTPS_PORT)
     asking = Subrequest(context, RoutedRequest(server.app, request, peer, asks_auth=True), 0)

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.control.deploying.rollback_advice import RollbackAdvice
 from ood.control.records.columns import ColumnRecords
 from ood.control.records.losses import LossRecords
-from ood.errors import ConflictError, QuestionError, Remedy
+from ood.errors import OodError, QuestionError, Remedy
 from ood.events.consent import on_request, require_consent
 from ood.model.deployment.side_effects import Holdings, find_losses, holdings_of
 from ood.model.document import App, Document
@@ -43,7 +43,7 @@ class ComparisonTests(SynchronousTestCase):
 
 class ConsentTests(SynchronousTestCase):
     def test_automation_stops(self):
-        self.assertRaises(ConflictError, require_consent, LOSSES)
+        self.assertIs(type(self.assertRaises(OodError, require_consent, LOSSES)), OodError)
         self.assertEqual(require_consent([]), [])
 
     def test_answer_covers_only_what_was_asked(self):

@@ -5,15 +5,17 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 from shlex import quote
 from types import MappingProxyType
+from typing import Any
 
 import click
 
 from ood.cli.connection import responses, routes
-from ood.cli.connection.access import NotRunningError
+from ood.cli.connection.access import ApiError, NotRunningError
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output
 from ood.cli.console.text import format_value
@@ -553,6 +555,8 @@ async def export_config(session: CommandContext, app: str, file: str) -> None:
     configuration = await session.client.ask(routes.get_app_config(app))
     defaults = _defaults(app=True)
     chosen = {key: value for key, value in configuration.items() if value != defaults.get(key)}
+    if chosen.pop("shared", None) and (paths := await _declared_paths(session, app)):
+        chosen["shared"] = paths
     values, omitted = export_project_config(app, chosen)
     text = json.dumps(values, indent=2, ensure_ascii=False) + "\n"
     if file == "-":
@@ -567,6 +571,16 @@ async def export_config(session: CommandContext, app: str, file: str) -> None:
     )
     if omitted:
         session.output.sentence(f"Left out because they may be secret: {', '.join(omitted)}.")
+
+
+async def _declared_paths(session: CommandContext, app: str) -> list[str]:
+    """Return the paths in ``shared`` that the project or the administrator has named."""
+    releases = (await session.client.ask(routes.list_releases(app)))["releases"]
+    sections: list[Any] = [release["config"] for release in releases if release["current"]]
+    with suppress(ApiError):  # only administrators may export the server
+        exported: Any = await session.client.ask(routes.export_server())
+        sections.append(exported["file"].get("apps", {}).get(app, {}))
+    return [*dict.fromkeys(path for section in sections for path in section.get("shared", ()))]
 
 
 def _write(path: Path, content: bytes) -> bool:

@@ -227,6 +227,8 @@ class ExportTests(InUseCase):
         self.commit("v2")
         self.ood("update", APP)
         self.assertIn("images", str(self.setting("shared")))
+        project = json.loads(self.ood("config", "-a", APP, "--export", "-"))
+        self.assertEqual(project["shared"], ["own/"])
         self.assertEqual(self.ood("export"), export)
         self.assert_keeps(export, "v2")
         self.assert_keeps(self.text(shared=self.setting("shared")), "v2")

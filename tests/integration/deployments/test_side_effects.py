@@ -6,6 +6,8 @@ import shlex
 import shutil
 import subprocess
 from itertools import count
+from urllib.parse import urlsplit
+from urllib.request import ProxyHandler, Request, build_opener
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -192,6 +194,20 @@ class LossTests(SideEffectCase):
         self.service.start()
         [problem] = self.losses()
         self.follow(problem["remedies"][-1]["command"])
+
+    def test_push_stops_once_and_leaves_the_decision_to_a_terminal(self):
+        self.repository = self.service.directory / "fork"
+        self.commit(configured("2", {"releaseCommand": COUNTED}))
+        self.ood("config", "-a", HOST, "-s", "source", f"file://{self.repository}")
+        hook = self.service.json("deploy", HOST, "--on-push")
+        url = f"http://127.0.0.1:{self.service.http_port}{urlsplit(hook['url']).path}"
+        push = Request(url, b"", {"Host": HOST, "X-Gitlab-Token": hook["secret"]})
+        build_opener(ProxyHandler({})).open(push).close()
+        wait_until(lambda: "side effects" in self.ood("log", HOST), "the push has failed")
+        [problem] = self.service.json("problems")["problems"]
+        self.assertEqual((self.served(), self.migrations()), (("1", 403), 1))
+        self.assertEqual(self.answering("y", *problem["command"].split()[1:])[0], 0)
+        self.assertEqual(self.service.json("problems")["problems"], [])
 
     def test_restore_asks_about_a_rule_that_contradicts_the_present_one(self):
         self.update(configured("2", {"rules": {"/admin": {"allow": ["192.0.2.2"]}}}))

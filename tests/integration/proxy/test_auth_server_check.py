@@ -19,6 +19,7 @@ require('http').createServer(({ url, headers }, response) => {
   if (url === '/hang') return;
   const admits = {
     '/verify': isBroken,
+    '/browsers': !headers.accept?.includes('html'),
     '/office': !headers['x-forwarded-for']?.startsWith('203.'),
     '/public-home': headers['x-forwarded-uri'] === '/',
   }[url] ?? true;
@@ -65,6 +66,9 @@ class AuthServerCheckTests(SynchronousTestCase):
         self.ood(*self.problems()[0]["command"].split()[1:])
         self.assertEqual(self.visit(), 403)
         self.assertIn("admits anyone", self.ood("publish", "wiki", "--force"))
+
+    def test_server_that_refuses_only_browsers_is_a_problem(self) -> None:
+        self.assertIn("admits anyone", self.protect("sso/browsers"))
 
     def test_deliberate_exemptions_raise_no_alarm(self) -> None:
         for server in ("sso/office", "sso/public-home"):
