@@ -23,7 +23,7 @@
 ``run/``                  0711    sockets of the running service, its lock; ``deaths/``
                                   (0700) has data about dead workers, ``resizings/``
                                   about changes of the number of workers, ``refusals/``
-                                  about sandbox denials
+                                  about sandbox denials, ``starts/`` about start times
 ========================  ======  ==================================================
 
 As root the state directory itself is 0711: an app's user passes through it to the sockets below

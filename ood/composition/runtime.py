@@ -11,6 +11,7 @@ from twisted.internet.threads import deferToThread
 
 from ood.common.paths import COMMANDS_SOCKET, DATABASES_DIRECTORY, DATABASES_FILE, NODES_DIRECTORY
 from ood.common.registry import plugins
+from ood.common.worker_starts import WorkerStarts
 from ood.composition.effective_document import EffectiveDocument
 from ood.composition.foundation import SharedResources
 from ood.composition.records import RecordsSubsystem
@@ -31,7 +32,7 @@ from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.persistent_files.service import AppData, rescue_written_files
-from ood.procmon.baseapp import BaseApp
+from ood.procmon.baseapp import BaseApp, state_file_path
 from ood.procmon.commands import CommandService
 from ood.procmon.context import MonitorContext
 from ood.procmon.fdstore.store import FdStore
@@ -77,6 +78,7 @@ class RuntimeSubsystem:
             deferToThread,
             lambda app: self.commands.releases(app),  # noqa: PLW0108 - created later
             configured=lambda: store.document.apps,
+            starts=lambda app: WorkerStarts(state_file_path(base.home.run, "starts", app)),
         )
         servers = home / DATABASES_DIRECTORY
         self.databases = Databases(

@@ -77,6 +77,8 @@ def edits_in_checkout(checkout: Checkout, new: ReleaseTree) -> Iterator[Edit]:
             continue
         status = checkout.status(path)
         is_own = status is None or status.st_uid == new.app_files.account.uid
+        if is_own and original != ADDED and new.app_files.starts.include(version[0]):
+            continue  # the next start rewrites it too
         yield Edit(checkout, path, place, original, not (new.app_files.sandboxed and is_own))
 
 
@@ -193,14 +195,17 @@ class EditCarrier:
             self._carried[edit.place] = EditRecord(edit.original or ADDED, digest)
 
 
-def copy_into_release(source: Checkout, path: str, new: ReleaseTree, place: str) -> str | None:
+def copy_into_release(
+    source: Checkout, path: str, new: ReleaseTree, place: str, *, time_ns: int | None = None
+) -> str | None:
     """Make a file one of a release's own; return its digest, or None if it can't be read.
 
-    Its mtime becomes :func:`inherited_ns`.
+    :param time_ns: the copy's mtime; by default :func:`inherited_ns`.
     """
     content, status = source.read(path), source.status(path)
     if content is None or status is None:
         return None
+    time_ns = inherited_ns(new) if time_ns is None else time_ns
     partial, account = f".ood-{secrets.token_hex(8)}.tmp", new.app_files.account
     with UserTree(new.tree.path, account, mode=PUBLIC_MODE) as tree:
         mode = status.st_mode & 0o755 | 0o640
@@ -209,10 +214,10 @@ def copy_into_release(source: Checkout, path: str, new: ReleaseTree, place: str)
                 flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
                 with open(os.open(partial, flags, 0o600, dir_fd=top), "wb") as copy:
                     os.fchown(copy.fileno(), 0, account.gid)
-                    _fill(copy, content, mode, inherited_ns(new))
+                    _fill(copy, content, mode, time_ns)
         else:
             with tree.created(partial) as own:
-                _fill(own, content, mode, inherited_ns(new))
+                _fill(own, content, mode, time_ns)
         tree.move_from(tree, partial, place)
     return blob_digest(content)
 

@@ -22,7 +22,7 @@ from ood.common.reporting import log_on_error
 from ood.common.userfiles import acting_as
 from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
-from ood.persistent_files import own_directory, parking
+from ood.persistent_files import env_files, own_directory, parking
 from ood.persistent_files.handover import file_handover, written_files
 from ood.persistent_files.records import read_pending_switch
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, directories_in_use
@@ -197,6 +197,7 @@ def _gather(
         if app.release is not None and app_files.has_release(app.release):
             current = app_files.current(app)
             parking.update_shortcuts(current)
+            env_files.adopt_replaced_links(current)
             if before is not None and before.release is None and before.cwd:
                 lingering += _leave_directory(before.cwd, current, app.shared)
             if pending.releases:

@@ -10,6 +10,7 @@
 ``beside.json``                 the paths that are persistent because the app wrote to them
 ``guessed.json``                files taken for data that may be the project's, with versions
 ``synced.json``                 when ``cwd`` had the releases' data: :mod:`.twin_data`
+``starts.json``                 the process monitor's list of starts, as of the last switch
 ``pending.json``                the work left after a switch: :class:`PendingSwitch`
 ``set-aside.json``              the app's data in ``.set-aside``: :func:`read_set_aside`
 ==============================  ==============================================================
@@ -35,6 +36,7 @@ from ood.persistent_files.core.file_changes import Files, directories_with_files
 T = TypeVar("T")
 
 SET_ASIDE = "set-aside.json"
+STARTS = "starts.json"
 INSTALLED = "/"
 """Key in a manifest for the time of the newest installed file: older ones aren't listed."""
 UP = "../"

@@ -14,6 +14,7 @@ from functools import cached_property
 from pathlib import Path
 from time import time_ns
 
+from ood.common.worker_starts import WorkerStarts
 from ood.detect.core.file_roles import may_be_data
 from ood.detect.core.framework_caches import working_directory
 from ood.model.apps.types import STATIC
@@ -160,6 +161,10 @@ class AppFiles:
         if not (self.home / "data").exists():
             create_data_directory(self.home, self.account)
         return self._stack.enter_context(UserTree(self.home / "data", self.account))
+
+    @cached_property
+    def starts(self) -> WorkerStarts:
+        return WorkerStarts(self.home / records.STARTS)
 
     @cached_property
     def mounted(self) -> set[str]:
@@ -488,6 +493,13 @@ class ReleaseTree:
             if path in self.shipped and not is_later:
                 return False
         return self.handover.sealed.get(path) != (status.st_mtime_ns, status.st_size)
+
+    def is_written_at_start(self, path: str) -> bool:
+        """Whether the app rewrote a shipped file while it started, as it will again."""
+        version = self.tree.version(path)
+        if version is None or self.shipped.get(path, version) == version:
+            return False
+        return self.app_files.starts.include(version[0]) and not self.is_admins_edit(path)
 
     def is_declared(self, path: str) -> bool:
         return is_within(path, self.handover.declared)

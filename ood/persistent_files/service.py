@@ -28,6 +28,7 @@ from zope.interface import implementer
 
 from ood.common.background import InThread, PendingWork, deferred, wait_shielded
 from ood.common.userfiles import is_read_only_release
+from ood.common.worker_starts import WorkerStarts
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
@@ -69,6 +70,7 @@ class AppData(Service):
     :param commanded: returns the releases of an app in which commands such as ``ood run`` are
         running.
     :param configured: returns the settings of all apps.
+    :param starts: returns when an app's workers have started. This blocks.
     """
 
     def __init__(
@@ -80,6 +82,7 @@ class AppData(Service):
         commanded: Callable[[str], Sequence[str]],
         *,
         configured: Callable[[], Mapping[str, App]],
+        starts: Callable[[str], WorkerStarts] | None = None,
     ) -> None:
         self._apps = apps
         self._in_thread = in_thread
@@ -87,6 +90,7 @@ class AppData(Service):
         self._pending = PendingWork()
         self._read_only_locks: dict[str, DeferredLock] = defaultdict(DeferredLock)
         self._configured = configured
+        self._starts = starts
         self._collector = LateWriteCollector(apps, clock, self._do, commanded, self._named)
 
     def startService(self) -> None:
@@ -142,6 +146,7 @@ class AppData(Service):
     async def seal(self, name: str, app: App) -> bool:
         if os.geteuid() != 0 or app.release is None:
             return False
+        await self._do(partial(switch_steps.adopt_edited_env_files, self._apps / name, app))
         changed: bool = await self._read_only_locks[name].run(
             self._do, lambda: self._make_read_only(name, app)
         )
@@ -267,6 +272,8 @@ class AppData(Service):
         trees = directories_in_use(home, [app for app in arguments if isinstance(app, App)])
 
         def work() -> Any:
+            if self._starts is not None and home.is_dir():
+                self._starts(name).copy_to(home / records.STARTS)
             unlisted = {*UNWATCHED}
             if moving is not None and moving.release is not None:
                 with suppress(OSError, WorkerError), AppFiles.of(home, moving) as app_files:

@@ -95,11 +95,20 @@ class SourceChange:
             key = old.key(path)
             top = old.directory if new.tree.is_directory(old.directory or ".") else new.directory
             place = path_below(key, BESIDE) or posixpath.join(top, key)
-            is_changed = old.tree.version(path) != version and not old.is_declared(path)
-            if new.tree.status(place) or (is_changed and old.app_files.sandboxed):
+            if new.tree.status(place) or not old.tree.status(path):
                 continue
             if version[0] == inherited_ns(old) or self._is_left_out(path, place):
                 yield path, place
+
+    def may_be_planted(self, path: str) -> bool:
+        """Whether a sandboxed app may have changed a shipped env file that could load code."""
+        old = self._old
+        if path not in old.code_paths or old.is_declared(path) or old.is_admins_edit(path):
+            return False
+        edit = old.handover.edited.get(path)
+        if digest := edit.digest if edit else old.handover.originals.get(path):
+            return self._checkout.digest(path) != digest
+        return old.tree.version(path) != old.shipped[path]
 
     def _is_left_out(self, path: str, place: str) -> bool:
         if self._from == NPM or (self._from == DIRECTORY and self._is_same_source):
@@ -115,7 +124,7 @@ class SourceChange:
         return {
             path: version
             for path, version in old.shipped.items()
-            if ".env" in path and is_env_file(path) and path not in old.handover.edited
+            if ".env" in path and is_env_file(path)
             if not (is_installed_file(path) or is_build_output(old.key(path)))
         }
 
@@ -128,7 +137,7 @@ class SourceChange:
             old.key(path)
             for path, version in self._env_files.items()
             if self._came_with_source(path) and version[0] != inherited_ns(old)
-            if old.tree.version(path) == version or not old.app_files.sandboxed
+            if not self.may_be_planted(path)
             if not checkout.is_tracked(path) or checkout.is_edited(path)
             if self.leaves_cwd
             or (committed.is_tracked(path) and checkout.digest(path) != committed.tracked[path][0])

@@ -18,6 +18,7 @@ from ood.persistent_files.core.file_changes import (
     is_within,
 )
 from ood.persistent_files.core.load_paths import ASSETS, is_script
+from ood.persistent_files.env_files import require_declared
 from ood.persistent_files.own_directory import OwnDirectory
 from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, format_paths
@@ -90,6 +91,8 @@ class Succession:
         elif old is not None and self._change:
             source = Checkout.of(old)
             for path, place in self._change.missing_env_files():
+                if self._change.may_be_planted(path):
+                    require_declared(old, path, self._app.shared)
                 edits.copy_into_release(source, path, new, place)
             if self._app.cwd and not self._is_from_cwd:
                 keys += map(old.key, filter(is_env_file, old.handover.declared))
@@ -149,6 +152,8 @@ class Succession:
         is_server_code = is_script(path) and ASSETS.isdisjoint(path.split("/"))
         is_written_by_hand = is_server_code or (is_content(path) and may_be_data(path))
         if path not in old.shipped or not (is_env_file(path) or is_written_by_hand):
+            return False
+        if old.is_written_at_start(path):
             return False
         source = Checkout.of(old)
         original = edits.original_digest(old, source, path, self.new)

@@ -6,12 +6,14 @@ Neither their arguments nor their results grow with the number of files.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+from ood.errors import WorkerError
 from ood.model.data.persistent_files import DroppedFiles, WrittenPaths
 from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.persistent_files import edits, own_directory, parking, records
+from ood.persistent_files import edits, env_files, own_directory, parking, records
 from ood.persistent_files.core.file_changes import is_below, is_within, outermost_paths
 from ood.persistent_files.core.load_paths import CodeLoadPaths
 from ood.persistent_files.directory_return import DirectoryReturn
@@ -47,8 +49,18 @@ def find_written_paths(home: Path, app: App) -> WrittenPaths:
         )
 
 
+def adopt_edited_env_files(home: Path, app: App) -> None:
+    with (
+        suppress(WorkerError),
+        AppFiles.of(home, app) as app_files,
+    ):  # a start reports a missing user
+        if app_files.has_release(app.release):
+            env_files.adopt_replaced_links(app_files.release(str(app.release), app.directory))
+
+
 def prepare_build(home: Path, app: App, following: App, release: Release) -> None:
     """Add an app's env files and its administrator's edits to freshly fetched sources."""
+    adopt_edited_env_files(home, app)
     with AppFiles.of(home, app) as app_files:
         Succession(app_files, app, following, release).prepare_build()
 
@@ -165,6 +177,9 @@ def hand_over_files(
             new.write_manifest(new.files)
         if not new.has_handover:
             edits.record_originals(new, static=not app.is_program)
+            has_previous = before is not None and app_files.has_release(before.release)
+            previous = app_files.current(before) if before and has_previous else None
+            env_files.protect_env_files(new, previous)
         if before is not None:
             edits.EditCarrier(new).carry(Succession(app_files, before, app, None).edits)
             if not app.is_program:

@@ -185,6 +185,7 @@ class NodeApp(BaseApp):
         self.refusals.forget()
         self.size.forget()
         self.data_files.forget()
+        self.starts.forget()
         self.tasks.forget()
 
     def resize(self, count: int, reason: str) -> None:

@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.clock import Condition, wall_time
 from ood.common.waiting import UnavailableReason, Waiters
+from ood.common.worker_starts import WorkerStarts
 from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
 from ood.model.apps.types import CRON
@@ -112,6 +113,7 @@ class BaseApp(ABC):
             name, self._file("refusals"), context.sandboxer, context.clock, self._report_refusal
         )
         self.size = WorkerCount(self._file("resizings"), settings)
+        self.starts = WorkerStarts(self._file("starts"))
         self.data_files = DataFileDetector(
             self._file("datafiles"),
             lambda: self._is_undecided(self.settings),

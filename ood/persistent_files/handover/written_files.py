@@ -199,7 +199,8 @@ def collect_late_writes(
     for path in sorted(unsettled if static else unsettled & aside):
         why = STATIC if static else PLANTED if path in changes.planted else CODE_WINS
         # Root's edits have been carried, or reported as a loss.
-        source.set_aside(path, None if source.is_admins_edit(path) else why)
+        is_regenerated = why == CODE_WINS and source.is_written_at_start(path)
+        source.set_aside(path, None if is_regenerated or source.is_admins_edit(path) else why)
     if replaced and not static:
         deletions.repeat_late_deletions(source, target)
     if not static:

@@ -46,7 +46,7 @@ class Task(Protocol):
 def state_files(run: Path, name: str, app: App) -> Iterator[Path]:
     """Yield the files with the stored state of an app and its tasks."""
     for task in ("", *dict(_task_settings(app))):
-        for directory in ("deaths", "refusals", "resizings", "datafiles", "jobs"):
+        for directory in ("deaths", "refusals", "resizings", "datafiles", "starts", "jobs"):
             yield state_file_path(run, directory, program_key(name, task))
 
 

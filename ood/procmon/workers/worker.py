@@ -280,6 +280,8 @@ class Worker:
         serves = self.state == "online" and not self.held
         if serves and not self.files.has_served:
             self.files.begin_serving({self.pid, *(process.pid for process in self.joined())})
+            if self.app.key == self.app.name and self.settings.has_workers:  # not a task or job
+                self.app.starts.add(self.started, self.answered, self.app.context.clock.seconds())
         self.endpoints.accept(serves and not self.evidence.hung)
 
     def serve(self, owner: WorkerOwner, instance: int) -> None:

@@ -7,11 +7,13 @@ import shlex
 import shutil
 import sqlite3
 import subprocess
+import time
 from contextlib import closing
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.common.worker_starts import GRACE_SECONDS
 from tests.integration.deployments.test_releases import git
 from tests.persistent_files.test_handover import put
 from tests.support.apps import nodes
@@ -33,6 +35,15 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT);
 """
 LOCAL = (".env", "data/notes.json", "uploads/old.txt", "img/photo.png")
+REWRITING = """
+for (const name of ['index.html', 'settings.js'])
+  fs.writeFileSync(name, String(fs.readFileSync(name)).replace('v', 'started v'));
+"""
+
+
+def sed(file: Path, text: str) -> None:
+    """Replace a file, or a link to it, by one with the same owner."""
+    subprocess.run(["sed", "-i", f"s/.*/{text}/", file], check=True)
 
 
 class LocalFilesCase(SynchronousTestCase):
@@ -69,6 +80,10 @@ class LocalFilesCase(SynchronousTestCase):
             database.execute("create table idle_notes (text)")
         if not with_git:
             shutil.rmtree(self.cwd / ".git")
+
+    def release(self) -> Path:
+        name: str = self.service.json("status", HOST)["release"]
+        return self.service.home / "apps" / HOST / "releases" / name
 
     def read(self, path: str) -> str:
         return get(self.service.http_port, HOST, f"/{path}").body.decode(errors="replace")
@@ -141,6 +156,31 @@ class OwnDirectoryTests(LocalFilesCase):
         self.output("rollback", "--data", "--yes")
         self.assert_serves("v2")
 
+    def test_env_file_can_be_edited_in_the_data_directory_and_in_the_release(self) -> None:
+        self.check_out()
+        self.start()
+        self.switch("v1", "update")
+        for command in ("restart", "deploy", "rollback"):
+            self.expected[".env"] = f"A={command}"
+            sed(self.release().parents[1] / "data/.env", f"A={command}")
+            self.switch("v1", command)
+        self.expected[".env"] = "A=2"
+        sed(self.release() / ".env", "A=2")
+        self.switch("v1", "deploy")
+
+    def test_files_that_each_start_rewrites_are_no_loss(self) -> None:
+        put(self.repository, "server.js", text=SERVER + REWRITING)
+        self.commit("v1", "index.html")
+        self.check_out()
+        self.start()
+        for version in ("v2", "v3"):
+            self.commit(version, "index.html", "settings.js")
+            self.switch(version, "update")
+            self.assertIn(f"started {version}", self.read("index.html"))
+        time.sleep(GRACE_SECONDS)  # noqa: TID251 - the start has to be over
+        self.read("index.html?later")
+        self.lose("index.html", "deploy")
+
     def leave_copy(self) -> None:
         self.start()
         self.switch("v1", "update")
@@ -198,10 +238,6 @@ class ReleaseTests(LocalFilesCase):
         self.service.ood("start", HOST)
         return self.release()
 
-    def release(self) -> Path:
-        name: str = self.service.json("status", HOST)["release"]
-        return self.service.home / "apps" / HOST / "releases" / name
-
     def test_data_and_env_file_of_an_archive_survive_each_kind_of_source(self) -> None:
         self.check_out(with_git=False)
         self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
@@ -212,6 +248,37 @@ class ReleaseTests(LocalFilesCase):
         self.commit("v2")
         self.switch("v2", "update")
         self.assertIn("idle_notes", self.read("data/notes.db"))
+
+    def test_only_root_changes_an_env_file_and_its_edits_stay(self) -> None:
+        self.check_out(with_git=False)
+        self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
+        self.switch("v1", "deploy", self.url)
+        for edit, text in ((sed, "A=2"), (Path.write_text, "A=3"), (sed, "A=1")):
+            edit(self.release() / ".env", text)
+            self.expected[".env"] = text
+            self.switch("v1", "deploy")
+            self.read(".env?delete")
+            self.read(".env?NODE_OPTIONS=hacked")
+            self.assert_serves("v1")
+
+    def test_roots_edit_of_a_shipped_env_file_stays(self) -> None:
+        self.check_out(with_git=False)
+        release = self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
+        sed(release / ".env", "A=2")
+        self.expected[".env"] = "A=2"
+        self.switch("v1", "deploy")
+        self.switch("v1", "deploy", self.url)
+
+    def test_only_env_file_stops_an_update_while_the_app_may_have_changed_it(self) -> None:
+        self.check_out(with_git=False)
+        put(self.cwd, "setup.js", text="fs.writeFileSync(path.join(__dirname, '.env'), text)")
+        self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
+        self.expected[".env"] = self.read(".env?A=2")
+        done = self.service.run("deploy", HOST, self.url)
+        self.assertEqual((done.returncode, self.read(".env")), (1, "A=2"))
+        self.assertIn(f"chown -h root {self.release()}/.env", done.stderr)
+        shutil.chown(self.release() / ".env", "root")
+        self.switch("v1", "deploy", self.url)
 
     def test_env_file_that_its_own_source_deletes_is_gone(self) -> None:
         self.check_out()
@@ -234,7 +301,7 @@ class ReleaseTests(LocalFilesCase):
     def test_roots_edit_follows_a_rollback_and_ends_once_it_is_committed(self) -> None:
         self.start(self.url)
         self.output("deploy")
-        subprocess.run(["sed", "-i", "s/v1/v2/", self.release() / "settings.js"], check=True)
+        sed(self.release() / "settings.js", "v2")
         self.expected = {"settings.js": "v2"}
         self.switch("v1", "rollback")
         for version in ("v2", "v3"):
@@ -247,6 +314,7 @@ class ReleaseTests(LocalFilesCase):
         for confine in ("false", "true"):
             self.service.ood("config", "-a", HOST, "-s", "confine", confine)
             self.service.ood("restart", HOST)
+            time.sleep(GRACE_SECONDS)  # noqa: TID251 - the start has to be over
             self.read("settings.js?hacked")
         self.read("added.js?hacked")
         self.lose("settings.js", "deploy")
