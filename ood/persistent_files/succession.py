@@ -78,6 +78,8 @@ class Succession:
 
     def _own_env_files(self) -> list[str]:
         """Return the keys of the env files that are to be persistent."""
+        if not self._app.cloned_secrets:  # those of its source are blank
+            return []
         if self._own is not None:
             return [] if self._is_from_cwd else self._own.env_files
         return self._change.own_env_files() if self._change else []

@@ -161,7 +161,8 @@ class GrpcTests(Http2TestCase):
             app.session.reset(1, 2)
             app.flush()
             answer = await client.answer(number)
-            self.assertEqual((502, None) if not said else (200, 2), (answer.status, answer.error))
+            error = answer.error or None  # NO_ERROR may follow a complete response
+            self.assertEqual((502, None) if not said else (200, 2), (answer.status, error))
 
     async def test_bodies_larger_than_any_window_are_relayed(self) -> None:
         """Bodies larger than any window are relayed in both directions."""

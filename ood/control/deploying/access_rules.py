@@ -52,7 +52,7 @@ class ReleaseAccessRules:
         return self._refreshed(document, *_parent_of(document, name))
 
     def as_before(self, document: Document, name: str, before: App) -> Document:
-        """Drop the rules that an app has kept from a release whose deployment was undone."""
+        """Give an app the kept rules that it had ``before`` a deployment that was undone."""
         record = None if before.release is None else self._record(name, before.release)
         app = as_before_switch(name, document.app(name), before, record)
         return self.with_switched(document, name, app)

@@ -473,6 +473,11 @@ class Deployments:
             async def switch() -> list[str]:
                 regressed = self._app(name).release if automatic else None
                 notes = await self._switcher.activate_earlier(name, record)
+                if rules := self._deps.losses.rules_before(name, wanted):
+                    await self._store.update(
+                        partial(self.access_rules.as_before, name=name, before=rules)
+                    )
+                    await self._machines.settled(name)
                 await gate.conclude("a rollback", record)
                 if skips:
                     await skip_later_releases(self._deps, self._machines, name, regressed=regressed)

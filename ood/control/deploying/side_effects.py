@@ -30,6 +30,7 @@ from ood.model.deployment.side_effects import (
 from ood.model.document import KEPT, App
 from ood.model.plan import DECLARED, NONE, RELEASE, YOUR_SETTING
 from ood.model.schema import APP_KEYS
+from ood.model.settings_history import head_of
 from ood.snapshots.loss_detection.detector import LossWatch
 
 UNKNOWN_COLUMNS = "what later migrations have removed"
@@ -117,11 +118,15 @@ class SwitchGate:
             if current and declaration_of(current, key).origin != origin
         }
         is_next_version = self._is_later_version(release)
-        is_kept = KEPT in app.origins.values() and any(
-            origin_of(newest) != origin for newest in self._releases[:1]
+        kept = {head_of(key) for key, where in app.origins.items() if where == KEPT}
+        foreign |= kept.difference(
+            key
+            for each in self._releases
+            for key in each.config
+            if declaration_of(each, key).origin == origin
         )
         yield "source"
-        if not (is_kept or any(APP_KEYS[key].restricts_visitors for key in foreign)):
+        if not any(APP_KEYS[key].restricts_visitors for key in foreign):
             yield "access"
         if "env" not in foreign:
             yield "variables"
@@ -178,6 +183,11 @@ class SwitchGate:
         tables.update(*(deps.columns.removed_by(name, each.name) for each in self._releases))
         needed = frozenset(column for column in needed if column.rpartition(".")[0] in tables)
         return replace(has, columns=needed), replace(gets, columns=present)
+
+    async def conclude_partial_restore(self, undo: str) -> None:
+        """List the columns that are missing now that only code or only data was restored."""
+        has, gets = await self._with_columns(Holdings(), Holdings(), self._current)
+        self._deps.losses.add(find_losses(self._name, has, gets), "a restore", undo)
 
     async def conclude(self, cause: str, release: Release | None) -> None:
         """List the losses that nobody has accepted as problems, now that the app has switched."""

@@ -109,6 +109,13 @@ class LossRecords:
         self.dismiss(name, "columns")
         self.add(losses, "a restore", undo)
 
+    def rules_before(self, name: str, release: str | None) -> App | None:
+        """Return the access rules that an app lost as it left a release, and still lacks."""
+        for each in self._of(name):
+            if (each.subject, each.previous) == ("access", release or ""):
+                return msgspec.structs.replace(each.lost.access, release=release)
+        return None
+
     def releases(self, name: str) -> set[str]:
         """Return the releases that the remedies need."""
         return {each.previous for each in self._of(name) if each.previous is not None}
@@ -125,7 +132,7 @@ class LossRecords:
 
     def _lasting(self, name: str, loss: _OpenLoss) -> list[Loss]:
         app = self._store.document.apps.get(name)
-        if app is None or (app.release or "") == loss.previous:
+        if app is None or (loss.subject != "access" and (app.release or "") == loss.previous):
             return []
         return find_losses(name, loss.lost, self.holdings(name, app))
 

@@ -16,7 +16,7 @@ from ood.errors import mask_credentials
 from ood.model.access.changes import admits_more, opened_path_warnings
 from ood.model.apps.types import STATIC
 from ood.model.data.tables import abbreviate_names
-from ood.model.document import FOUND, App
+from ood.model.document import FOUND, KEPT, App
 from ood.model.settings.key import fields_where
 
 Subject = Literal[
@@ -85,8 +85,9 @@ def holdings_of(app: App, *, node: str = "", migrates: bool = False) -> Holdings
     :param node: the number of its Node.js version.
     :param migrates: whether its release has a release command that no setting names.
     """
+    kept = {key: origin for key, origin in app.origins.items() if origin == KEPT}
     return Holdings(
-        access=App(**{field: getattr(app, field) for field in _ACCESS_FIELDS}),
+        access=App(origins=kept, **{field: getattr(app, field) for field in _ACCESS_FIELDS}),
         variables=frozenset(name for name in app.env if app.origins.get(f"env.{name}") != FOUND),
         release_command=RELEASE_COMMAND if migrates or app.release_command else frozenset(),
         node=frozenset([node.partition(".")[0]] if node and app.is_program else ()),

@@ -181,9 +181,10 @@ class RestorePlanner:
         """Return the settings of an existing app once it has the saved files."""
         if not _has_shape(present, app):
             shape = {key: getattr(app, key) for key in SHAPE}
+            shaped = msgspec.structs.replace(self.merged(name, present, None), **shape)
             if present.source and bool(present.cwd) == bool(app.cwd) and app.type != PROXY:
-                shape |= {"source": present.source, "ref": present.ref}
-            present = msgspec.structs.replace(self.merged(name, present, None), **shape)
+                shaped = shaped.with_source(present.source, present.ref)
+            present = shaped
         merged = self.merged(name, present, self._release(saved) if app.release else None)
         persistent = tuple(dict.fromkeys((*present.shared, *app.shared)))
         restored = msgspec.structs.replace(merged, shared=persistent, node_choice=app.node_choice)

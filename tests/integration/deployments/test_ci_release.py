@@ -84,9 +84,9 @@ class TokenTests(repository.RepositoryCase):
         self.assertIn("hello", self.ood("log", NAME, "--grep", "hel+o"))
         self.assertIn(str(self.source), self.ood("config", "-a", NAME))
 
-        write_sources(self.source, FAILING)
+        write_sources(self.source, {**FAILING, "ood.json": {}})  # ends its buildCommand
         archive = str(self.service.directory / "site.tgz")
-        self.job(f"tar -czf {archive} -C {self.source} package.json server.js")
+        self.job(f"tar -czf {archive} -C {self.source} ood.json package.json server.js")
         self.assertIn("out of cheese", self.ood("deploy", NAME, archive, status=1))
         self.assertEqual([*(self.service.home / "run/uploads").iterdir()], [])
         self.ood("rollback", NAME)

@@ -138,6 +138,15 @@ class CarriedTests(SideEffectCase):
         self.update(version("3"))
         self.assertEqual(self.served(), ("3", 200))
 
+    def test_undo_brings_back_a_kept_rule_that_another_source_has_ended(self):
+        self.start(version("1"))
+        self.update(configured("2", CLOSED))
+        self.quietly("rollback", HOST)
+        for _ in range(2):
+            self.ood("deploy", HOST, self.pack(configured("3", {})))
+            self.follow(self.losses()[0]["command"])
+            self.assertEqual(self.served(), ("1", 403))
+
     def test_artifact_of_a_site_keeps_its_fallback(self):
         files = {"dist/index.html": "home", "dist/about.html": "about"}
         self.start(files | {"package.json": {"scripts": {"start": "serve -s dist"}}})
@@ -236,3 +245,13 @@ class ColumnTests(SideEffectCase):
         [problem] = self.losses()
         self.follow(problem["command"])
         self.assertEqual(self.served()[0], "3")
+
+    def test_restore_of_an_older_database_names_the_missing_column(self):
+        self.start(self.migrating("1", "CREATE TABLE orders (name text)"), "--database", "postgres")
+        place = self.service.directory / "backups"
+        place.with_suffix(".key").write_text("a recovery key that is long enough")
+        self.ood("backup", "--to", str(place), "--key-file", f"{place}.key")
+        self.update(self.migrating("2", "ALTER TABLE orders ADD note text"))
+        output = self.ood("restore", HOST, "--only", "database", "--yes", "--overwrite")
+        self.assertIn("lacks orders.note", output.splitlines()[-3])
+        self.follow(f"{self.losses()[0]['command']} --yes")
