@@ -261,6 +261,23 @@ class PastTests(FileCase):
             plan = self.plan(state, f"apps: {{shop: {{source: {path}}}}}")
             self.assertEqual(len(plan.steps), count)
 
+    def test_archive_that_the_app_has_left_is_new_only_if_it_has_changed_since(self) -> None:
+        (path := Path(self.mktemp()).absolute()).touch()
+        before, after = (SettingValues({"source": str(each)}) for each in (path, SHOP["source"]))
+        for year, count in ((2000, 1), (2200, 0)):
+            change = RecordedChange("0", before, after, f"{year}-01-01T00:00:00Z", ITSELF, "")
+            declared = {"source": str(path), "archive": "from before a deployment by hand"}
+            state = self.server({}, record=SettingsRecord(changes=(change,), declared=declared))
+            plan = self.plan(state, f"apps: {{shop: {{source: {path}}}}}")
+            self.assertEqual(len(plan.steps), count)
+
+    def test_branch_that_a_deployment_has_unset_since_the_export_fetches_no_code(self) -> None:
+        before = SettingValues({"ref": "main"})
+        change = RecordedChange("0", before, SettingValues(), "", ITSELF, "")
+        state = self.server({}, record=SettingsRecord(changes=(change,)))
+        for ref, count in (("main", 0), ("develop", 1)):
+            self.assertEqual(len(self.plan(state, f"apps: {{shop: {{ref: {ref}}}}}").steps), count)
+
     def test_any_record_of_a_learned_path_keeps_it_out_of_the_export(self) -> None:
         shop = {"shared": ["files", "public/files/"]}
         before, after = SettingValues({"shared": ["files"]}), SettingValues(shop)

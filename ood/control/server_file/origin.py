@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import datetime
 from functools import cached_property
 from shlex import join
 
@@ -83,7 +84,9 @@ class OriginPlanner:
         # The first file may have been exported before the latest deployments.
         if self._is_elsewhere:
             return ref not in (self._app.ref, *state.earlier(REF))
-        return ref is None or ref != followed_ref(state)
+        followed = followed_ref(state)
+        was_unset = followed is None and ref in state.earlier(REF) and not _is_commit(state, ref)
+        return ref is None or not (ref == followed or was_unset)
 
     def _is_pinned_by_hand(self) -> bool:
         """Whether no file has chosen the app's commit; an earlier ood exported those from CI."""
@@ -98,11 +101,21 @@ class OriginPlanner:
         """Whether the archive differs from the one last deployed, even if that was rolled back."""
         if not (self._source and self._archive):
             return False
+        changed_ns = userfiles.status(self._source).st_mtime_ns
+        if self._is_elsewhere and self._has_left_source_since(changed_ns):
+            return False  # the release with its hash may have expired
         release = self._state.newest_from(self._source)
         if known := (release and release.archive_hash) or self._state.declared.get(ARCHIVE):
             return bool(known != self._archive)
-        changed_ns = userfiles.status(self._source).st_mtime_ns  # an earlier ood kept no hash
+        # An earlier ood kept no hash.
         return release is not None and changed_ns > build_start_ns(release.name)
+
+    def _has_left_source_since(self, time_ns: int) -> bool:
+        return any(
+            datetime.fromisoformat(change.time.replace("Z", "+00:00")).timestamp() * 1e9 > time_ns
+            for change in self._state.record.changes
+            if change.before.values.get(SOURCE) == self._source
+        )
 
     def declaration(self) -> Values:
         """Return what the next apply compares with. An omitted source stays."""
