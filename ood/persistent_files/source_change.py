@@ -37,6 +37,8 @@ FROM_SOURCE = "as they came with the previous source"
 GUESSES = "guessed.json"
 GUESSES_MAX = 5_000
 """Files to remember that may be the project's rather than data; few projects have more."""
+SIZE_RATIO_MIN = 0.8
+"""A project's file rarely shrinks further in one version; data replaced by its seed does."""
 
 
 def source_kind(release: ReleaseTree) -> str | None:
@@ -230,9 +232,17 @@ class SourceChange:
                 continue
             if not (exists and tree.has_same_content(inner, old.tree, path)):
                 is_routine = is_source(path) or (is_beside and not self._is_other_kind)
+                is_routine = is_routine or self._is_superseded(path, place)
                 is_quiet = is_routine and not path.endswith(DATABASES)
                 make_writable(old.tree, path)
                 old.app_files.set_aside(old.tree, path, None if is_quiet else FROM_SOURCE)
+
+    def _is_superseded(self, path: str, place: str) -> bool:
+        """Whether a file is as old as its code, and the next source has more than a stub of it."""
+        mixed, following = self._mixed, self._new.shipped.get(place)
+        if following is None or path not in mixed.files or mixed.is_newer_than_code(path):
+            return False
+        return following[1] >= mixed.files[path][1] * SIZE_RATIO_MIN
 
 
 def remember_guesses(release: ReleaseTree, mixed: MixedDirectory, data: Collection[str]) -> None:

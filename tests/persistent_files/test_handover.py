@@ -845,6 +845,19 @@ class OwnDirectoryTests(HandoverCase):
         self.assertEqual((self.notes, self.dropped), ("", []))
         self.assertEqual(next(self.data.glob(f"{ASIDE}/*/db.json")).read_text(), "version 1")
 
+    def test_file_that_another_kind_of_source_replaces_is_reported_only_if_it_shrinks(self) -> None:
+        self.app = replace(self.app, cwd="")
+        files = ("server.js", "en.json", "db.json")
+        self.deploy_from(Path("/old.tgz"), *files)
+        put(self.current, "db.json", text="years of orders" * 10)
+        shutil.copystat(self.current / "server.js", self.current / "db.json")
+        with AppFiles.opened(self.apps / "shop", find_account(None, None)) as site:
+            release = site.current(self.app)
+            release.write_manifest(release.files)
+        self.deploy_from(Path("/git"), *files, commit=COMMIT)
+        self.assertIn("previous source: db.json", self.notes)
+        self.assertNotIn("en.json", self.notes)
+
     def test_upload_among_the_build_output_of_an_archive_is_kept(self) -> None:
         self.app = replace(self.app, cwd="")
         output = ("dist/app.js", "dist/built.png", "dist/logo.png")

@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from shlex import join
 
+from ood.deploy.core.releases import build_start_ns
 from ood.model.data.persistent_files import DATABASES
+from ood.persistent_files.checkout import Checkout
 from ood.persistent_files.core.file_changes import belongs_to_release, is_build_output, is_link
 from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import (
@@ -32,6 +34,7 @@ class CommittedFiles:
 
     def __init__(self, new: ReleaseTree) -> None:
         self._new, self._data = new, new.app_files.data
+        self._checkout = Checkout.of(new)
         self._waiting: list[str] = []
 
     def compare(self, old: ReleaseTree | None) -> None:
@@ -52,7 +55,7 @@ class CommittedFiles:
             if sizes[path] <= COMPARED_BYTES_MAX:
                 new.handover.committed[key] = new.digest(path)
             kept = f"{COMMITTED}/{key}"
-            if old is None or path not in hidden:
+            if old is None or path not in hidden or self._is_untracked(path):
                 continue
             if new.has_newer(path, old) or self._data.is_real(kept):
                 self._keep(path, kept)
@@ -72,6 +75,12 @@ class CommittedFiles:
             self._new.app_files.add_note(HIDDEN, path)
         else:
             self._waiting.append(path)
+
+    def _is_untracked(self, path: str) -> bool:
+        """Whether a file is from neither a commit nor the build, like old data in a checkout."""
+        if self._new.shipped[path][0] >= build_start_ns(self._new.name):
+            return False
+        return bool(self._checkout.tracked) and not self._checkout.is_tracked(path)
 
     def _is_written(self, path: str, old: ReleaseTree) -> bool:
         place = old.counterpart(path, self._new)
