@@ -54,7 +54,7 @@ def require_declared(old: ReleaseTree, path: str, shared: Collection[str]) -> No
 
     :raises ReleaseError: the file can be neither trusted nor left out.
     """
-    home, file = old.app_files.home, quote(str(old.tree.path / path))
+    home, file = old.app_files.home, str(old.tree.path / path)
     found = map(old.key, WrittenPathsFile(home / "beside.json").with_new(()))
     if not is_within(old.key(path), {key.rstrip("/") for key in shared}.difference(found)):
         reason = (
@@ -64,7 +64,7 @@ def require_declared(old: ReleaseTree, path: str, shared: Collection[str]) -> No
         hint = Remedy(
             "check its content; then add it to the setting shared if the app is meant to write it, "
             "or else give it to root",
-            f"ood run {quote(home.name)} -- chmod 640 {file} && chown -h root {file}",
+            f"ood run {quote(home.name)} -- chmod 640 {quote(file)} && chown -h root {quote(file)}",
         )
         raise ReleaseError(reason, hint)
 
