@@ -1,0 +1,1 @@
+"""Reads what a project tells other hosts: Docker Compose, Netlify and Vercel."""

@@ -1,0 +1,94 @@
+"""Finds a project's Compose file, and the app among its services."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from dataclasses import dataclass
+
+from ood.detect.core.project import PACKAGE, Project
+from ood.detect.hosting.compose_file import ComposeVariable, Service, parse_compose
+
+FILES = tuple(
+    f"{stem}{stage}.{extension}"
+    for stage in (".production", ".prod", "-prod", "")
+    for stem in ("compose", "docker-compose")
+    for extension in ("yaml", "yml")
+)
+"""In order of preference. Overrides, and files for other stages, are for developers."""
+_DEVELOPMENT = re.compile(r"\b(?:dev|develop|development|debug|watch|nodemon|test)\b")
+
+
+@dataclass(frozen=True)
+class Compose:
+    """The services in a project's Compose file.
+
+    :ivar app: the one that runs the app; None if the file only has its databases, for example.
+    :ivar is_for_production: whether it runs the app, and neither from mounted source code nor with
+        a command, stage or ``NODE_ENV`` for development.
+    """
+
+    services: tuple[Service, ...] = ()
+    app: Service | None = None
+    is_for_production: bool = False
+
+    @property
+    def variables(self) -> tuple[ComposeVariable, ...]:
+        return self.app.variables if self.app else ()
+
+    def service_in(self, variable: ComposeVariable) -> Service | None:
+        """Return the service whose address a variable has, which only resolves under Compose."""
+        found = re.match(r"([\w+]+://(?:[^/@]*@)?)?([\w-]+)(:\d+)?(?:[/?,]|$)", variable.value)
+        if found and (found[1] or found[3] or re.search("HOST|SERVER|END_?POINT", variable.name)):
+            return next((each for each in self.services if each.name == found[2]), None)
+        return None
+
+
+def find_compose(project: Project) -> Compose:
+    """Return the first Compose file that runs the app, or else the services of all of them."""
+    others: list[Service] = []
+    for directory in dict.fromkeys((project.path(""), "")):
+        for path in (posixpath.join(directory, name) for name in FILES):
+            text = project.files.text(path)
+            services = parse_compose(path, text) if text else ()
+            if app := _app_among(services, project):
+                return Compose(services, app, not _is_for_development(app, project))
+            others += services
+    return Compose(tuple(others))
+
+
+def _app_among(services: tuple[Service, ...], project: Project) -> Service | None:
+    directory = project.path("")
+    candidates = [
+        service
+        for service in services
+        if directory == _package_of(service, project)
+        or (posixpath.basename(service.image) == "node" and _mounts(service, directory))
+    ] or [service for service in services if _package_of(service, project) == ""]
+    return min(
+        candidates,
+        key=lambda service: (
+            not service.has_ports,
+            _is_for_development(service, project),
+            service.is_optional,
+            bool(service.command),
+        ),
+        default=None,
+    )
+
+
+def _package_of(service: Service, project: Project) -> str | None:
+    """Return the directory that a service is built from; in a workspace, its Dockerfile's."""
+    beside = posixpath.dirname(service.dockerfile)
+    return beside if beside and project.files.has(f"{beside}/{PACKAGE}") else service.context
+
+
+def _mounts(service: Service, *paths: str) -> bool:
+    return any(mount.source in paths for mount in service.mounts)
+
+
+def _is_for_development(service: Service, project: Project) -> bool:
+    stages = (variable.value for variable in service.variables if variable.name == "NODE_ENV")
+    words = " ".join((service.command, service.stage, service.dockerfile, *stages))
+    sources = map(project.path, ("", "src", "app", "server", PACKAGE))
+    return _DEVELOPMENT.search(words) is not None or _mounts(service, "", *sources)
