@@ -32,7 +32,11 @@ def _add_known(subsystems: Subsystems) -> None:
     )
 
     def common() -> list[Finding]:
-        faults = [app_fault(machines.fault, Remedy("see", "ood cluster"))] if machines.fault else []
+        faults = (
+            [app_fault(machines.fault, Remedy("see", "ood cluster"), code="cluster_unusable")]
+            if machines.fault
+            else []
+        )
         return [*faults, *dict.fromkeys(subsystems.network.proxies.trouble(COMMON))]
 
     def is_mine(name: str) -> bool:

@@ -41,7 +41,7 @@ def _findings(status: AppStatus) -> Iterator[Finding]:
     yield from (each for each in status.remarks if each.severity == ADVICE or not status.running)
     for text in status.certificate.trouble if status.certificate else ():
         if text == TERMS_NOT_ACCEPTED:
-            yield app_advice(NO_TERMS, ACCEPT_TERMS, kind="certificate")
+            yield app_advice(NO_TERMS, ACCEPT_TERMS, kind="certificate", code="terms_not_accepted")
         else:
             yield app_advice(text, kind="certificate")
     if (update := status.update) and update.newer:
@@ -53,7 +53,7 @@ def _findings(status: AppStatus) -> Iterator[Finding]:
     if update and update.major:
         remedy = Remedy("read its upgrade notes, then", update.major_command)
         text = f"the new major version {update.major} is available"
-        yield app_advice(text, remedy, kind="newer_version")
+        yield app_advice(text, remedy, kind="newer_version", code="newer_major_version")
     if status.pending_restart and all(each.kind != FAILED_SETTINGS for each in status.remarks):
         remedy = restart_remedy(status.name)
         yield app_advice("a restart is pending", remedy, kind="pending_restart")

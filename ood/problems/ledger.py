@@ -289,6 +289,7 @@ class ProblemLedger:
         return Problem(
             id=id_,
             kind=trouble.kind,
+            code=trouble.code,
             severity=trouble.severity,
             subject=trouble.subject,
             apps=trouble.apps,

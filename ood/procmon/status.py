@@ -181,7 +181,11 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     ).with_findings(
         *_store_advice(app),
         *_exposure_advice(launcher),
-        *([app_advice(launcher.limits_fault)] if launcher.limits_fault else ()),
+        *(
+            [app_advice(launcher.limits_fault, code="limits_not_applied")]
+            if launcher.limits_fault
+            else ()
+        ),
         *([*_site_advice(app, slots)] or _port_advice(app)),
         *_session_advice(app),
         *_sleep_advice(app, work),
@@ -197,7 +201,7 @@ def _store_advice(app: BaseApp) -> Iterator[Finding]:
         remedy = setting_remedy(
             "to run one worker", app.name, "instances", "1" if least else "0-1", then=""
         )
-        yield app_advice(f"{evidence}, so {effect}", remedy)
+        yield app_advice(f"{evidence}, so {effect}", remedy, code="needs_one_worker")
 
 
 def _exposure_advice(launcher: Launcher) -> Iterator[Finding]:
@@ -243,7 +247,9 @@ def _sleep_advice(app: BaseApp, work: Sequence[str]) -> Iterator[Finding]:
         awake = f"1-{most}" if most > 1 else "1"
         text = f"the app can't scale to zero because it has {', '.join(work)}"
         yield app_advice(
-            text, setting_remedy("to keep it running", app.name, "instances", awake, then="")
+            text,
+            setting_remedy("to keep it running", app.name, "instances", awake, then=""),
+            code="stays_awake",
         )
 
 
@@ -259,7 +265,11 @@ def _memory_advice(app: BaseApp) -> Iterator[Finding]:
     if free < SHORT_BYTES:
         text = f"only {free >> 20} MB of memory is free"
         purpose = "to scale the app to zero when it is idle"
-        yield app_advice(text, setting_remedy(purpose, app.name, "instances", f"0-{most}", then=""))
+        yield app_advice(
+            text,
+            setting_remedy(purpose, app.name, "instances", f"0-{most}", then=""),
+            code="low_memory",
+        )
 
 
 def _session_advice(app: BaseApp) -> Iterator[Finding]:
@@ -270,4 +280,6 @@ def _session_advice(app: BaseApp) -> Iterator[Finding]:
     own, foreign = (sum(counts) for counts in zip((0, 0), *replaced, strict=True))
     if foreign >= LOST_SESSIONS_MIN and foreign >= own * LOST_SESSIONS_SHARE:
         text = "visitors lose their sessions, because each worker only knows its own"
-        yield app_advice(text, setting_remedy("", app.name, "sticky", "cookie", then=""))
+        yield app_advice(
+            text, setting_remedy("", app.name, "sticky", "cookie", then=""), code="needs_sticky"
+        )

@@ -207,11 +207,15 @@ def _unreadable(name: str, app: App) -> tuple[Finding, ...]:
             if os.geteuid() == 0 and stat.S_ISREG(mode) and not mode & stat.S_IROTH:
                 cause = f"cwd: visitors get 403, because {app.index} is not world-readable"
                 remedy = Remedy("if all the files are public", f"chmod -R o+rX {quote(app.cwd)}")
-                return (app_fault(cause, remedy),)
+                return (app_fault(cause, remedy, code="index_unreadable"),)
     except OSError:
         command = f"ood config -a {quote(name)} -s cwd DIRECTORY"
         remedy = Remedy("put it back, or choose another", command)
         if app.release is not None:
             remedy = Remedy("deploy it again", f"ood deploy {quote(name)}")
-        return (app_fault(f"cwd: {app.cwd} is not a readable directory", remedy),)
+        return (
+            app_fault(
+                f"cwd: {app.cwd} is not a readable directory", remedy, code="directory_unreadable"
+            ),
+        )
     return ()

@@ -75,7 +75,7 @@ class AppPorts:
         if app not in self._occupied:
             return ()
         _, error = self._occupied[app]
-        return (app_fault(error.message, *error.remedies),)
+        return (app_fault(error.message, *error.remedies, code="port_unavailable"),)
 
     def _open_missing(self) -> None:
         """Listen on every port that is still missing; try again later if one is taken."""

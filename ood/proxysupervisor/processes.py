@@ -182,7 +182,7 @@ class ProxyProcesses:
         )
         causes = [f"not accepting connections: {obstacle}", *errors] if obstacle else errors
         remedy = Remedy("see ood's log", "sudo journalctl -u ood -n 50")
-        return tuple(app_fault(cause, remedy) for cause in causes)
+        return tuple(app_fault(cause, remedy, code="not_accepting") for cause in causes)
 
     def scale_to(self, count: int | None) -> None:
         """Set the number of proxy processes; by default as many as fit this machine."""

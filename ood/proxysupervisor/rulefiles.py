@@ -191,7 +191,12 @@ def _finding(app: str, fault: Fault) -> Finding:
         text, options = "use ood's own page", ["--unset", fault.key]
     else:
         text, options = "choose another", ["-s", fault.key, "FILE"]
-    return app_fault(str(fault), Remedy(f"correct the file, or {text}", join((*config, *options))))
+    return app_fault(
+        str(fault),
+        Remedy(f"correct the file, or {text}", join((*config, *options))),
+        code="rule_file",
+        subject=fault.key,
+    )
 
 
 def read_error_pages(cwd: str, paths: Mapping[str, str]) -> tuple[dict[str, bytes], list[Fault]]:

@@ -188,12 +188,13 @@ if TYPE_CHECKING:
 
     class Problem(TypedDict):
         kind: str
+        code: NotRequired[str]
+        subject: str
         cause: str
         severity: NotRequired[str]
         evidence: NotRequired[list[str]]
         remedies: NotRequired[list[Remedy]]
         id: str
-        subject: str
         apps: list[str]
         since: str
         command: str
@@ -209,6 +210,8 @@ if TYPE_CHECKING:
 
     class AppFinding(TypedDict):
         kind: str
+        code: NotRequired[str]
+        subject: NotRequired[str]
         cause: str
         severity: str
         evidence: list[str]

@@ -294,6 +294,7 @@ class ClusterApps(BackgroundService):
                 "to run it on all servers",
                 f"ood config -a {quote(name)} -s machines {quoted} --overwrite",
             ),
+            code="writes_locally",
         )
 
     def _is_new(self, name: str) -> bool:

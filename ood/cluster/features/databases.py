@@ -471,6 +471,8 @@ class SharedDatabases(BackgroundService):
                     home = min(app.machines, default=machine)
                     yield Finding(
                         kind="cluster",
+                        code="database_not_backed_up",
+                        subject="/".join(key),
                         cause=f"backups don't include the {title} database of {key[0]}, which "
                         "doesn't run here",
                         remedies=(Remedy("to bring them together", move_command(key[0], home)),),
@@ -479,6 +481,8 @@ class SharedDatabases(BackgroundService):
                 restore = Remedy("to restore it", restore_databases_command(key[0], machine))
                 fault = Finding(
                     kind="cluster",
+                    code="database_unreachable",
+                    subject="/".join(key),
                     cause=f"{key[0]} can't reach its {title} database on {machine}: {why}",
                     remedies=() if machine in self._members.machines else (restore,),
                 )

@@ -38,6 +38,7 @@ PATIENCE_SECONDS = 15.0
 """Time to wait for a quorum if another machine answers: etcd may have to catch up first."""
 REMOVED = Finding(
     kind="cluster",
+    code="member_removed",
     cause="this server was removed from the cluster and runs no apps",
     remedies=(Remedy("to run it standalone", LEAVE),),
 )

@@ -188,7 +188,7 @@ class AppLifecycle:
 
 
 def _adding_to(warnings: list[Finding]) -> Callable[[str], None]:
-    return lambda text: warnings.append(app_fault(text))
+    return lambda text: warnings.append(app_fault(text, code="command_warning"))
 
 
 def _explain(error: WorkerError, findings: Sequence[Finding]) -> None:

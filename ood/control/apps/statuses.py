@@ -105,6 +105,7 @@ class AppStatuses:
             yield app_fault(
                 f"it is not isolated from {others} until its database has moved to another server",
                 Remedy("if this lasts, see", f"ood log {quote(name)}"),
+                code="database_not_isolated",
             )
 
     def listed(self, name: str | None) -> list[AppStatus]:
@@ -172,4 +173,4 @@ def nextjs_cache_advice(name: str, app: App) -> tuple[Finding, ...]:
         return ()
     text = "the cache keeps Next.js pages for up to a year, even after revalidatePath"
     remedy = Remedy("to clear it after such a change", f"ood cache clear {quote(name)}")
-    return (app_advice(text, remedy),)
+    return (app_advice(text, remedy, code="nextjs_cache"),)

@@ -67,7 +67,13 @@ async def unready_reasons(deps: Dependencies, name: str) -> list[Finding]:
     certain = (need.engine for need in needs if need.basis == DECLARED or need.engine in had)
     return [
         *(
-            app_fault(f"it needs {TITLES[engine]}", database_remedy(name, engine), kind=NOT_READY)
+            app_fault(
+                f"it needs {TITLES[engine]}",
+                database_remedy(name, engine),
+                kind=NOT_READY,
+                code="database_missing",
+                subject=engine,
+            )
             for engine in certain
         ),
         *await table_setup_failures(deps, name),
@@ -82,6 +88,8 @@ async def missing_database_warnings(deps: Dependencies, name: str) -> list[Findi
             database_remedy(name, need.engine),
             Remedy("if it needs none", set_command(name, default_url_variable(need.engine), "")),
             kind=DOUBT,
+            code="database_missing",
+            subject=need.engine,
         )
         for need in await missing_databases(deps, name)
         if await _is_in_code(deps, name, need)
@@ -101,7 +109,11 @@ async def table_setup_failures(deps: Dependencies, name: str) -> list[Finding]:
     if not failure or await _has_tables(deps, name):
         return []
     remedy = Remedy("to try again", f"ood update {quote(name)}")
-    return [app_fault(f"its database has no tables: {failure}", remedy, kind=NOT_READY)]
+    return [
+        app_fault(
+            f"its database has no tables: {failure}", remedy, kind=NOT_READY, code="no_tables"
+        )
+    ]
 
 
 async def _has_tables(deps: Dependencies, name: str) -> bool:
@@ -163,4 +175,4 @@ async def empty_database_warnings(deps: Dependencies, name: str) -> list[Finding
         "if the app doesn't create them itself, run the setup command from its README",
         f"ood run {quote(name)} -- COMMAND",
     )
-    return [app_advice(NO_TABLES_YET, remedy, kind=DOUBT)]
+    return [app_advice(NO_TABLES_YET, remedy, kind=DOUBT, code="no_tables")]

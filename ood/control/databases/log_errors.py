@@ -46,7 +46,14 @@ async def logged_error_warnings(deps: Dependencies, name: str, since: str) -> li
     cause = first_start.logged_cause(name, placed, log)
     if cause is None and (found := unmet_requirement(placed, log)):
         command = f"{provide_command(name, placed, found)} && ood restart {quote(name)}"
-        return [app_advice(f"{LOGGED} {found.cause}", Remedy(found.purpose, command), kind=DOUBT)]
+        return [
+            app_advice(
+                f"{LOGGED} {found.cause}",
+                Remedy(found.purpose, command),
+                kind=DOUBT,
+                code="logged_database_error",
+            )
+        ]
     if cause is None:
         return []
     if unusable := await unusable_database_warnings(deps, name):
@@ -55,7 +62,7 @@ async def logged_error_warnings(deps: Dependencies, name: str, since: str) -> li
     is_back = cause.kind == "refused" and cause.text.endswith(own_ports)
     if is_back or await _is_missing(deps, name, cause, log) is False:
         return []
-    return [app_advice(f"{LOGGED} {cause.text}", *cause.remedies, kind=DOUBT)]
+    return [app_advice(f"{LOGGED} {cause.text}", *cause.remedies, kind=DOUBT, code="logged_error")]
 
 
 async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
@@ -84,7 +91,7 @@ async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> li
         cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
     if cause is None or not await _is_missing(deps, name, cause, log):
         return []
-    return [app_fault(cause.text, *cause.remedies, kind=NOT_READY)]
+    return [app_fault(cause.text, *cause.remedies, kind=NOT_READY, code="logged_error")]
 
 
 async def _is_missing(

@@ -243,16 +243,20 @@ def scaling_advice(
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
     if after.serves_http and after.overlap is False and not losses:
         losses = ["it may lose data: overlap is false, as for a single-instance app"]
-    advice = [app_advice(found.remark)] if found.remark else []
+    advice = [app_advice(found.remark, code="scaling_remark")] if found.remark else []
     advice += (
-        app_advice(fault, Remedy("one worker avoids that", f"ood scale {quote(name)} 1"))
+        app_advice(
+            fault,
+            Remedy("one worker avoids that", f"ood scale {quote(name)} 1"),
+            code="needs_one_worker",
+        )
         for fault in (*losses, *found.faults)
     )
     if fault := nextjs_fault(facts.nextjs, several_machines=several_machines):
-        advice.append(app_advice(fault))
+        advice.append(app_advice(fault, code="nextjs_workers"))
     if found.sticky and after.serves_http and after.sticky == "off":
         remedy = Remedy("", f"ood config -a {quote(name)} -s sticky cookie")
-        advice.append(app_advice(found.sticky, remedy))
+        advice.append(app_advice(found.sticky, remedy, code="needs_sticky"))
     return tuple(advice)
 
 

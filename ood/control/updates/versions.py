@@ -293,11 +293,14 @@ def schedule_findings(name: str, app: App, status: UpdateStatus | None) -> Itera
             change = ["-s", "ref", tags.pattern_for(tag)]
         unpin = Remedy(f"to follow {followed}", join((*config, *change)))
         yield app_advice(
-            f"updateSchedule has no effect while the app is pinned to {tag}", unpin, off
+            f"updateSchedule has no effect while the app is pinned to {tag}",
+            unpin,
+            off,
+            code="pinned_version",
         )
     elif not (status.current or is_package or (app.source and may_be_git(app.source, app.ref))):
         follow = Remedy("give its repository as a URL", join(("ood", "deploy", name, "GIT_URL")))
-        yield app_fault(NO_VERSIONS, follow, off)
+        yield app_fault(NO_VERSIONS, follow, off, code="no_versions")
 
 
 def nothing_new_notes(

@@ -50,6 +50,14 @@ def _describe(name: str, app: IApp, task: TaskStatus) -> Finding:
     death = next((death for death in app.deaths().deaths if death.task == label), None)
     if death is None or not any(worker.restarts for worker in task.workers):
         remedy = Remedy("to check", f"ood worker {quote(name)}")
-        return app_fault(f"{subject} hasn't started yet", remedy)
+        return app_fault(
+            f"{subject} hasn't started yet", remedy, code="task_starting", subject=task.name
+        )
     pointer = see_why(name)
-    return app_fault(f"warning: {subject} can't start: {death.summary}", *death.remedies, pointer)
+    return app_fault(
+        f"warning: {subject} can't start: {death.summary}",
+        *death.remedies,
+        pointer,
+        code="task_fails",
+        subject=task.name,
+    )

@@ -77,7 +77,7 @@ def _source_change(name: str, app: App, change: str) -> Remedy:
 def _not_rendered(name: str, app: App) -> Finding:
     cause = "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text"
     change = "in the source code, give AngularNodeAppEngine the option trustProxyHeaders: true"
-    return app_advice(cause, _source_change(name, app, change), kind=DOUBT)
+    return app_advice(cause, _source_change(name, app, change), kind=DOUBT, code="not_rendered")
 
 
 def _redirect_loop(name: str, app: App) -> Finding:
@@ -104,7 +104,11 @@ def _missing_frontend(directory: str) -> list[Finding]:
         f"it has no home page (404), although its source code has a front end{where}. The front "
         "end wasn't built, or the app doesn't serve it"
     )
-    return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if directory else []
+    return (
+        [app_advice(cause, BUILD_FRONTEND, kind=DOUBT, code="frontend_missing")]
+        if directory
+        else []
+    )
 
 
 def _missing_files(app: App, files: Survey) -> list[Finding]:
@@ -117,7 +121,11 @@ def _missing_files(app: App, files: Survey) -> list[Finding]:
         f"its home page loads {abbreviate_names(missing)}, which the app doesn't have (404). If "
         "the page is blank or has no styles, a front end wasn't built"
     )
-    return [app_advice(cause, BUILD_FRONTEND, kind=DOUBT)] if missing else []
+    return (
+        [app_advice(cause, BUILD_FRONTEND, kind=DOUBT, code="page_files_missing")]
+        if missing
+        else []
+    )
 
 
 class FirstStartCheck:
@@ -252,7 +260,7 @@ class FirstStartCheck:
             return found
         if page.status == UNAVAILABLE:
             cause = "its health check passes, but its home page is unavailable (503)"
-            found.append(app_advice(cause, kind=DOUBT))
+            found.append(app_advice(cause, kind=DOUBT, code="home_page_unavailable"))
         if page.status == NOT_FOUND:
             facts = self._latest_facts(name, placed) or Facts()
             found += _missing_frontend(facts.build.unshown_frontend)

@@ -306,6 +306,8 @@ class DatabaseDecision:
             return app_fault(
                 f"its own settings ({OWN_FILE}) point {name} at a database other than ood's",
                 Remedy(f"in the source code, change that value to {self._env[name]}"),
+                code="other_database",
+                subject=name,
             )
         return None
 
@@ -392,7 +394,13 @@ class DatabaseDecision:
         if self._is_overridden(engine):
             cause = "its .env overrides the variables for ood's database"
             yield source_suggestion(
-                app, app_fault(cause, Remedy("to use that database, remove those lines"))
+                app,
+                app_fault(
+                    cause,
+                    Remedy("to use that database, remove those lines"),
+                    code="database_overridden",
+                    subject=engine,
+                ),
             )
             return
         for variable in self._facts.access(engine).variables:

@@ -387,7 +387,7 @@ class MigrationStage:
         if step.client_user:
             cause = f"it logs in as {step.client_user}, not as the app's user"
             change = "change it to read the credentials from the app's environment variables"
-            found = app_fault(cause, Remedy(change))
+            found = app_fault(cause, Remedy(change), code="fixed_database_user")
         if found is None:
             return error
         return _DiagnosedError(f"{error.message}; {found.cause}", found.remedies, error.log)
@@ -402,7 +402,7 @@ class MigrationStage:
             return None
         remedy = how_to_set(self._situation, "to set one", f"env.{names[0]}", "VALUE")
         cause = f"it reads environment variables that are not set: {abbreviate_names(names)}"
-        return app_fault(cause, remedy)
+        return app_fault(cause, remedy, code="variables_unset")
 
 
 class _DiagnosedError(ReleaseError):

@@ -140,6 +140,8 @@ def login_suggestions(
                     f"{name} contains the database password, and builds embed variables with that "
                     "prefix in public pages",
                     Remedy("remove the prefix in the source code"),
+                    code="public_password",
+                    subject=name,
                 ),
             )
 
@@ -155,7 +157,9 @@ def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
         command = set_command(app, url, "{postgres.url}?sslmode=disable")
         return Suggestion(text=f"{text}.", command=command, evidence=access.tls, warning=True)
     remedy = "remove the ssl or sslmode option from the source code"
-    return source_suggestion(app, app_fault(f"{text} ({access.tls})", Remedy(remedy)))
+    return source_suggestion(
+        app, app_fault(f"{text} ({access.tls})", Remedy(remedy), code="database_tls")
+    )
 
 
 def diagnose_unread_login(
@@ -177,6 +181,8 @@ def diagnose_unread_login(
         if app
         else Remedy(f"{text}: --env NAME={quote(url)}"),
         Remedy("for separate variables, see", "ood help databases"),
+        code="no_database_variable",
+        subject=engine,
     )
 
 
@@ -189,7 +195,12 @@ def storage_suggestions(
             f"it uses an in-memory database, which is empty after every restart ({facts.in_memory})"
         )
         yield source_suggestion(
-            app, app_fault(cause, Remedy("in the source code, change :memory: to app.db"))
+            app,
+            app_fault(
+                cause,
+                Remedy("in the source code, change :memory: to app.db"),
+                code="database_in_memory",
+            ),
         )
     if facts.development_settings and "NODE_ENV" not in given:
         yield Suggestion(

@@ -60,7 +60,9 @@ def diagnose_fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> F
     if not literals:
         return None
     cause = f"{_fixes(literals)}, so the app doesn't use the database that ood provides"
-    return app_fault(cause, Remedy(access.remedy or _options(access, literals)))
+    return app_fault(
+        cause, Remedy(access.remedy or _options(access, literals)), code="fixed_database_address"
+    )
 
 
 def _fixes(literals: Iterable[LoginLiteral]) -> str:
@@ -92,17 +94,19 @@ def diagnose_refused_login(facts: DatabaseFacts, engine: str, output: str) -> Fi
                 "a local database needs no encryption: remove the ssl or sslmode option from the "
                 "source code"
             ),
+            code="database_tls",
         )
     if users := [user for user in access.users if user.text in refused][:1]:
         remedy = (
             "change the source code to read the credentials from environment variables such as "
             "process.env.DB_USER"
         )
-        return app_fault(_fixes(users), Remedy(access.remedy or remedy))
+        return app_fault(_fixes(users), Remedy(access.remedy or remedy), code="fixed_database_user")
     if access.passwordless and "using password: NO" in output:
         return app_fault(
             f"its database settings have no password option ({access.passwordless})",
             Remedy("in the source code, add the option password: process.env.DB_PASSWORD"),
+            code="no_password_option",
         )
     return None
 
@@ -131,4 +135,5 @@ def diagnose_mongodb_name(facts: DatabaseFacts, login: Login) -> Finding | None:
             f"detach the database, and add its URL again with /{names[0].text} as the path; see",
             "ood help mongodb",
         ),
+        code="fixed_database_name",
     )

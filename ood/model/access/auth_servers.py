@@ -19,10 +19,14 @@ def auth_server_findings(document: Document, name: str) -> Iterator[Finding]:
         if app.running and server not in document.apps:
             command = unlink_command(name, app, server)
             remedy = Remedy("restore that app, or make this one private instead", command)
-            yield app_fault(f"{cause} doesn't exist", remedy)
+            yield app_fault(
+                f"{cause} doesn't exist", remedy, code="auth_server_missing", subject=server
+            )
         elif app.running and not document.apps[server].running:
             remedy = Remedy("to start it", f"ood start {quote(server)}")
-            yield app_fault(f"{cause} is stopped", remedy)
+            yield app_fault(
+                f"{cause} is stopped", remedy, code="auth_server_stopped", subject=server
+            )
         yield from _login_loops(name, app, server)
 
 
@@ -37,6 +41,8 @@ def _login_loops(name: str, app: App, server: str) -> Iterator[Finding]:
             yield app_advice(
                 f"the route {path} to {server} itself needs a login, so logging in there loops",
                 Remedy("if it has the login pages, exempt it", command),
+                code="login_loop",
+                subject=path,
             )
 
 

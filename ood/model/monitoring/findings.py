@@ -16,7 +16,9 @@ ADVICE: Final = "advice"
 class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Something that is wrong or worth knowing, with its remedies.
 
-    :ivar kind: a stable word for programs.
+    :ivar kind: its category: a stable word for programs.
+    :ivar code: a stable word for this very fault; the kind, unless that covers several.
+    :ivar subject: what it is about, such as a setting's key; empty for the app as a whole.
     :ivar cause: what is wrong, for people.
     :ivar severity: a ``problem`` affects visitors, data, security or an automation. Mere ``advice``
         sends no alert, and changes no exit status.
@@ -25,21 +27,34 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """
 
     kind: str
+    code: str = ""
+    subject: str = ""
     cause: str
     severity: Severity = PROBLEM
     evidence: tuple[str, ...] = ()
     remedies: tuple[Remedy, ...] = ()
+
+    def __post_init__(self) -> None:
+        """Use the kind as the default code."""
+        if not self.code:
+            msgspec.structs.force_setattr(self, "code", self.kind)
 
     def __str__(self) -> str:
         """Return the cause and the remedies in one line."""
         return with_remedies(self.cause, self.remedies)
 
 
-def app_fault(cause: str, *remedies: Remedy, kind: str = "app") -> Finding:
+def app_fault(
+    cause: str, *remedies: Remedy, kind: str = "app", code: str = "", subject: str = ""
+) -> Finding:
     """Return a problem for an app's status; ``cause`` is a clause to follow the app's name."""
-    return Finding(kind=kind, cause=cause, remedies=remedies)
+    return Finding(kind=kind, code=code, subject=subject, cause=cause, remedies=remedies)
 
 
-def app_advice(cause: str, *remedies: Remedy, kind: str = "app") -> Finding:
+def app_advice(
+    cause: str, *remedies: Remedy, kind: str = "app", code: str = "", subject: str = ""
+) -> Finding:
     """Return advice for an app's status; ``cause`` is a clause to follow the app's name."""
-    return Finding(kind=kind, cause=cause, severity=ADVICE, remedies=remedies)
+    return Finding(
+        kind=kind, code=code, subject=subject, cause=cause, severity=ADVICE, remedies=remedies
+    )

@@ -131,7 +131,7 @@ class Problem(Finding, frozen=True, kw_only=True, rename="camel"):
 
     :ivar id: identifies it, and stays the same if it returns.
     :ivar kind: a stable word for programs.
-    :ivar severity: as in an app's ``remarks``, like ``evidence`` and ``remedies``.
+    :ivar severity: as in an app's ``remarks``, like ``code``, ``evidence`` and ``remedies``.
     :ivar subject: the app, server, disk or other thing that it is about.
     :ivar apps: the apps that it affects.
     :ivar since: its start, RFC 3339 in UTC.

@@ -172,6 +172,7 @@ class RestoreRecovery:
         self._faults[name] = app_fault(
             f"the app is paused because ood can't {step} the replacement of its data: {error}",
             Remedy("to try again", f"ood start {quote(name)}"),
+            code="replacement_stuck",
         )
 
     async def _give_up(self, name: str) -> None:
@@ -207,6 +208,7 @@ def _incomplete(name: str, work: RestoreJournal, error: Exception) -> Finding:
         f"the undo snapshot {Path(work.copy).name} is pending: {error}. The replaced data is set "
         "aside, and ood tries again every hour and before each snapshot, backup or restore",
         Remedy("to try now", f"ood snapshots take {quote(name)}"),
+        code="undo_snapshot_pending",
     )
 
 
@@ -216,4 +218,5 @@ def _abandoned(name: str, work: RestoreJournal) -> Finding:
         "the app is stopped and its database may be incomplete: a load failed, and the previous "
         "contents couldn't be restored",
         Remedy("to try again", command) if command else Remedy("repeat the command"),
+        code="database_incomplete",
     )

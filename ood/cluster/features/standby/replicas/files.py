@@ -117,7 +117,13 @@ class FileReplica:
         cause = f"{self._name} has data here that {self._context.peer} lacked when it took over"
         if paths := sorted(self._home.glob(f"{UNSYNCED}/*")):
             remedies = (Remedy(f"copy what you need from {path}, then delete it") for path in paths)
-            yield Finding(kind="cluster", cause=cause, remedies=tuple(remedies))
+            yield Finding(
+                kind="cluster",
+                code="unsynced_data",
+                subject=self._name,
+                cause=cause,
+                remedies=tuple(remedies),
+            )
 
     async def _take_over(self) -> None:
         """Make the last copy the app's own, and finish an update that it has missed."""
