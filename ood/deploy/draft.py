@@ -80,7 +80,8 @@ from ood.model.deployment.release import (
 )
 from ood.model.deployment.source_errors import UnknownRefError
 from ood.model.document import App, to_plain
-from ood.model.plan import NONE, Plan, Suggestion, merge_plans
+from ood.model.plan import NONE, Plan, merge_plans
+from ood.model.plan_findings import plan_advice
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
 from ood.model.values.revisions import ResolvedRef
 from ood.model.values.tags import TAGS
@@ -352,7 +353,7 @@ class Draft:
         ]
         if failure := self._build.facts.failure:
             text = f"ood uses only what the project declares, because {failure}."
-            plans.insert(0, Plan(suggestions=(Suggestion(text=text, warning=True),)))
+            plans.insert(0, Plan(findings=(plan_advice("analysis_failed", text, warning=True),)))
         return with_recipe_entries(merge_plans(*plans), self._situation, self._free_bytes)
 
     async def provision(self) -> None:

@@ -6,6 +6,8 @@ import re
 
 import msgspec
 
+from ood.model.plan_findings import PlanFinding, plan_advice
+
 DECLARED = "declared"
 """Stated by a setting, or by a file that exists to configure the project."""
 OBSERVED = "observed"
@@ -41,8 +43,10 @@ COMMANDS = ("installCommand", "buildCommand", "releaseCommand", "startCommand")
 PLAN_SETTINGS = (*COMMANDS, SKIP, "sourceAnalysis")
 """After a change of one of these, ``ood update`` deploys even the same sources."""
 
-SUGGESTIONS_PRINTED = 3
-"""Suggestions that a deployment prints; nobody reads more, and ``ood plan`` has them all."""
+ADVICE_PRINTED = 3
+"""Pieces of advice that a deployment prints; nobody reads more, and ``ood plan`` has them all."""
+UNCODED = "suggestion"
+"""Kind of the findings in an earlier version's plan, which only has their text."""
 
 
 class Declaration(msgspec.Struct, frozen=True):
@@ -83,7 +87,7 @@ class PlanEntry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Suggestion(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """A recommendation in a deployment plan, which ood leaves to the administrator.
+    """A finding of a plan as plain text, the only form that earlier versions know.
 
     :ivar text: one sentence, which stays the same while its cause does.
     :ivar command: applies it; may be empty.
@@ -96,16 +100,38 @@ class Suggestion(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     evidence: str = ""
     warning: bool = False
 
+    @classmethod
+    def of(cls, finding: PlanFinding) -> Suggestion:
+        text, command = finding.cause, ""
+        for remedy in finding.remedies[:1]:
+            command = remedy.command
+            if remedy.text:
+                text += f" {remedy.text[0].upper()}{remedy.text[1:]}{':' if command else '.'}"
+        evidence = ", ".join(finding.evidence)
+        return cls(text=text, command=command, evidence=evidence, warning=finding.warning)
+
+    def as_finding(self) -> PlanFinding:
+        return plan_advice(
+            UNCODED, self.text, self.command, evidence=self.evidence, warning=self.warning
+        )
+
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A deployment plan: everything that a deployment does, with the reasons.
 
     :ivar entries: what ood does.
-    :ivar suggestions: what it doesn't apply, warnings first.
+    :ivar findings: what it leaves to the administrator: steps, then warnings, then other advice.
+    :ivar suggestions: the same for earlier versions. Either is derived from the other.
     """
 
     entries: tuple[PlanEntry, ...] = ()
+    findings: tuple[PlanFinding, ...] = ()
     suggestions: tuple[Suggestion, ...] = ()
+
+    def __post_init__(self) -> None:
+        findings = self.findings or tuple(each.as_finding() for each in self.suggestions)
+        msgspec.structs.force_setattr(self, "findings", findings)
+        msgspec.structs.force_setattr(self, "suggestions", tuple(map(Suggestion.of, findings)))
 
     def entry(self, key: str) -> PlanEntry | None:
         return next((entry for entry in self.entries if entry.key == key), None)
@@ -115,7 +141,7 @@ class PlanChanges(Plan, frozen=True, kw_only=True):
     """The part of a plan that the administrator hasn't seen yet.
 
     :ivar removed: entries that no longer apply.
-    :ivar omitted: the number of further suggestions.
+    :ivar omitted: the number of further findings.
     :ivar part: the component whose plan it is; empty for the app that is being deployed.
     """
 
@@ -127,10 +153,10 @@ class PlanChanges(Plan, frozen=True, kw_only=True):
 def merge_plans(*plans: Plan) -> Plan:
     """Join the plans for several subjects; of entries with the same key, the last one counts."""
     entries = {entry.key: entry for plan in plans for entry in plan.entries}
-    suggestions = dict.fromkeys(one for plan in plans for one in plan.suggestions)
+    findings = dict.fromkeys(one for plan in plans for one in plan.findings)
     return Plan(
         entries=tuple(sorted(entries.values(), key=lambda entry: KINDS.index(entry.kind))),
-        suggestions=tuple(sorted(suggestions, key=lambda one: not one.warning)),
+        findings=tuple(sorted(findings, key=lambda one: (not one.is_step, not one.warning))),
     )
 
 
@@ -158,8 +184,9 @@ def _is_same(old: PlanEntry, new: PlanEntry) -> bool:
 def diff_plans(before: Plan, after: Plan) -> PlanChanges:
     """Compare two plans. Evidence that has moved is no change, nor is a value that is pending."""
     old, new = ({entry.key: entry for entry in plan.entries} for plan in (before, after))
-    known = {one.text for one in before.suggestions}
-    suggestions = tuple(one for one in after.suggestions if one.text not in known)
+    known = {one.cause for one in before.findings}
+    findings = tuple(one for one in after.findings if one.cause not in known)
+    printed = ADVICE_PRINTED + sum(one.is_step for one in findings)
     return PlanChanges(
         entries=tuple(
             entry
@@ -167,6 +194,6 @@ def diff_plans(before: Plan, after: Plan) -> PlanChanges:
             if key not in old or not (entry.pending or _is_same(old[key], entry))
         ),
         removed=tuple(entry for key, entry in old.items() if key not in new),
-        suggestions=suggestions[:SUGGESTIONS_PRINTED],
-        omitted=len(suggestions[SUGGESTIONS_PRINTED:]),
+        findings=findings[:printed],
+        omitted=len(findings[printed:]),
     )

@@ -23,7 +23,8 @@ from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError
 from ood.model.deployment.release import Release
 from ood.model.http.passwords import verify
-from ood.model.plan import Plan, Suggestion
+from ood.model.plan import Plan
+from ood.model.plan_findings import plan_advice
 from tests.api.support import TOKEN, Answer
 from tests.api.test_sessions import SETTINGS, BrowserCase
 
@@ -162,7 +163,7 @@ class UserTests(BrowserCase):
         self.assertEqual({one.name for one in OPERATIONS if one.role == Role.ANYBODY}, PUBLIC)
 
     def test_release_configuration_is_hidden_from_read_only_users(self) -> None:
-        found, plan = {"env": {"KEY": "hidden"}}, Plan(suggestions=(Suggestion(text="hidden"),))
+        found, plan = {"env": {"KEY": "hidden"}}, Plan(findings=(plan_advice("test", "hidden"),))
         release = Release(name="1", time="", source="/srv", found=found, plan=plan)
         self.controller.made["shop.example"] = [release]
         self.put("bob", password=SECRET, readOnly=True)

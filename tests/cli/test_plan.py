@@ -13,7 +13,8 @@ from ood.cli.console.output import Output
 from ood.cli.deploying import plan_review
 from ood.cli.deploying.plan_text import show_changes
 from ood.errors import ReleaseError
-from ood.model.plan import DECLARED, PlanChanges, PlanEntry, Suggestion
+from ood.model.plan import DECLARED, PlanChanges, PlanEntry
+from ood.model.plan_findings import plan_advice
 from tests.cli.support import CliCase
 
 
@@ -35,7 +36,7 @@ class TextTests(SynchronousTestCase):
                 _entry("database", name="postgres", value="DATABASE_URL"),
             ),
             removed=(_entry("variable", name="MODE", value="fast"),),
-            suggestions=(Suggestion(text="No login.", command="ood env shop", warning=True),),
+            findings=(plan_advice("test", "No login.", "ood env shop", warning=True),),
             omitted=2,
         )
         self.assertEqual(
@@ -57,7 +58,7 @@ class TextTests(SynchronousTestCase):
         text = "a\x1b[2K\r\nb\u202e"
         lines = _printed(
             entries=(_entry("build", text, value=text),),
-            suggestions=(Suggestion(text=text, command=text),),
+            findings=(plan_advice("test", text, text),),
         )
         self.assertEqual([line.isprintable() for line in lines], [True] * 5)
 

@@ -15,9 +15,9 @@ from ood.model.plan import (
     Plan,
     PlanChanges,
     PlanEntry,
-    Suggestion,
     merge_plans,
 )
+from ood.model.plan_findings import plan_advice
 from tests.control.test_creation import SOURCE, SourceCase
 
 BUILDS = PlanEntry(kind=BUILD, value="tsc", basis=DECLARED, evidence="a:1", setting="buildCommand")
@@ -64,7 +64,7 @@ class ReportTests(SynchronousTestCase):
         return [step.plan for step in steps]
 
     def test_moved_evidence_and_pending_values_are_no_news(self):
-        known = Plan(entries=(BUILDS, STARTS), suggestions=(Suggestion(text="Seed it."),))
+        known = Plan(entries=(BUILDS, STARTS), findings=(plan_advice("test", "Seed it."),))
         intended = (replace(BUILDS, evidence="a:9"), replace(STARTS, value="", pending=True))
         self.assertEqual(self.reported(known, Plan(entries=intended), known), [])
 
@@ -77,7 +77,7 @@ class ReportTests(SynchronousTestCase):
 
     def test_three_suggestions_are_printed_with_warnings_first(self):
         plan = merge_plans(
-            Plan(suggestions=[Suggestion(text=x, warning=x == "e") for x in "abcde"])
+            Plan(findings=[plan_advice("test", x, warning=x == "e") for x in "abcde"])
         )
         (shown,) = self.reported(Plan(), plan, plan)
         self.assertEqual(([one.text for one in shown.suggestions], shown.omitted), ([*"eab"], 2))

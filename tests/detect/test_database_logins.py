@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
-from ood.detect.databases.advice import as_note, login_suggestions
+from ood.detect.databases.advice import as_note, login_findings
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.databases.diagnosis import (
     bypasses_database,
@@ -34,7 +34,7 @@ def traced(files, engine="mariadb"):
 
 
 def login_warnings(facts, engine):
-    return [*map(as_note, login_suggestions(facts, "shop", engine, "", {}))]
+    return [*map(as_note, login_findings(facts, "shop", engine, "", {}))]
 
 
 class DatabaseVariableTests(SynchronousTestCase):

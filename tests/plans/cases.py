@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from ood.errors import OodError
-from ood.model.plan import KINDS, Plan, PlanEntry
+from ood.model.plan import KINDS, Plan, PlanEntry, Suggestion
 from tests.integration.databases.orms import ORMS
 from tests.plans.deployments import Deployments
 from tests.support.sources import write_sources
@@ -76,8 +76,10 @@ def _table(plan: Plan, kinds: Sequence[str]) -> Iterator[str]:
     rows = [_row(entry) for entry in plan.entries if entry.kind in kinds]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     yield from ("  ".join(map(str.ljust, row, widths)) for row in rows)
-    for suggestion in plan.suggestions if SUGGESTIONS in kinds else ():
-        yield f"{'warning' if suggestion.warning else 'suggestion'}: {suggestion.text}"
+    for finding in plan.findings if SUGGESTIONS in kinds else ():
+        suggestion = Suggestion.of(finding)
+        label = "step" if finding.is_step else "warning" if finding.warning else "suggestion"
+        yield f"{label}: {suggestion.text}"
         if suggestion.evidence:
             yield f"  from {suggestion.evidence}"
         if suggestion.command:

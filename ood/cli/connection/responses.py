@@ -194,6 +194,7 @@ if TYPE_CHECKING:
         severity: NotRequired[str]
         evidence: NotRequired[list[str]]
         remedies: NotRequired[list[Remedy]]
+        isStep: NotRequired[bool]
         id: str
         apps: list[str]
         since: str
@@ -216,6 +217,7 @@ if TYPE_CHECKING:
         severity: str
         evidence: list[str]
         remedies: list[Remedy]
+        isStep: NotRequired[bool]
 
     class AppStatusMachine(TypedDict):
         name: str
@@ -703,6 +705,7 @@ if TYPE_CHECKING:
 
     class Plan(TypedDict):
         entries: list[Entry]
+        findings: NotRequired[list[PlanFinding]]
         suggestions: list[Suggestion]
 
     class Entry(TypedDict):
@@ -713,6 +716,18 @@ if TYPE_CHECKING:
         evidence: str
         setting: str
         pending: bool
+
+    class PlanFinding(TypedDict):
+        kind: str
+        code: str
+        subject: str
+        cause: str
+        severity: str
+        evidence: list[str]
+        remedies: list[Remedy]
+        isStep: bool
+        warning: bool
+        doneBy: list[str]
 
     class Suggestion(TypedDict):
         text: str
@@ -1558,6 +1573,7 @@ if TYPE_CHECKING:
 
     class PlanChanges(TypedDict):
         entries: list[Entry]
+        findings: NotRequired[list[PlanFinding]]
         suggestions: list[Suggestion]
         removed: list[Entry]
         omitted: int

@@ -38,8 +38,8 @@ from ood.detect.databases.advice import (
     database_question,
     is_required,
     local_logins,
+    unmet_finding,
     unmet_needs,
-    unmet_suggestion,
 )
 from ood.detect.request import RUNNING, AnalysisRequest, StartScript
 from ood.errors import (
@@ -216,7 +216,7 @@ def _offer_databases(session: CommandContext, app: str, values: Mapping[str, Any
             asked.message, [{"value": one.value, "text": one.text} for one in asked.choices]
         )
     for need in () if session.output.json else needs:
-        session.output.sentence(f"  {as_note(unmet_suggestion(facts.databases, app, need))}")
+        session.output.sentence(f"  {as_note(unmet_finding(facts.databases, app, need))}")
     return ""
 
 

@@ -22,6 +22,7 @@ from ood.cli.deploying.source_options import with_setting
 from ood.cli.session import CommandContext
 from ood.model import logins
 from ood.model.plan import (
+    ADVICE_PRINTED,
     COMMANDS,
     DATABASE,
     NONE,
@@ -29,7 +30,6 @@ from ood.model.plan import (
     SECRET,
     SKIP,
     SKIPPABLE,
-    SUGGESTIONS_PRINTED,
     Plan,
     PlanEntry,
 )
@@ -107,7 +107,7 @@ def _show(output: Output, app: str, plans: Mapping[str, Plan]) -> None:
             output.say(INDENT + line)
         if plan.suggestions:
             output.say("Not applied:")
-            show_suggestions(output, plan.suggestions[:SUGGESTIONS_PRINTED])
+            show_suggestions(output, plan.suggestions[:ADVICE_PRINTED])
     output.flush()
 
 

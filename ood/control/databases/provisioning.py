@@ -25,7 +25,7 @@ from ood.deploy.planning.databases import is_skipped
 from ood.detect.databases.advice import (
     as_note,
     env_file_wins,
-    login_suggestions,
+    login_findings,
     redirection_warning,
 )
 from ood.detect.databases.diagnosis import add_command, bypasses_database, diagnose_mongodb_name
@@ -194,7 +194,7 @@ class DatabaseAdmin:
         if other := diagnose_mongodb_name(databases, login):
             yield f"warning: {other}"
         elif not login.external or bypasses_database(databases, login):
-            doubts = [*login_suggestions(databases, name, engine, str(login.port), app.env)]
+            doubts = [*login_findings(databases, name, engine, str(login.port), app.env)]
             yield from map(as_note, doubts)
             for component in self._store.document.components(name) if doubts else ():
                 yield (

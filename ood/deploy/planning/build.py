@@ -34,8 +34,8 @@ from ood.model.plan import (
     SKIP,
     Plan,
     PlanEntry,
-    Suggestion,
 )
+from ood.model.plan_findings import plan_advice
 
 
 class BuildTask(NamedTuple):
@@ -239,8 +239,13 @@ def unknown_manager_advice(situation: Situation, name: str, version: str) -> Pla
     known = NEWEST_KNOWN.get(name)
     text = f"ood doesn't know {name} {major[0]}, and treats it like version {known}."
     return Plan(
-        suggestions=(
-            Suggestion(text=text, command=config_command(situation, INSTALL_COMMAND, "COMMAND")),
+        findings=(
+            plan_advice(
+                "unknown_package_manager",
+                text,
+                config_command(situation, INSTALL_COMMAND, "COMMAND"),
+                subject=name,
+            ),
         )
     )
 

@@ -15,18 +15,18 @@ from ood.detect.databases.advice import (
     env_file_wins,
     is_required,
     known_variables,
-    login_suggestions,
+    login_findings,
     redirection_warning,
     set_command,
-    storage_suggestions,
+    storage_findings,
+    unmet_finding,
     unmet_needs,
-    unmet_suggestion,
 )
 from ood.detect.databases.diagnosis import (
     add_command,
     conflicting_literals,
     diagnose_fixed_login,
-    source_suggestion,
+    source_finding,
 )
 from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed, LoginVariable
 from ood.errors import Remedy
@@ -44,8 +44,8 @@ from ood.model.plan import (
     VARIABLE,
     Plan,
     PlanEntry,
-    Suggestion,
 )
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.model.project_config import OWN_FILE
 
 ENV_EDIT = "database-login"
@@ -169,7 +169,7 @@ class DatabaseDecision:
 
     @property
     def plan(self) -> Plan:
-        return Plan(entries=tuple(self._entries()), suggestions=tuple(self._suggestions()))
+        return Plan(entries=tuple(self._entries()), findings=tuple(self._findings()))
 
     def _skips(self, kind: str, name: str) -> bool:
         return f"{kind}:{name}" in self._situation.skipped
@@ -365,20 +365,20 @@ class DatabaseDecision:
             setting=SKIP,
         )
 
-    def _suggestions(self) -> Iterator[Suggestion]:
+    def _findings(self) -> Iterator[PlanFinding]:
         name, facts = self._situation.name, self._facts
         if (self._unmet or self._new) and (instead := component_data_warning(self._situation)):
             yield instead
         else:
-            yield from (unmet_suggestion(facts, name, need) for need in self._unmet)
-        yield from storage_suggestions(facts, name, self._given)
+            yield from (unmet_finding(facts, name, need) for need in self._unmet)
+        yield from storage_findings(facts, name, self._given)
         for engine in (one for one in self._engines if not self._skips(DATABASE, one)):
             if diverted := self._diverted(engine):
-                yield source_suggestion(name, diverted)
+                yield source_finding(name, diverted)
             if on_sqlite := sqlite_warning(self._situation, engine):
                 yield on_sqlite
             elif self._situation.infers:
-                yield from login_suggestions(facts, name, engine, self._port(engine), self._given)
+                yield from login_findings(facts, name, engine, self._port(engine), self._given)
             yield from self._on_variables(engine)
         for engine in (need.engine for need in facts.needs if need.engine not in self._engines):
             for variable in facts.access(engine).variables:
@@ -387,13 +387,20 @@ class DatabaseDecision:
                         f"The source code points {variable.name} at {host}, so the app stores its "
                         "data there."
                     )
-                    yield Suggestion(text=text, command=add_command(name, engine), warning=True)
+                    yield plan_advice(
+                        "remote_database",
+                        text,
+                        add_command(name, engine),
+                        subject=variable.name,
+                        done_by=[f"{DATABASE}:{engine}", f"env.{variable.name}"],
+                        warning=True,
+                    )
 
-    def _on_variables(self, engine: str) -> Iterator[Suggestion]:
+    def _on_variables(self, engine: str) -> Iterator[PlanFinding]:
         app = self._situation.name
         if self._is_overridden(engine):
             cause = "its .env overrides the variables for ood's database"
-            yield source_suggestion(
+            yield source_finding(
                 app,
                 app_fault(
                     cause,
@@ -410,8 +417,11 @@ class DatabaseDecision:
             if name in self._env and host:
                 yield redirection_warning(app, name, host)
             elif name not in self._env and variable.evidence:
-                yield Suggestion(
-                    text=f"{name} is not set, and may be meant for the app's database.",
-                    command=set_command(app, name, variable.value),
+                yield plan_advice(
+                    "database_variable",
+                    f"{name} is not set, and may be meant for the app's database.",
+                    set_command(app, name, variable.value),
+                    subject=name,
+                    done_by=[f"env.{name}"],
                     evidence=variable.evidence,
                 )

@@ -19,7 +19,8 @@ from ood.detect.building.facts import (
 )
 from ood.errors import FrontendWithApi
 from ood.model.data.tables import abbreviate_names
-from ood.model.plan import EDIT, INFERRED, VARIABLE, Plan, PlanEntry, Suggestion, merge_plans
+from ood.model.plan import EDIT, INFERRED, VARIABLE, Plan, PlanEntry, merge_plans
+from ood.model.plan_findings import PlanFinding, plan_advice, plan_step
 from ood.model.values.placeholders import URL
 
 NUXT_ROUTE = "server/routes/api/[...].ts"
@@ -105,7 +106,7 @@ def _of_server(situation: Situation, use: ApiUse, api: ApiAddress) -> ApiConnect
         for name, value in use.variables.items()
         if name in env
     }
-    plan = merge_plans(plan, Plan(suggestions=tuple(route_advice(situation, use))))
+    plan = merge_plans(plan, Plan(findings=tuple(route_advice(situation, use))))
     if LOCALHOST in situation.skipped:
         return ApiConnection(build_env=build_env, env=env, plan=plan)
     path = f'event.path.slice("{api.path}".length)'
@@ -128,7 +129,7 @@ def _supplied(
     situation: Situation, values: Mapping[str, str], evidence: str
 ) -> tuple[dict[str, str], Plan]:
     """Select the variables of a new app, and those that an app has got before."""
-    env, entries, suggestions = {}, [], []
+    env, entries, findings = {}, [], []
     earlier = situation.current.plan if situation.current and not situation.is_first else Plan()
     for name, value in values.items():
         key = f"env.{name}"
@@ -143,27 +144,38 @@ def _supplied(
             env[name] = value
             entries.append(entry)
         else:
-            suggestions.append(
-                Suggestion(
-                    text=f"The front end may need {name}.",
-                    command=config_command(situation, key, value),
+            findings.append(
+                plan_advice(
+                    "frontend_variable",
+                    f"The front end may need {name}.",
+                    config_command(situation, key, value),
+                    subject=name,
+                    done_by=[key],
                 )
             )
-    return env, Plan(entries=tuple(entries), suggestions=tuple(suggestions))
+    return env, Plan(entries=tuple(entries), findings=tuple(findings))
 
 
-def route_advice(situation: Situation, use: ApiUse) -> Iterator[Suggestion]:
-    """Yield suggestions for API paths that have no route or collide with a page."""
+def route_advice(situation: Situation, use: ApiUse) -> Iterator[PlanFinding]:
+    """Yield findings for API paths that have no route or collide with a page."""
     routes = situation.app.routes
     for path in use.paths if API_PREFIX in routes else ():
         if path in use.pages:
-            yield Suggestion(
-                text=f"{path} is both a page and an API path, and only one of them can be "
-                f"reached. In the source code, move the API below {API_PREFIX}."
+            yield plan_advice(
+                "page_and_api_path",
+                f"{path} is both a page and an API path, and only one of them can be "
+                f"reached. In the source code, move the API below {API_PREFIX}.",
+                subject=path,
             )
         elif path not in routes:
             command = config_command(situation, f"routes.{path}", routes[API_PREFIX].app)
-            yield Suggestion(text=f"Visitors can't reach the API path {path}.", command=command)
+            yield plan_step(
+                "unrouted_api_path",
+                f"Visitors can't reach the API path {path}.",
+                command,
+                subject=path,
+                done_by=[f"routes.{path}"],
+            )
 
 
 def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
@@ -186,9 +198,11 @@ def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
     own = [call for call in calls if call.is_own or call.port in kept or keeps_all]
     ports, files = sorted({call.port for call in own}), [*dict.fromkeys(call.file for call in own)]
     others = {call.port: call.file for call in calls if call.port not in ports}
-    suggestions = tuple(
-        Suggestion(
-            text=f"The front end calls localhost:{port}, which is each visitor's own computer.",
+    findings = tuple(
+        plan_advice(
+            "calls_localhost",
+            f"The front end calls localhost:{port}, which is each visitor's own computer.",
+            subject=str(port),
             evidence=file,
         )
         for port, file in others.items()
@@ -196,4 +210,4 @@ def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
     addresses = ", ".join(f"localhost:{port}" for port in ports)
     text = f"point {addresses} at this app in the build of {abbreviate_names(files)}"
     entries = (edit_entry("localhost", text, files[0]),) if own else ()
-    return tuple(ports), Plan(entries=entries, suggestions=suggestions)
+    return tuple(ports), Plan(entries=entries, findings=findings)

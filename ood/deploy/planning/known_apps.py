@@ -12,7 +12,8 @@ from ood.detect.core.project import string_entries
 from ood.detect.databases.facts import DatabaseAccess, LoginVariable
 from ood.model.data.engines import REDIS, SQLITE, TITLES
 from ood.model.logins import DATABASE
-from ood.model.plan import DECLARED, Suggestion
+from ood.model.plan import DECLARED
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.model.values import placeholders
 from ood.recipes.shipped import recipe_for_package
 
@@ -64,7 +65,7 @@ def sqlite_variables(situation: Situation) -> Mapping[str, str]:
     return _databases(situation).get(SQLITE, {})
 
 
-def sqlite_warning(situation: Situation, engine: str) -> Suggestion | None:
+def sqlite_warning(situation: Situation, engine: str) -> PlanFinding | None:
     """Warn if the app stays on SQLite although it has a database of ``engine``."""
     env = sqlite_variables(situation)
     if engine == REDIS or not env or uses_database_server(situation):
@@ -75,7 +76,13 @@ def sqlite_warning(situation: Situation, engine: str) -> Suggestion | None:
     if wanted := _databases(situation).get(engine):
         values = ", ".join(f"{name}={value}" for name, value in wanted.items())
         text += f" To switch, export its data, set {values}, and import the data."
-    return Suggestion(text=text, warning=True)
+    return plan_advice(
+        "stays_on_sqlite",
+        text,
+        subject=engine,
+        done_by=[f"env.{name}" for name in env],
+        warning=True,
+    )
 
 
 def uses_database_server(situation: Situation) -> bool:

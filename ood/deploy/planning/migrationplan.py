@@ -14,7 +14,17 @@ from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, SchemaStep
 from ood.errors import ReleaseError, Remedy
 from ood.model.data.tables import abbreviate_names
-from ood.model.plan import DECLARED, EDIT, NONE, RELEASE, SKIP, Plan, PlanEntry, Suggestion
+from ood.model.plan import (
+    DATABASE,
+    DECLARED,
+    EDIT,
+    NONE,
+    RELEASE,
+    SKIP,
+    Plan,
+    PlanEntry,
+)
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.system.command import OWN_PROGRAMS
 
 _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"
@@ -29,14 +39,14 @@ class UndecidedMigrationError(ReleaseError):
 
 
 def plan_of(situation: Situation, provided: ProvidedDatabases, decision: MigrationDecision) -> Plan:
-    """Return the plan entries and suggestions that describe a migration decision."""
-    suggestions = (
+    """Return the plan entries and findings that describe a migration decision."""
+    findings = (
         *_about_erasing(situation),
         *_about_skipped(situation, decision),
         *_about_new_database(situation, decision),
         *_about_foreign(situation, provided),
     )
-    return Plan(entries=tuple(_entries(situation, decision)), suggestions=suggestions)
+    return Plan(entries=tuple(_entries(situation, decision)), findings=findings)
 
 
 def entry_of(situation: Situation, *steps: SchemaStep, name: str = "") -> PlanEntry:
@@ -135,7 +145,7 @@ def unapplied_warning(situation: Situation, decision: MigrationDecision) -> str:
     )
 
 
-def _about_erasing(situation: Situation) -> Iterator[Suggestion]:
+def _about_erasing(situation: Situation) -> Iterator[PlanFinding]:
     schema = situation.facts.schema
     release = next((step for step in schema.release if step.erases), None)
     for actor, evidence in (
@@ -144,10 +154,10 @@ def _about_erasing(situation: Situation) -> Iterator[Suggestion]:
     ):
         if evidence:
             text = f"{actor} seems to drop or empty tables."
-            yield Suggestion(text=text, evidence=evidence, warning=True)
+            yield plan_advice("erases_tables", text, subject=actor, evidence=evidence, warning=True)
 
 
-def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterator[Suggestion]:
+def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterator[PlanFinding]:
     step, schema = decision.skipped, situation.facts.schema
     is_own = schema.release or any(
         one and one.script for one in (*decision.steps, decision.at_start)
@@ -173,30 +183,40 @@ def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterato
         return
     else:
         text, command = f"{text} To run it at every deployment:", _adopting(situation, step)
-    yield Suggestion(text=text, command=command, evidence=step.evidence, warning=decision.is_held)
+    yield plan_advice(
+        "schema_not_applied",
+        text,
+        command,
+        done_by=[RELEASE_COMMAND],
+        evidence=step.evidence,
+        warning=decision.is_held,
+    )
 
 
-def _about_new_database(situation: Situation, decision: MigrationDecision) -> Iterator[Suggestion]:
+def _about_new_database(situation: Situation, decision: MigrationDecision) -> Iterator[PlanFinding]:
     schema, name = situation.facts.schema, situation.name
     if decision.is_empty and schema.auth_tables:
-        yield Suggestion(
-            text="Better Auth needs tables of its own.",
-            command=f"ood run {quote(name)} -- {_AUTH_MIGRATE}",
+        yield plan_advice(
+            "auth_tables",
+            "Better Auth needs tables of its own.",
+            f"ood run {quote(name)} -- {_AUTH_MIGRATE}",
             evidence=schema.auth_tables,
         )
     elif decision.record.lacks_schema and not schema.unknown_version:
-        yield Suggestion(
-            text="The app seems to need tables, and ood found nothing that creates them.",
-            command=f"ood database shell {quote(name)} < FILE",
+        yield plan_advice(
+            "no_tables",
+            "The app seems to need tables, and ood found nothing that creates them.",
+            f"ood database shell {quote(name)} < FILE",
         )
     for step in (step for step in decision.steps if step.adds_accounts):
         text = "The app's SQL creates accounts whose passwords are in the source code. Change them."
-        yield Suggestion(text=text, evidence=step.evidence, warning=True)
+        yield plan_advice("known_passwords", text, evidence=step.evidence, warning=True)
     if seed := _seed(situation, decision):
         needs_start = situation.facts.startup.migrates or not decision.steps
-        yield Suggestion(
-            text="A seed script may add initial data, or accounts with known passwords.",
-            command=f"ood start {quote(name)} && " * needs_start + _running(situation, seed),
+        yield plan_advice(
+            "seed_script",
+            "A seed script may add initial data, or accounts with known passwords.",
+            f"ood start {quote(name)} && " * needs_start + _running(situation, seed),
             evidence=seed.evidence,
         )
 
@@ -208,7 +228,7 @@ def _seed(situation: Situation, decision: MigrationDecision) -> SchemaStep | Non
     return situation.facts.schema.seed if is_wanted else None
 
 
-def _about_foreign(situation: Situation, provided: ProvidedDatabases) -> Iterator[Suggestion]:
+def _about_foreign(situation: Situation, provided: ProvidedDatabases) -> Iterator[PlanFinding]:
     schema, name = situation.facts.schema, situation.name
     if schema.release or situation.declared(RELEASE_COMMAND) or situation.facts.startup.migrates:
         return
@@ -218,10 +238,13 @@ def _about_foreign(situation: Situation, provided: ProvidedDatabases) -> Iterato
                 f"ood run {quote(name)} -- printenv {quote(variable)} | "
                 f"ood database add {quote(name)} --url -"
             )
-            yield Suggestion(
-                text=f'ood doesn\'t apply "{step.name}" or back up the database, because the '
+            yield plan_advice(
+                "unknown_database_url",
+                f'ood doesn\'t apply "{step.name}" or back up the database, because the '
                 "database URL is unknown.",
-                command=piped if variable else f"ood database add {quote(name)} --url-file FILE",
+                piped if variable else f"ood database add {quote(name)} --url-file FILE",
+                subject=engine,
+                done_by=[f"{DATABASE}:{engine}"],
                 evidence=step.evidence,
                 warning=True,
             )

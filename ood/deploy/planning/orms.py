@@ -10,17 +10,19 @@ from shlex import join, quote
 
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError, Remedy
-from ood.model.plan import Suggestion
+from ood.model.plan_findings import PlanFinding, plan_advice
 
 _FAILED_MIGRATION = re.compile(r"The `([^`\n]+)` migration started at|Migration name: (\S+)")
 """Prisma's errors P3009, for an earlier failure, and P3018, for the failure itself."""
 
 
-def unknown_orm_advice(app: str, version: str) -> Suggestion:
+def unknown_orm_advice(app: str, version: str) -> PlanFinding:
     """Suggest setting ``releaseCommand`` for an ORM version that ood doesn't know."""
-    return Suggestion(
-        text=f"ood doesn't know the commands of {version}. Set the migration command yourself.",
-        command=join(("ood", "config", "-a", app, "-s", "releaseCommand", "COMMAND")),
+    return plan_advice(
+        "unknown_orm",
+        f"ood doesn't know the commands of {version}. Set the migration command yourself.",
+        join(("ood", "config", "-a", app, "-s", "releaseCommand", "COMMAND")),
+        done_by=["releaseCommand"],
         evidence="package.json",
         warning=True,
     )

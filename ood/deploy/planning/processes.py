@@ -23,32 +23,32 @@ from ood.model.apps.tasks import (
 )
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
 from ood.model.document import App, to_plain
-from ood.model.plan import (
-    Suggestion,
-)
+from ood.model.plan_findings import PlanFinding, plan_advice, plan_step
 
 
-def suggest_unused_commands(situation: Situation) -> Iterator[Suggestion]:
-    """Yield suggestions for commands that the project declares but ood doesn't run."""
+def suggest_unused_commands(situation: Situation) -> Iterator[PlanFinding]:
+    """Yield findings for commands that the project declares but ood doesn't run."""
     facts, own = situation.facts.build, situation.app.script or situation.order.answers.get(SCRIPT)
     if all(process.script != own for process in facts.processes):
         yield from _tasks(situation)
     if facts.postdeploy and RELEASE_COMMAND not in situation.commands:
-        yield Suggestion(
-            text=f'"{facts.postdeploy}" isn\'t run.',
-            command=config_command(situation, RELEASE_COMMAND, facts.postdeploy),
+        yield plan_advice(
+            "postdeploy",
+            f'"{facts.postdeploy}" isn\'t run.',
+            config_command(situation, RELEASE_COMMAND, facts.postdeploy),
+            done_by=[RELEASE_COMMAND],
             evidence=posixpath.join(facts.directory, 'app.json, "postdeploy"'),
         )
 
 
-def _tasks(situation: Situation) -> Iterator[Suggestion]:
+def _tasks(situation: Situation) -> Iterator[PlanFinding]:
     """Offer the declared cron jobs and background workers that the app lacks."""
     app, facts = situation.app, situation.facts.build
     if not app.has_workers or facts.expected.site is not None:
         return
     for file, error in facts.invalid_files.items():
         text = f"{file} isn't valid JSON, so any cron jobs in it are ignored ({error})."
-        yield Suggestion(text=text, evidence=file)
+        yield plan_advice("invalid_file", text, subject=file, evidence=file)
     present = {*app.background_workers.values(), *(job.command for job in app.cron_jobs.values())}
     taken = {*app.cron_jobs, *app.background_workers}
     for process in facts.processes[:TASKS_MAX]:
@@ -63,11 +63,14 @@ def _tasks(situation: Situation) -> Iterator[Suggestion]:
         numbered = (f"{stem[: NAME_LENGTH_MAX - 4]}-{number}" for number in count(2))
         name = next(name for name in chain([stem], numbered) if name not in taken)
         taken.add(name)
-        yield Suggestion(
-            text=f"The {TASK_NOUNS[kind]} {name} doesn't run until you add it.",
-            command=add_task_command(
+        yield plan_step(
+            "missing_task",
+            f"The {TASK_NOUNS[kind]} {name} doesn't run until you add it.",
+            add_task_command(
                 situation.name, name, process.command, process.schedule, process.timezone
             ),
+            subject=name,
+            done_by=[f"{'cronJobs' if kind == CRON else 'backgroundWorkers'}.{name}"],
             evidence=process.evidence,
         )
 
@@ -81,9 +84,9 @@ def _is_requested(process: DeclaredProcess, app: App) -> bool:
     return any(job.schedule == process.schedule and mention.search(job.command) for job in jobs)
 
 
-def component_data_warning(situation: Situation) -> Suggestion | None:
+def component_data_warning(situation: Situation) -> PlanFinding | None:
     """Warn that a job or worker deployed as a component lacks its main app's data."""
     settings = {"script": situation.order.answers.get(SCRIPT), **to_plain(situation.app)}
     command = component_to_task_command(situation.name, settings)
     text = f"As a separate app, it lacks the database and files of {situation.app.part_of}."
-    return Suggestion(text=text, command=command, warning=True) if command else None
+    return plan_advice("component_lacks_data", text, command, warning=True) if command else None

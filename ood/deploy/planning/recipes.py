@@ -18,9 +18,9 @@ from ood.model.plan import (
     SETTING,
     Plan,
     PlanEntry,
-    Suggestion,
     merge_plans,
 )
+from ood.model.plan_findings import plan_advice
 from ood.model.values.placeholders import DATABASE
 from ood.text.sizes import format_size
 
@@ -37,15 +37,18 @@ def with_recipe_entries(plan: Plan, situation: Situation, free_bytes: int) -> Pl
         structs.replace(entry, evidence=FROM_RECIPE) if entry.key in own else entry
         for entry in plan.entries
     ]
-    suggestions = plan.suggestions
+    findings = plan.findings
     if situation.is_first and recipe.memory > free_bytes:
         text = (
             f"{recipe.title} needs about {format_size(recipe.memory)} of memory, but only "
             f"{format_size(free_bytes)} is available. Add memory, or stop other apps."
         )
-        suggestions = (Suggestion(text=text, warning=True), *suggestions)
+        findings = (
+            plan_advice("too_little_memory", text, done_by=["running"], warning=True),
+            *findings,
+        )
     entries += _entries(situation, recipe)
-    return merge_plans(Plan(entries=tuple(entries), suggestions=suggestions))
+    return merge_plans(Plan(entries=tuple(entries), findings=findings))
 
 
 def _entries(situation: Situation, recipe: AppliedRecipe) -> Iterator[PlanEntry]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from shlex import join
 
 from ood.deploy.planning.situation import Situation
-from ood.model.plan import DECLARED, OBSERVED, SETTING, Plan, PlanEntry, Suggestion
+from ood.model.plan import DECLARED, OBSERVED, SETTING, Plan, PlanEntry
+from ood.model.plan_findings import plan_advice
 from ood.model.values import tags
 from ood.model.values.revisions import ResolvedRef
 
@@ -43,9 +44,10 @@ def plan_ref(situation: Situation, resolved: ResolvedRef | None) -> Plan:
     misses_releases = resolved.latest if is_default else resolved.newer_than(resolved)
     if not misses_releases or not resolved.commit or app.clone_of or app.part_of:
         return Plan(entries=(entry,))
-    suggestion = Suggestion(
-        text=f"To follow the latest release instead of {entry.value}:",
-        command=join(("ood", "deploy", situation.name, "--ref", tags.pattern_for(resolved.latest))),
+    finding = plan_advice(
+        "follow_releases",
+        f"To follow the latest release instead of {entry.value}:",
+        join(("ood", "deploy", situation.name, "--ref", tags.pattern_for(resolved.latest))),
         evidence=f"the latest is {resolved.latest}",
     )
-    return Plan(entries=(entry,), suggestions=(suggestion,))
+    return Plan(entries=(entry,), findings=(finding,))

@@ -46,9 +46,9 @@ from ood.model.plan import (
     VARIABLE,
     Plan,
     PlanEntry,
-    Suggestion,
     merge_plans,
 )
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
 from ood.model.secrecy.settings import mask_setting
 
@@ -107,7 +107,7 @@ class ServingDecision:
         self._situation, self._facts, self._build = situation, facts, situation.facts.build
         self._earlier = situation.current.found if situation.current else {}
         self._entries = [self._start_entry()]
-        self._suggestions: list[Suggestion] = []
+        self._findings: list[PlanFinding] = []
         self.settings: dict[str, Any] = facts.site.settings() if facts.site else {}
         is_built = situation.order.prebuilt or not self._build.recipe.manager
         if facts.site and self._earlier.get("type") == STATIC and is_built:
@@ -130,7 +130,7 @@ class ServingDecision:
 
     @property
     def plan(self) -> Plan:
-        return merge_plans(Plan(entries=tuple(self._entries), suggestions=tuple(self._suggestions)))
+        return merge_plans(Plan(entries=tuple(self._entries), findings=tuple(self._findings)))
 
     def _path(self, name: str) -> str:
         return posixpath.join(self._build.directory, name)
@@ -156,11 +156,6 @@ class ServingDecision:
                     setting=key,
                 )
             )
-
-    def _suggest(self, text: str, command: str, evidence: str, *, warning: bool = False) -> None:
-        self._suggestions.append(
-            Suggestion(text=text, command=command, evidence=evidence, warning=warning)
-        )
 
     def _keep_fallback(self) -> None:
         """Serve unknown paths as before: built files don't show whether the site has a router."""
@@ -295,7 +290,9 @@ class ServingDecision:
                     self._situation, "shared", ",".join((*self._persistent_paths(), path))
                 )
                 command += f" && ood deploy {quote(self._situation.name)}"
-                self._suggest(text, command, evidence)
+                self._findings.append(
+                    plan_advice("writes_code", text, command, subject=path, evidence=evidence)
+                )
 
     def _persistent_paths(self) -> tuple[str, ...]:
         own = self._situation.declared("shared")
@@ -319,7 +316,7 @@ class ServingDecision:
         if frontend or facts.pages:
             self.ports, plan = local_ports(self._situation)
             self._entries += plan.entries
-            self._suggestions += plan.suggestions
+            self._findings += plan.findings
 
     def _add_examples(self) -> None:
         situation, copied = self._situation, []
@@ -352,9 +349,8 @@ class ServingDecision:
         if had or situation.app.release is None or situation.app.type == WORKER:
             self._set("type", WORKER, f"{evidence}; it opens no port", INFERRED)
             return True
-        self._suggest(
-            "The app seems to open no port.", config_command(situation, "type", WORKER), evidence
-        )
+        text, command = "The app seems to open no port.", config_command(situation, "type", WORKER)
+        self._findings.append(plan_advice("opens_no_port", text, command, evidence=evidence))
         return False
 
     def _keep_single_instance(self) -> None:

@@ -21,7 +21,8 @@ from ood.detect.facts import Facts
 from ood.detect.variables.facts import OWN_CHOICE, Variable
 from ood.model.apps.variables import ACTIONS_KEY, GENERATED, is_app_variable, is_build_time_variable
 from ood.model.deployment.release import Release
-from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Plan, PlanEntry, Suggestion
+from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Plan, PlanEntry
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.model.values.placeholders import DATA, URL
 
 KEPT = "an earlier release"
@@ -62,7 +63,7 @@ def plan_variables(situation: Situation) -> SuppliedVariables:
     used = [name for name in entries if name not in given and not app.is_removed(f"env.{name}")]
     plan = Plan(
         entries=tuple(entries[name] for name in used),
-        suggestions=tuple(_suggestions(situation, {*given, *used}, used)),
+        findings=tuple(_findings(situation, {*given, *used}, used)),
     )
     return SuppliedVariables(values, tuple(name for name in entries if name not in values), plan)
 
@@ -169,12 +170,12 @@ def _is_carried_over(situation: Situation, name: str, value: str) -> bool:
     return not is_address and (name, value) not in before.variables.of_commands
 
 
-# -- suggestions
+# -- findings
 
 
-def _suggestions(
+def _findings(
     situation: Situation, known: Container[str], supplied: Container[str]
-) -> Iterator[Suggestion]:
+) -> Iterator[PlanFinding]:
     app, facts = situation.name, situation.facts.variables
     for variable in facts.variables:
         is_set = variable.is_set(known) or variable.is_set(dict(facts.of_commands))
@@ -183,16 +184,21 @@ def _suggestions(
         if variable.required:
             yield from _required(app, variable)
         elif variable.is_address:
-            yield Suggestion(
-                text=f"{variable.name} seems to be the app's own address, and is not set.",
-                command=_set(app, variable.name, variable.value or situation.app.main_host(app)),
+            yield plan_advice(
+                "own_address",
+                f"{variable.name} seems to be the app's own address, and is not set.",
+                _set(app, variable.name, variable.value or situation.app.main_host(app)),
+                subject=variable.name,
+                done_by=[f"env.{variable.name}"],
                 evidence=variable.evidence,
             )
     for name in facts.files:
         if name in supplied and not facts.files_override:
-            yield Suggestion(
-                text=f"The app's env file has a value for {name}, but ood's takes precedence.",
-                command=join(("ood", "env", app, "--unset", name)),
+            yield plan_advice(
+                "overridden_variable",
+                f"The app's env file has a value for {name}, but ood's takes precedence.",
+                join(("ood", "env", app, "--unset", name)),
+                subject=name,
             )
 
 
@@ -205,7 +211,7 @@ def _set_random(app: str, name: str) -> str:
     return f"echo {quote(name)}=$(openssl rand -hex 32) | ood config -a {quote(app)} --env-file -"
 
 
-def _required(app: str, variable: Variable) -> Iterator[Suggestion]:
+def _required(app: str, variable: Variable) -> Iterator[PlanFinding]:
     """Yield advice on an unset variable. That the code reads it is no reason for any."""
     name, evidence = variable.name, variable.evidence
     if variable.secret:
@@ -213,17 +219,47 @@ def _required(app: str, variable: Variable) -> Iterator[Suggestion]:
             f"The secret {name} is not set. If the app's data depends on an earlier value, "
             "set that; otherwise a random one."
         )
-        yield Suggestion(text=text, command=_set_random(app, name), evidence=evidence, warning=True)
+        yield plan_advice(
+            "unset_secret",
+            text,
+            _set_random(app, name),
+            subject=name,
+            done_by=[f"env.{name}"],
+            evidence=evidence,
+            warning=True,
+        )
     elif variable.value or variable.declared:
         about = f" ({variable.description})" if variable.description else ""
         text = f"The app {'needs' if variable.declared else 'may need'} {name}{about}."
-        yield Suggestion(text=text, command=_set(app, name, variable.value), evidence=evidence)
+        yield plan_advice(
+            "unset_variable",
+            text,
+            _set(app, name, variable.value),
+            subject=name,
+            done_by=[f"env.{name}"],
+            evidence=evidence,
+        )
     elif variable.is_lifetime:
         text = f"{name}, the lifetime of the app's tokens, is not set."
-        yield Suggestion(text=text, command=_set(app, name, variable.example), evidence=evidence)
+        yield plan_advice(
+            "unset_variable",
+            text,
+            _set(app, name, variable.example),
+            subject=name,
+            done_by=[f"env.{name}"],
+            evidence=evidence,
+        )
     elif variable.is_compared:
         text = (
             f"The app compares {name} with other data, and it is not set. "
             "If it controls access, set your own value before the app is public."
         )
-        yield Suggestion(text=text, command=_set(app, name), evidence=evidence, warning=True)
+        yield plan_advice(
+            "unset_variable",
+            text,
+            _set(app, name),
+            subject=name,
+            done_by=[f"env.{name}"],
+            evidence=evidence,
+            warning=True,
+        )

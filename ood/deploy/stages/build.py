@@ -88,7 +88,7 @@ class BuildStage:
         self._advice = (
             []
             if is_set_up_in_place(situation)
-            else [Plan(suggestions=tuple(suggest_unused_commands(situation)))]
+            else [Plan(findings=tuple(suggest_unused_commands(situation)))]
         )
         if (manager := facts.recipe.manager) and manager.name != "npm":  # that comes with Node
             self._advice.append(unknown_manager_advice(situation, manager.name, manager.version))

@@ -11,7 +11,8 @@ from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
 from ood.errors import OodError
 from ood.model.apps.requirements import DEBIAN_PACKAGE, EXTENSIONS_KEY, PACKAGES_KEY
-from ood.model.plan import DECLARED, SETTING, Plan, PlanEntry, Suggestion
+from ood.model.plan import DECLARED, SETTING, Plan, PlanEntry
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.system.packages import install_packages, installable_packages
 from ood.system.requirements import (
     admin_extensions,
@@ -50,9 +51,9 @@ class RequirementStage:
             for key in (PACKAGES_KEY, EXTENSIONS_KEY)
             if (names := configured_names(self._situation.app, key))
         )
-        self.plan = Plan(entries=entries, suggestions=await self._suggestions())
+        self.plan = Plan(entries=entries, findings=await self._findings())
 
-    async def _suggestions(self) -> tuple[Suggestion, ...]:
+    async def _findings(self) -> tuple[PlanFinding, ...]:
         situation, own = self._situation, self._situation.app.system_packages
         files = {
             name: file
@@ -62,12 +63,13 @@ class RequirementStage:
         }
         if not files or not (missing := await self._deps.in_thread(installable_packages, [*files])):
             return ()
-        suggestion = Suggestion(
-            text=f"The project lists Debian packages that this server lacks: {', '.join(missing)}.",
-            command=config_command(situation, PACKAGES_KEY, ",".join((*own, *missing))),
+        finding = plan_advice(
+            "system_packages",
+            f"The project lists Debian packages that this server lacks: {', '.join(missing)}.",
+            config_command(situation, PACKAGES_KEY, ",".join((*own, *missing))),
             evidence=", ".join(sorted({files[name] for name in missing})),
         )
-        return (suggestion,)
+        return (finding,)
 
     async def install_packages(self) -> None:
         if names := self._situation.app.system_packages:

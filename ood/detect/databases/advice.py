@@ -6,7 +6,7 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from shlex import join, quote
 
-from ood.detect.databases.diagnosis import add_command, diagnose_fixed_login, source_suggestion
+from ood.detect.databases.diagnosis import add_command, diagnose_fixed_login, source_finding
 from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed
 from ood.detect.facts import Facts
 from ood.errors import Choice, QuestionError, Remedy
@@ -15,7 +15,8 @@ from ood.model.data.database_urls import default_login, local_login
 from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, default_url_variable
 from ood.model.logins import DATABASE, NONE, Login
 from ood.model.monitoring.findings import Finding, app_fault
-from ood.model.plan import DECLARED, Suggestion
+from ood.model.plan import DECLARED
+from ood.model.plan_findings import PlanFinding, plan_advice
 
 _PLACEHOLDER = re.compile(r"<[\w -]{1,40}>|\byour[ _-]", re.IGNORECASE)
 
@@ -58,12 +59,14 @@ def unmet_needs(
         if value and not _PLACEHOLDER.search(value)
     }
     for need in (need for need in facts.databases.needs if need.engine in TITLES):
-        locating = {
-            default_url_variable(need.engine),
-            *facts.databases.access(need.engine).locating,
-        }
+        locating = _locating(facts.databases, need.engine)
         if locating.isdisjoint(given) and (need.engine in dead or locating.isdisjoint(in_file)):
             yield need
+
+
+def _locating(facts: DatabaseFacts, engine: str) -> set[str]:
+    """Return the variables that can give an app the address of a database."""
+    return {default_url_variable(engine), *facts.access(engine).locating}
 
 
 def is_required(facts: DatabaseFacts, need: DatabaseNeed, dead: Collection[str]) -> bool:
@@ -84,39 +87,49 @@ def database_question(engines: Sequence[str]) -> QuestionError:
     return QuestionError(text, DATABASE, (Choice(",".join(engines), "yes"), no))
 
 
-def unmet_suggestion(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> Suggestion:
-    """Return the suggestion to add a database that an app uses but doesn't have."""
+def unmet_finding(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> PlanFinding:
+    """Return the finding to add a database that an app uses but doesn't have."""
     engine, title = need.engine, TITLES[need.engine]
     if facts.access(engine).at_default_address:
         return _default_address(facts, app, engine)
     verb = "can use" if need.is_optional else "needs" if need.basis == DECLARED else "seems to need"
-    return Suggestion(
-        text=f"The app {verb} {title}, but has no database. If you don't want one, set "
+    return plan_advice(
+        "missing_database",
+        f"The app {verb} {title}, but has no database. If you don't want one, set "
         f"{default_url_variable(engine)} to an empty value.",
-        command=add_command(app, engine),
+        add_command(app, engine),
+        subject=engine,
+        done_by=[
+            f"{DATABASE}:{engine}",
+            *(f"env.{name}" for name in sorted(_locating(facts, engine))),
+        ],
         evidence=need.evidence,
         warning=not need.is_optional,
     )
 
 
-def _default_address(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
+def _default_address(facts: DatabaseFacts, app: str, engine: str) -> PlanFinding:
     text = (
         f"The app expects {TITLES[engine]} at 127.0.0.1:{PORTS[engine]}, where every app could "
         "reach it"
     )
     if engine == REDIS:
-        return Suggestion(text=f"{text}.", command="apt install redis-server")
+        return plan_advice(
+            "default_database_address", f"{text}.", "apt install redis-server", subject=engine
+        )
     command = add_command(app, engine)
-    return Suggestion(
-        text=f"{text}; for a database of its own: {facts.access(engine).remedy}.",
-        command=f"ood update {quote(app)} && {command}",
+    return plan_advice(
+        "default_database_address",
+        f"{text}; for a database of its own: {facts.access(engine).remedy}.",
+        f"ood update {quote(app)} && {command}",
+        subject=engine,
         warning=True,
     )
 
 
-def login_suggestions(
+def login_findings(
     facts: DatabaseFacts, app: str, engine: str, port: str, given: Mapping[str, str]
-) -> Iterator[Suggestion]:
+) -> Iterator[PlanFinding]:
     """Yield warnings about code that may not reach ood's database, or may leak its password.
 
     :param given: the variables that the app's settings have.
@@ -125,16 +138,16 @@ def login_suggestions(
     if engine == REDIS and access.at_default_address:
         yield _default_address(facts, app, engine)
     elif fixed := diagnose_fixed_login(facts, engine, port):
-        yield source_suggestion(app, fixed)
+        yield source_finding(app, fixed)
     elif unread := diagnose_unread_login(facts, app, engine, given):
-        yield Suggestion(text=f"{unread}.", warning=True)
+        yield plan_advice("unread_login", f"{unread}.", subject=engine, warning=True)
     if access.tls and not any("sslmode=" in value for value in given.values()):
         yield _without_tls(facts, app, engine)
     for name, value in {**access.env, **given}.items():
         if is_build_time_variable(name) and any(
             f"{{{engine}.{part}}}" in value for part in ("url", "password")
         ):
-            yield source_suggestion(
+            yield source_finding(
                 app,
                 app_fault(
                     f"{name} contains the database password, and builds embed variables with that "
@@ -146,7 +159,7 @@ def login_suggestions(
             )
 
 
-def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
+def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> PlanFinding:
     access = facts.access(engine)
     text = (
         "The app requires a TLS certificate from its database, but a local database needs no "
@@ -155,9 +168,17 @@ def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
     url = next((one.name for one in access.variables if one.part == "url" and one.evidence), "")
     if url and engine == POSTGRES and access.url_overrides_tls:
         command = set_command(app, url, "{postgres.url}?sslmode=disable")
-        return Suggestion(text=f"{text}.", command=command, evidence=access.tls, warning=True)
+        return plan_advice(
+            "database_tls",
+            f"{text}.",
+            command,
+            subject=engine,
+            done_by=[f"env.{url}"],
+            evidence=access.tls,
+            warning=True,
+        )
     remedy = "remove the ssl or sslmode option from the source code"
-    return source_suggestion(
+    return source_finding(
         app, app_fault(f"{text} ({access.tls})", Remedy(remedy), code="database_tls")
     )
 
@@ -186,15 +207,15 @@ def diagnose_unread_login(
     )
 
 
-def storage_suggestions(
+def storage_findings(
     facts: DatabaseFacts, app: str, given: Collection[str]
-) -> Iterator[Suggestion]:
+) -> Iterator[PlanFinding]:
     """Yield warnings about an in-memory database, or settings meant only for development."""
     if facts.in_memory:
         cause = (
             f"it uses an in-memory database, which is empty after every restart ({facts.in_memory})"
         )
-        yield source_suggestion(
+        yield source_finding(
             app,
             app_fault(
                 cause,
@@ -203,21 +224,26 @@ def storage_suggestions(
             ),
         )
     if facts.development_settings and "NODE_ENV" not in given:
-        yield Suggestion(
-            text="The app has database settings only for development. In development mode, its "
+        yield plan_advice(
+            "development_settings",
+            "The app has database settings only for development. In development mode, its "
             "error pages may reveal details of its code.",
-            command=set_command(app, "NODE_ENV", "development"),
+            set_command(app, "NODE_ENV", "development"),
+            done_by=["env.NODE_ENV"],
             evidence=facts.development_settings,
             warning=True,
         )
 
 
-def redirection_warning(app: str, variable: str, host: str) -> Suggestion:
+def redirection_warning(app: str, variable: str, host: str) -> PlanFinding:
     """Return the warning that a variable now points to ood's database instead of ``host``."""
-    return Suggestion(
-        text=f"In the source code, {variable} points to {host}. It now points to ood's database "
+    return plan_advice(
+        "redirected_variable",
+        f"In the source code, {variable} points to {host}. It now points to ood's database "
         "instead, unless you set all variables of that connection.",
-        command=set_command(app, variable, "VALUE"),
+        set_command(app, variable, "VALUE"),
+        subject=variable,
+        done_by=[f"env.{variable}"],
         warning=True,
     )
 
@@ -227,7 +253,7 @@ def set_command(app: str, variable: str, value: str) -> str:
     return join(("ood", "config", "-a", app, "-s", f"env.{variable}", value))
 
 
-def as_note(suggestion: Suggestion) -> str:
-    """Return a suggestion as one line, for a command that shows no plan."""
-    command = suggestion.command and f" Next: {suggestion.command}"
-    return f"{'warning: ' * suggestion.warning}{suggestion.text}{command}"
+def as_note(finding: PlanFinding) -> str:
+    """Return a finding as one line, for a command that shows no plan."""
+    commands = "".join(f" Next: {remedy}" for remedy in finding.remedies)
+    return f"{'warning: ' * finding.warning}{finding.cause}{commands}"

@@ -12,18 +12,20 @@ from ood.model.data.database_urls import LOCAL
 from ood.model.data.engines import MONGODB, PORTS
 from ood.model.logins import Login
 from ood.model.monitoring.findings import Finding, app_fault
-from ood.model.plan import Suggestion
+from ood.model.plan_findings import PlanFinding, plan_advice
 from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED
 
 _NOUNS = {"database": "name", "url": "URL"}
 _REFUSED_USER = re.compile(r"""(?:(?:denied|failed) for user|\brole) ["']([^"'\n]{1,80})["']""")
 
 
-def source_suggestion(app: str, finding: Finding) -> Suggestion:
-    """Return the suggestion for a finding whose remedy is a change to the app's source code."""
+def source_finding(app: str, finding: Finding) -> PlanFinding:
+    """Return the finding for a finding whose remedy is a change to the app's source code."""
     text = f"{finding}."
     command = f"ood update {quote(app)}"
-    return Suggestion(text=text[0].upper() + text[1:], command=command, warning=True)
+    return plan_advice(
+        finding.code, text[0].upper() + text[1:], command, subject=finding.subject, warning=True
+    )
 
 
 def add_command(app: str, engine: str) -> str:

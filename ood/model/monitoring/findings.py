@@ -24,6 +24,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         sends no alert, and changes no exit status.
     :ivar evidence: supporting lines. They may quote the app, so notifications omit them.
     :ivar remedies: those that lose nothing first, and among them the likeliest.
+    :ivar is_step: whether it is advice without which a part of the app is known not to work.
     """
 
     kind: str
@@ -33,6 +34,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     severity: Severity = PROBLEM
     evidence: tuple[str, ...] = ()
     remedies: tuple[Remedy, ...] = ()
+    is_step: bool = False
 
     def __post_init__(self) -> None:
         """Use the kind as the default code."""

@@ -1,0 +1,69 @@
+"""The findings of a deployment's plan: the steps and advice that it leaves to the administrator."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from msgspec import structs
+
+from ood.errors import Remedy
+from ood.model.monitoring.findings import ADVICE, Finding
+
+
+class PlanFinding(Finding, frozen=True, kw_only=True, rename="camel"):
+    """A step or advice in a plan. Its cause is whole sentences, and its evidence a file.
+
+    :ivar warning: whether ignoring it may cost data or security.
+    :ivar done_by: it is done once the app has one of these: a setting such as ``env.TOKEN``,
+        ``database:ENGINE``, or ``table:PATTERN``. Otherwise it lasts until a plan lacks it.
+    """
+
+    warning: bool = False
+    done_by: tuple[str, ...] = ()
+
+
+def plan_advice(
+    kind: str,
+    cause: str,
+    remedy: Remedy | str = "",
+    *,
+    subject: str = "",
+    evidence: str = "",
+    done_by: Iterable[str] = (),
+    warning: bool = False,
+) -> PlanFinding:
+    """Return advice for a plan. Only a warning also appears in the app's status.
+
+    :param remedy: a string is a command that needs no explanation.
+    :param subject: tells an app's findings of one kind apart.
+    """
+    remedy = Remedy("", remedy) if isinstance(remedy, str) else remedy
+    return PlanFinding(
+        kind=kind,
+        subject=subject,
+        cause=cause,
+        severity=ADVICE,
+        evidence=(evidence,) if evidence else (),
+        remedies=(remedy,) if str(remedy) else (),
+        done_by=tuple(done_by),
+        warning=warning,
+    )
+
+
+def plan_step(
+    kind: str,
+    cause: str,
+    remedy: Remedy | str,
+    *,
+    subject: str = "",
+    evidence: str = "",
+    done_by: Iterable[str] = (),
+) -> PlanFinding:
+    """Return a step: something that is declared or was observed not to work, with its command."""
+    return as_step(
+        plan_advice(kind, cause, remedy, subject=subject, evidence=evidence, done_by=done_by)
+    )
+
+
+def as_step(finding: PlanFinding, *, when: bool = True) -> PlanFinding:
+    return structs.replace(finding, is_step=when)
