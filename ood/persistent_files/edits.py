@@ -195,17 +195,15 @@ class EditCarrier:
             self._carried[edit.place] = EditRecord(edit.original or ADDED, digest)
 
 
-def copy_into_release(
-    source: Checkout, path: str, new: ReleaseTree, place: str, *, time_ns: int | None = None
-) -> str | None:
+def copy_into_release(source: Checkout, path: str, new: ReleaseTree, place: str) -> str | None:
     """Make a file one of a release's own; return its digest, or None if it can't be read.
 
-    :param time_ns: the copy's mtime; by default :func:`inherited_ns`.
+    Its mtime becomes :func:`inherited_ns`.
     """
     content, status = source.read(path), source.status(path)
     if content is None or status is None:
         return None
-    time_ns = inherited_ns(new) if time_ns is None else time_ns
+    time_ns = inherited_ns(new)
     partial, account = f".ood-{secrets.token_hex(8)}.tmp", new.app_files.account
     with UserTree(new.tree.path, account, mode=PUBLIC_MODE) as tree:
         mode = status.st_mode & 0o755 | 0o640

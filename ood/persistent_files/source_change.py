@@ -97,12 +97,13 @@ class SourceChange:
             key = old.key(path)
             top = old.directory if new.tree.is_directory(old.directory or ".") else new.directory
             place = path_below(key, BESIDE) or posixpath.join(top, key)
-            if new.tree.status(place) or not old.tree.status(path):
+            present = new.tree.version(place)
+            if (present and present[0] != inherited_ns(new)) or not old.tree.status(path):
                 continue
             if version[0] == inherited_ns(old) or self._is_left_out(path, place):
                 yield path, place
 
-    def may_be_planted(self, path: str) -> bool:
+    def _has_unknown_author(self, path: str) -> bool:
         """Whether a sandboxed app may have changed a shipped env file that could load code."""
         old = self._old
         if path not in old.code_paths or old.is_declared(path) or old.is_admins_edit(path):
@@ -132,6 +133,11 @@ class SourceChange:
 
     def own_env_files(self) -> list[str]:
         """Return the keys of the env files that are the server's, whatever the next source has."""
+        only_copies = (path for path, _ in self.missing_env_files())
+        changed = map(self._old.key, filter(self._has_unknown_author, only_copies))
+        return [*dict.fromkeys((*changed, *self._uncommitted_env_files()))]
+
+    def _uncommitted_env_files(self) -> list[str]:
         if not (self.leaves_cwd or (self._may_have_data and self._to == GIT)):
             return []
         old, checkout, committed = self._old, self._checkout, Checkout.of(self._new)
@@ -139,7 +145,7 @@ class SourceChange:
             old.key(path)
             for path, version in self._env_files.items()
             if self._came_with_source(path) and version[0] != inherited_ns(old)
-            if not self.may_be_planted(path)
+            if not self._has_unknown_author(path)
             if not checkout.is_tracked(path) or checkout.is_edited(path)
             if self.leaves_cwd
             or (committed.is_tracked(path) and checkout.digest(path) != committed.tracked[path][0])

@@ -18,7 +18,6 @@ from ood.persistent_files.core.file_changes import (
     is_within,
 )
 from ood.persistent_files.core.load_paths import ASSETS, is_script
-from ood.persistent_files.env_files import require_declared
 from ood.persistent_files.own_directory import OwnDirectory
 from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, format_paths
@@ -93,8 +92,6 @@ class Succession:
         elif old is not None and self._change:
             source = Checkout.of(old)
             for path, place in self._change.missing_env_files():
-                if self._change.may_be_planted(path):
-                    require_declared(old, path, self._app.shared)
                 edits.copy_into_release(source, path, new, place)
             if self._app.cwd and not self._is_from_cwd:
                 keys += map(old.key, filter(is_env_file, old.handover.declared))
@@ -127,13 +124,13 @@ class Succession:
         lost = [*filter(edits.EditCarrier(self.new).is_dropped, known)]
         yield OUTDATED_EDIT, (edit.path for edit in lost if edit.is_trusted)
         yield UNKNOWN_AUTHOR, (edit.path for edit in lost if not edit.is_trusted)
-        shared = {path.rstrip("/") for path in self._following.shared}
+        shared = {path.rstrip("/") for path in (*self._following.shared, *self._own_env_files())}
         if own is not None and is_static:
             is_known = (own.checkout.tracked or self._app.is_program) and not self._is_from_cwd
             yield NOT_PUBLISHED, filter(may_be_data, own.data if is_known else ())
         elif own is not None:
             yield UNCLEAR, (path for path in own.unclear if not is_within(path, shared))
-            yield DIVERGED, filter(may_be_data, own.diverged((*shared, *self._own_env_files())))
+            yield DIVERGED, filter(may_be_data, own.diverged((*shared,)))
         if old is None or old.was_a_directory or not self._app.is_program:
             return
         if is_static:

@@ -177,9 +177,6 @@ def hand_over_files(
             new.write_manifest(new.files)
         if not new.has_handover:
             edits.record_originals(new, static=not app.is_program)
-            has_previous = before is not None and app_files.has_release(before.release)
-            previous = app_files.current(before) if before and has_previous else None
-            env_files.protect_env_files(new, previous)
         if before is not None:
             edits.EditCarrier(new).carry(Succession(app_files, before, app, None).edits)
             if not app.is_program:

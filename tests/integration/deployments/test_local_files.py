@@ -249,36 +249,23 @@ class ReleaseTests(LocalFilesCase):
         self.switch("v2", "update")
         self.assertIn("idle_notes", self.read("data/notes.db"))
 
-    def test_only_root_changes_an_env_file_and_its_edits_stay(self) -> None:
+    def test_edits_of_an_inherited_env_file_stay(self) -> None:
         self.check_out(with_git=False)
         self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
         self.switch("v1", "deploy", self.url)
-        for edit, text in ((sed, "A=2"), (Path.write_text, "A=3"), (sed, "A=1")):
-            edit(self.release() / ".env", text)
-            self.expected[".env"] = text
-            self.switch("v1", "deploy")
-            self.read(".env?delete")
-            self.read(".env?NODE_OPTIONS=hacked")
-            self.assert_serves("v1")
-
-    def test_roots_edit_of_a_shipped_env_file_stays(self) -> None:
-        self.check_out(with_git=False)
-        release = self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
-        sed(release / ".env", "A=2")
-        self.expected[".env"] = "A=2"
         self.switch("v1", "deploy")
-        self.switch("v1", "deploy", self.url)
+        for edit, command in ((sed, "rollback"), (Path.write_text, "deploy"), (sed, "deploy")):
+            self.expected[".env"] += "0"
+            edit(self.release() / ".env", self.expected[".env"])
+            self.switch("v1", command)
 
-    def test_only_env_file_stops_an_update_while_the_app_may_have_changed_it(self) -> None:
+    def test_app_can_write_its_env_file_which_stays_if_the_next_version_has_none(self) -> None:
         self.check_out(with_git=False)
-        put(self.cwd, "setup.js", text="fs.writeFileSync(path.join(__dirname, '.env'), text)")
         self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
-        self.expected[".env"] = self.read(".env?A=2")
-        done = self.service.run("deploy", HOST, self.url)
-        self.assertEqual((done.returncode, self.read(".env")), (1, "A=2"))
-        self.assertIn(f"chown -h root {self.release()}/.env", done.stderr)
-        shutil.chown(self.release() / ".env", "root")
+        self.read(".env?A=2")
+        self.expected[".env"] = "A=2"
         self.switch("v1", "deploy", self.url)
+        self.switch("v1", "rollback")
 
     def test_env_file_that_its_own_source_deletes_is_gone(self) -> None:
         self.check_out()
