@@ -12,6 +12,8 @@ RUNNING, ANSWERS, DATABASES, PREBUILT = FILE_ONLY = ("running", "answers", "data
 """The keys of an app in the file that ``ood config`` doesn't set."""
 SOURCE, REF = ORIGIN = ("source", "ref")
 RELEASE = "release"
+FILE_NAME, FILE_HEADER = "fileName", "Ood-File"
+"""Carry a file's base name, which tells another file from one whose lines were deleted."""
 
 FROM_ENV, FROM_FILE, VALUE = "fromEnv", "fromFile", "value"
 """The keys of a reference. The client adds ``value``, unless the variable or file is empty."""
@@ -80,8 +82,8 @@ class ServerPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar at_next_start: saved settings that wait for a restart of the service.
     :ivar id: as the header ``Ood-Apply`` of the requests, it makes them one change with one undo.
     :ivar undoes: the ID of the apply that it undoes, if any.
-    :ivar overruled: by app, the access rules that were tightened by hand, and that it would loosen
-        without the user's consent.
+    :ivar overruled: by app, the access rules that were tightened by hand or by another file, and
+        that it would loosen without the user's consent.
     """
 
     differences: list[ServerDifference] = []

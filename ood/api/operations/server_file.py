@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 from ood.api.browser import apply_of
 from ood.api.operation import OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.requests import RequestBody, json_type
 from ood.api.responses import WebRequest
 from ood.interfaces.server_file import IServerFile
-from ood.model.server_file import APPS, SERVICES, SETTINGS
+from ood.model.server_file import APPS, FILE_HEADER, FILE_NAME, SERVICES, SETTINGS
 
 _OBJECT = json_type({"type": "object"}, "an object")
 SERVER_FILE = RequestBody(
@@ -28,6 +29,10 @@ APPLIED_FILE = RequestBody(
         ),
     },
 )
+
+
+def _named(file: Mapping[str, Any], request: WebRequest) -> dict[str, Any]:
+    return {**file, FILE_NAME: request.getHeader(FILE_HEADER) or ""}
 
 
 class ServerFileHandlers(OperationGroup):
@@ -60,7 +65,7 @@ class ServerFileHandlers(OperationGroup):
     )
     async def compare_server(self, request: WebRequest) -> object:
         """Validate a file, and list the requests that would make the server match it."""
-        file = SERVER_FILE.read(request)
+        file = _named(SERVER_FILE.read(request), request)
         return await self._run(lambda: self._server().compare(file))
 
     @operation(
@@ -68,7 +73,7 @@ class ServerFileHandlers(OperationGroup):
     )
     async def record_apply(self, request: WebRequest) -> None:
         """Remember an applied file, whose deleted lines later plans reset."""
-        file = APPLIED_FILE.read(request)
+        file = _named(APPLIED_FILE.read(request), request)
         self._server().record_losses(apply_of(request), file.get("overruled", {}))
         await self._run(lambda: self._server().record_applied(file, file.get("failed", ())))
 

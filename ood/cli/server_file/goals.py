@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Collection
+from urllib.parse import quote
 
 import msgspec
 
@@ -12,7 +14,7 @@ from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.server_file.yaml_file import YamlFile
 from ood.cli.session import CommandContext
 from ood.errors import Fault, OodError
-from ood.model.server_file import APPS, CREATE, ServerPlan
+from ood.model.server_file import APPS, CREATE, FILE_HEADER, ServerPlan
 
 
 class FileGoal:
@@ -27,6 +29,7 @@ class FileGoal:
 
     async def plan(self, session: CommandContext) -> ServerPlan:
         file = self._file
+        session.client.headers[FILE_HEADER] = quote(os.fsencode(os.path.basename(file.name)))
         try:
             answer = await session.client.ask(routes.compare_server(), file.content)
         except ApiError as error:

@@ -39,6 +39,7 @@ from ood.model.server_file import (
     CREATE,
     DATABASES,
     DEPLOY,
+    FILE_NAME,
     FILE_ONLY,
     LOOSEN,
     ORIGIN,
@@ -162,7 +163,7 @@ class AppPlanner:
     def origin(self) -> OriginPlanner:
         return OriginPlanner(self._state, self._in_stored_terms())
 
-    def declaration(self, *, has_failed: bool) -> Values:
+    def declaration(self, file_name: str, *, has_failed: bool) -> Values:
         """Return the lines to remember; after a failure, only those that have taken effect."""
         state, wanted = self._state, self._in_stored_terms()
         lines = {
@@ -173,7 +174,8 @@ class AppPlanner:
             done = (key for key in wanted if wanted[key] == state.values.get(key))
             return {**state.declared, **{key: lines[key] for key in done}}
         unknown = self.reader.unresolved & state.declared.keys()
-        return lines | {key: state.declared[key] for key in unknown} | {RUNNING: self._running}
+        lines |= {key: state.declared[key] for key in unknown}
+        return lines | {RUNNING: self._running, FILE_NAME: file_name}
 
     def left_alone(self) -> list[str]:
         """Return what was set by hand, and stays because the file has never had it."""
@@ -196,6 +198,13 @@ class AppPlanner:
             if value in state.old_lines(key)
         ]
 
+    def _left_by_other_file(self, file_name: str) -> list[str]:
+        """Return the access rules that this file omits, if another one was applied last."""
+        if self._state.declared.get(FILE_NAME, file_name) == file_name:
+            return []
+        omitted = (key for key in self._state.own if key not in self.wanted)
+        return [key for key in omitted if APP_KEYS[head_of(key)].restricts_visitors]
+
     def _replaced_passwords(self) -> list[str]:
         """Return the passwords that stay, because the file's may have leaked."""
         keys = (key for key in self._changed_by_hand() if head_of(key) == "basicAuth")
@@ -208,7 +217,7 @@ class AppPlanner:
         held = {*wanted, *(state.declared.get(DENY) or ())}
         return [network for network in state.own.get(DENY) or () if network not in held]
 
-    def update(self) -> list[Stage]:
+    def update(self, file_name: str) -> list[Stage]:
         """Plan the changes of an existing app."""
         state, app, changes = self._state, self._state.app, self._changes()
         answers = dict(self._answers.items() - app.answers.items()) if app.source else {}
@@ -223,9 +232,8 @@ class AppPlanner:
         final = replace(final, port=changes.get("port", app.port))
         self._check(final, changes)
         self._describe(state.values, changes | ({ANSWERS: answers} if answers else {}))
-        self.overruled = {
-            key: state.values.get(key) for key in self._changed_by_hand() if key in changes
-        }
+        foreign = (*self._changed_by_hand(), *self._left_by_other_file(file_name))
+        self.overruled = {key: state.values.get(key) for key in foreign if key in changes}
         self.losses = overruled_losses(self._name, final, self.overruled)
         publishes = app.private and not final.private
         deployment = self._deployment(final, changes, answers)

@@ -19,6 +19,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.server_file.export import export_server
 from ood.control.server_file.losses import overruled_losses
+from ood.control.server_file.origin import with_export
 from ood.control.server_file.planner import Planner
 from ood.control.server_file.state import AppState, ServerState
 from ood.control.server_file.undo import UndoPlanner
@@ -55,7 +56,10 @@ class ServerFileCommands:
     machine: str
 
     def export(self, *, with_secrets: bool) -> Deferred[ServerExport]:
-        return self.deps.in_thread(partial(export_server, self._state(), with_secrets=with_secrets))
+        server = self._state()
+        for name, state in server.apps.items():
+            self.records.update(name, partial(with_export, state))
+        return self.deps.in_thread(partial(export_server, server, with_secrets=with_secrets))
 
     @deferred
     async def compare(self, file: Mapping[str, Any]) -> ServerPlan:

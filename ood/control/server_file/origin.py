@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from datetime import datetime
 from functools import cached_property
 from shlex import join
+from typing import Any
+
+from msgspec.structs import replace
 
 from ood.common import userfiles
 from ood.control.server_file.state import AppState, Values
@@ -13,8 +17,11 @@ from ood.deploy.core.releases import build_start_ns
 from ood.deploy.releases.tarball import archive_hash
 from ood.errors import mask_credentials
 from ood.model.server_file import ORIGIN, REF, SOURCE
+from ood.model.settings_history import SettingsRecord
 
-ARCHIVE = "archive"
+ARCHIVE, EXPORTED = "archive", "exported"
+EXPORTS_MAX = 20
+"""Exported sources and refs to remember between two applies; older files are rarely applied."""
 _COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 _COMMIT_DIGITS_MIN = 4
 """Length of the shortest abbreviation that git accepts."""
@@ -45,6 +52,19 @@ def followed_ref(state: AppState) -> str | None:
     return next(refs, None)
 
 
+def with_export(state: AppState, record: SettingsRecord) -> SettingsRecord:
+    """Note an exported source and ref, so that they don't pass for an edit of the applied file."""
+    declared, origin = record.declared or {}, [location(state.app.source), followed_ref(state)]
+    known = declared.get(EXPORTED, [])
+    if not declared.keys() & ORIGIN or origin in (_origin(declared), *known):
+        return record
+    return replace(record, declared={**declared, EXPORTED: [*known, origin][-EXPORTS_MAX:]})
+
+
+def _origin(lines: Mapping[str, Any]) -> list[str | None]:
+    return [location(lines.get(SOURCE)), lines.get(REF)]
+
+
 class OriginPlanner:
     """Compares a file's ``source``, ``ref`` and archive with those that were applied before."""
 
@@ -56,7 +76,9 @@ class OriginPlanner:
 
     def changes(self) -> Values:
         """Return the new ``source`` and ``ref``, as far as they differ from the app's."""
-        if self._has_new_source() or self._has_new_ref() or self.has_new_archive():
+        is_exported = _origin(self._wanted) in self._state.declared.get(EXPORTED, ())
+        is_edited = not is_exported and (self._has_new_source() or self._has_new_ref())
+        if is_edited or self.has_new_archive():
             wanted = {SOURCE: self._source, REF: self._wanted.get(REF)}
         else:
             wanted = {} if self._is_elsewhere else {SOURCE: self._source}

@@ -28,6 +28,7 @@ from ood.model.server_file import (
     ANSWERS,
     APPS,
     CONFIGURE,
+    FILE_NAME,
     SERVICES,
     SET_SERVICES,
     SETTINGS,
@@ -68,7 +69,7 @@ class Planner:
         if SETTINGS in file:
             self._plan_settings(file[SETTINGS])
         apps = self._read_apps(file.get(APPS, {}))
-        self._plan_apps(apps)
+        self._plan_apps(apps, file.get(FILE_NAME, ""))
         if SERVICES in file:
             self._plan_services(file[SERVICES])
         if self._faults:
@@ -100,7 +101,7 @@ class Planner:
         declared = {} if self._faults or "" in failed else {SERVER: self._declared}
         for name, app in self._read_apps(file.get(APPS, {})).items():
             if name in self._server.apps:
-                declared[name] = app.declaration(has_failed=name in failed)
+                declared[name] = app.declaration(file.get(FILE_NAME, ""), has_failed=name in failed)
         return declared
 
     def _leave_alone(self, what: str, names: Iterable[str]) -> None:
@@ -210,7 +211,7 @@ class Planner:
                     apps[name] = app
         return apps
 
-    def _plan_apps(self, apps: Mapping[str, AppPlanner]) -> None:
+    def _plan_apps(self, apps: Mapping[str, AppPlanner], file_name: str) -> None:
         taken = {app.wanted.get("port") for app in apps.values()}
         present = self._document.apps
         claims_ports = any(
@@ -228,7 +229,7 @@ class Planner:
         for name, app in apps.items():
             with app.reader.collecting():
                 if name in present:
-                    stages = app.update()
+                    stages = app.update(file_name)
                 else:
                     stages = app.creation(assign_port(), fixes_port=claims_ports)
                 self._plan.differences.extend(app.differences)

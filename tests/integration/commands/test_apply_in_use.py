@@ -105,6 +105,15 @@ class CodeTests(InUseCase):
             self.commit("untested")
             self.assert_keeps(export, version)
 
+    def test_export_that_is_applied_later_keeps_the_newer_code(self) -> None:
+        self.apply(self.text())
+        self.ood("deploy", APP, self.archive("v2"))
+        export = self.ood("export")
+        self.commit("v3")
+        self.ood("deploy", APP, self.url)
+        for _ in range(2):
+            self.assert_keeps(export, "v3")
+
     def test_build_that_was_rolled_back_is_not_repeated(self) -> None:
         self.apply(self.text())
         self.apply(text := self.text(buildCommand="sed -i s/v1/bad/ server.js"))
@@ -209,6 +218,13 @@ class LossTests(InUseCase):
             self.assertEqual((status, self.visit()), expected)
             self.assertNotIn("Warning", terminal.seen)
         self.assertNotIn("Warning", self.apply(self.text()))
+
+    def test_rule_from_another_file_is_not_lifted_silently(self) -> None:
+        self.apply(self.text())
+        other = self.file.with_name("lock.yaml")
+        other.write_text(self.text(allow="192.0.2.1"))
+        self.ood("apply", str(other))
+        self.assertRegex(self.apply(self.text()), "Warning: .*open")
 
     def test_password_that_was_replaced_by_hand_stays_until_its_line_changes(self) -> None:
         self.apply(text := self.text(basicAuth={"ann": {"fromEnv": "A"}}), A="leaked")

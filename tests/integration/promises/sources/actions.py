@@ -61,8 +61,6 @@ class SourceActions(Actions):
         outcome = self._run("deploy", self._name, self._site.address(kind), *options)
         if self._pick > 1 - EXPORT_SHARE:
             self._site.export()
-            if self._site.applied:  # later, its new source would count as an edit of the file
-                self._terminal.require(self._apply())
         return outcome
 
     def _change_source(self, kind: Kind) -> Action:

@@ -7,7 +7,7 @@ from tests.integration.promises.sources.playing import BETWEEN, SOURCES, SourceP
 
 ADDED = 14176
 IMPORTED, IMPORTED_STEPS = 7, 19
-"""Applies an export from before the first release, and one that names an earlier source."""
+"""Applies an export from before the first release, and a file whose archive has no release left."""
 
 
 class PromiseTests(seeds.SeedCase):
