@@ -49,6 +49,7 @@ from ood.api.operations.settings_history import SettingsHistoryHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
+from ood.api.operations.variables import FindVariables, VariableHandlers
 from ood.api.operations.web_interface import WebInterfaceHandlers
 from ood.api.public.accounts import PublicAccounts
 from ood.api.public.authentication import PublicRoot
@@ -151,6 +152,7 @@ class Api:
         clones: IClones | None = None,
         profiles: IProfiles | None = None,
         privacy: IPrivacy | None = None,
+        variables: FindVariables | None = None,
         renames: IRenames | None = None,
         server_file: Callable[[], IServerFile] | None = None,
         settings_history: ISettingsHistory | None = None,
@@ -208,6 +210,7 @@ class Api:
             ReleaseHandlers(controller),
             SnapshotHandlers(controller, snapshots, storage, clock),
             PlanHandlers(controller),
+            VariableHandlers(controller, variables),
             CatalogHandlers(),
             CloneHandlers(controller, clones),
             ProfileHandlers(controller, profiles),

@@ -76,6 +76,7 @@ def make_api(
         clones=subsystems.cloning.clones,
         profiles=diagnostics.profiles,
         privacy=controller.make_privacy(subsystems.public_url),
+        variables=subsystems.control.variables.table,
         renames=subsystems.renames,
         server_file=partial(
             controller.make_server_file,

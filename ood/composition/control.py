@@ -16,6 +16,7 @@ from ood.composition.foundation import SharedResources
 from ood.composition.network import NetworkSubsystem
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
+from ood.control.apps.variables import AppVariables
 from ood.control.controller import Controller
 from ood.control.dependencies import Dependencies as ControlDependencies
 from ood.control.deploying.rebuilds import PendingRebuilds
@@ -75,6 +76,7 @@ class ControlSubsystem:
         preview = LocalProxyPreview(store, network.proxies.assets, base.ports)
         runtime.context.page_files = page_files = PageFileCheck(preview, home / PAGE_FILES_FILE)
         store.subscribe(page_files.converge)
+        self.variables = AppVariables(store, runtime.analyzer, runtime.context.background)
         self.controller = Controller(
             ControlDependencies(
                 store=store,
@@ -119,6 +121,7 @@ class ControlSubsystem:
                 snapshots=state.archives,
                 audits=self.audits,
                 update_status=versions.status,
+                key_advice=self.variables.advice,
                 pending_rebuild=PendingRebuilds(
                     store, ReleaseFiles(base.home.apps), runtime.public_url
                 ).of,

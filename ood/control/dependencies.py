@@ -81,6 +81,7 @@ class Dependencies:
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar audits: scans apps for vulnerable packages.
     :ivar update_status: returns what an app follows, and any newer version.
+    :ivar key_advice: yields advice on an app's signing keys.
     :ivar pending_rebuild: tells whether an app's variables have changed since its build.
     :ivar deploying: called when a deployment has fetched something to build.
     :ivar findings: each returns security findings about an app, from memory.
@@ -128,6 +129,7 @@ class Dependencies:
     overlap_objection: Callable[[str, App], str]
     audits: IAudits
     update_status: Callable[[str], UpdateStatus | None]
+    key_advice: Callable[[str], Iterable[Finding]]
     pending_rebuild: Callable[[str], PendingRebuild | None]
     deploying: Callable[[str, DeployOrder], None]
     findings: Sequence[Callable[[str], Iterable[SecurityFinding]]]

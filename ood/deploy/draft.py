@@ -30,6 +30,7 @@ from ood.deploy.planning.orms import explain_failed_migration
 from ood.deploy.planning.recipes import with_recipe_entries
 from ood.deploy.planning.ref import plan_ref
 from ood.deploy.planning.situation import Situation
+from ood.deploy.planning.variable_table import planned_variable_table
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.fetch import SourceFetcher
@@ -79,6 +80,7 @@ from ood.model.deployment.release import (
     Release,
 )
 from ood.model.deployment.source_errors import UnknownRefError
+from ood.model.deployment.variable_table import new_unset_variables
 from ood.model.document import App, to_plain
 from ood.model.plan import NONE, Plan, merge_plans
 from ood.model.plan_findings import plan_advice
@@ -327,7 +329,9 @@ class Draft:
         await self._databases.decide()
         await self._migration.decide(self._databases.provided)
         self._build.decide(needs_tools=self._migration.needs_tools)
-        return self._plan()
+        plan = self._plan()
+        self._variable_table = planned_variable_table(situation, plan)
+        return structs.replace(plan, variables=self._variable_table)
 
     async def _current_facts(self) -> Facts | None:
         name, app, current = self._situation.name, self._situation.app, self._situation.current
@@ -494,6 +498,7 @@ class Draft:
             missing_databases=provided.missing,
             unused_databases=provided.unused,
             plan=self._plan(),
+            new_variables=new_unset_variables(self._variable_table),
             build_settings=build_settings_digest(app),
         )
         if record.is_built or record.prebuilt or self._may_build_when_installing():

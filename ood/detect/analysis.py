@@ -42,7 +42,9 @@ def _analyse(files: Files, request: AnalysisRequest) -> Facts:
     else:
         facts = replace(facts, orms=find_orms(project))
         databases = analyse_databases(project, request)
-        variables = analyse_variables(project, request, databases)
+        pages = facts.build.frontend
+        frontend = Project(files, pages.recipe.directory) if pages else None
+        variables = analyse_variables(project, request, databases, frontend)
         schema = analyse_schema(project, request, databases, facts.build)
         facts = replace(facts, databases=databases, variables=variables, schema=schema)
     if request.stage == SOURCES:

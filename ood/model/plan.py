@@ -6,6 +6,7 @@ import re
 
 import msgspec
 
+from ood.model.deployment.variable_table import VariableRow
 from ood.model.plan_findings import PlanFinding, plan_advice
 
 DECLARED = "declared"
@@ -122,11 +123,13 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar entries: what ood does.
     :ivar findings: what it leaves to the administrator: steps, then warnings, then other advice.
     :ivar suggestions: the same for earlier versions. Either is derived from the other.
+    :ivar variables: those that the app reads; only before the build.
     """
 
     entries: tuple[PlanEntry, ...] = ()
     findings: tuple[PlanFinding, ...] = ()
     suggestions: tuple[Suggestion, ...] = ()
+    variables: tuple[VariableRow, ...] = ()
 
     def __post_init__(self) -> None:
         findings = self.findings or tuple(each.as_finding() for each in self.suggestions)

@@ -25,9 +25,24 @@ def setting_remedy(text: str, app: str, key: str, value: str, then: str = "resta
 
     :param then: the subcommand that applies it, if one is needed; ``INIT`` if there is no app yet.
     """
+    return _config_remedy(text, app, ("-s", key, value), then)
+
+
+def variables_remedy(text: str, app: str, names: Iterable[str], then: str) -> Remedy:
+    """Return the remedy of setting variables to values that only the administrator knows."""
+    options = (word for name in names for word in ("-s", f"env.{name}", "VALUE"))
+    return _config_remedy(text, app, options, then)
+
+
+def random_variable_command(app: str, name: str) -> str:
+    """Return a command that sets a random secret, and keeps it out of the process list."""
+    return f"echo {quote(name)}=$(openssl rand -hex 32) | ood config -a {quote(app)} --env-file -"
+
+
+def _config_remedy(text: str, app: str, options: Iterable[str], then: str) -> Remedy:
     if then == INIT:
-        return Remedy(text, f"{REPEAT_INIT} {join(('-s', key, value))}")
-    command = join(("ood", "config", "-a", app, "-s", key, value))
+        return Remedy(text, f"{REPEAT_INIT} {join(options)}")
+    command = join(("ood", "config", "-a", app, *options))
     return Remedy(text, command + _THEN + join(("ood", then, app)) if then else command)
 
 

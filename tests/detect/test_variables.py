@@ -137,7 +137,7 @@ class SecretTests(SynchronousTestCase):
             self.assertEqual(supplied(code), {})
             self.assertEqual(supplied(code, {".env.example": "VIDA=600"}), {"VIDA": "600"})
 
-    def test_secret_with_a_default_is_not_replaced(self) -> None:
+    def test_secret_with_a_default_is_not_required(self) -> None:
         for code in (
             "const { PORT, JWT_SECRET = 'old', A = 1 } = process.env",
             "z.object({ JWT_SECRET: z.string().min(8).default('old') }).parse(env)",

@@ -110,6 +110,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         inspect_storage=lambda _: succeed(None),
         overlap_objection=lambda *_: "",
         audits=Unused(),
+        key_advice=lambda _: (),
         pending_rebuild=lambda _: None,
         update_status=lambda _: None,
         deploying=lambda *_: None,

@@ -42,6 +42,7 @@ from ood.model.death import DeathList
 from ood.model.deployment.clones import CloneOrder, CloneResult, RehearsalResult
 from ood.model.deployment.release import BUILD_STATES, Build, DeployOrder, Release, Step
 from ood.model.deployment.renames import RenameResult
+from ood.model.deployment.variable_table import VariableTable
 from ood.model.logins import ClientProgram, ConnectionUsage, Database
 from ood.model.monitoring.actions import CHANNELS, OUTCOMES, Action
 from ood.model.monitoring.diagnostics import AppDiagnostics
@@ -135,6 +136,7 @@ def struct_schemas() -> Schema:
             SettingsChange,
             Step,
             UndoneChange,
+            VariableTable,
             Token,
             Caller,
             User,

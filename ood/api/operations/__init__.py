@@ -25,6 +25,7 @@ from ood.api.operations.settings_history import SettingsHistoryHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
+from ood.api.operations.variables import VariableHandlers
 from ood.api.operations.web_interface import WebInterfaceHandlers
 
 GROUPS = (
@@ -36,6 +37,7 @@ GROUPS = (
     SnapshotHandlers,
     BuildHandlers,
     PlanHandlers,
+    VariableHandlers,
     CatalogHandlers,
     CloneHandlers,
     ProfileHandlers,

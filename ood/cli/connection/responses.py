@@ -677,6 +677,7 @@ if TYPE_CHECKING:
         origin: NotRequired[str]
         carried: NotRequired[dict[str, Declaration]]
         archiveHash: NotRequired[str]
+        newVariables: NotRequired[list[str]]
 
     class NodeChoice(TypedDict):
         version: str
@@ -707,6 +708,7 @@ if TYPE_CHECKING:
         entries: list[Entry]
         findings: NotRequired[list[PlanFinding]]
         suggestions: list[Suggestion]
+        variables: NotRequired[list[VariableRow]]
 
     class Entry(TypedDict):
         kind: str
@@ -734,6 +736,15 @@ if TYPE_CHECKING:
         command: str
         evidence: str
         warning: bool
+
+    class VariableRow(TypedDict):
+        name: str
+        default: str
+        example: str
+        comment: str
+        evidence: str
+        setBy: str
+        isNew: bool
 
     class ReleaseVerdict(TypedDict):
         state: str
@@ -879,6 +890,9 @@ if TYPE_CHECKING:
 
     class Plans(TypedDict):
         plans: dict[str, Plan]
+
+    class VariableTable(TypedDict):
+        variables: list[VariableRow]
 
     class Catalog(TypedDict):
         apps: list[CatalogApp]
@@ -1575,6 +1589,7 @@ if TYPE_CHECKING:
         entries: list[Entry]
         findings: NotRequired[list[PlanFinding]]
         suggestions: list[Suggestion]
+        variables: NotRequired[list[VariableRow]]
         removed: list[Entry]
         omitted: int
         part: str

@@ -187,6 +187,10 @@ def plan_new_app(app: str) -> ProgressRequest[responses.Plans]:
     return ProgressRequest("POST", app_path(app, "first-plan"))
 
 
+def list_variables(app: str) -> Request[responses.VariableTable]:
+    return Request("GET", app_path(app, "variables"))
+
+
 def get_catalog() -> Request[responses.Catalog]:
     return Request("GET", "/catalog")
 

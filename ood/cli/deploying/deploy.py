@@ -21,6 +21,7 @@ from ood.cli.console.prompts import ask_question, confirm, is_interactive
 from ood.cli.console.text import escape_controls
 from ood.cli.deploying.plan_text import show_changes
 from ood.cli.deploying.source_options import commit_option, prebuilt_option
+from ood.cli.deploying.variable_table import show_variables
 from ood.cli.names import APP
 from ood.cli.packages import install_missing
 from ood.cli.root import command
@@ -100,6 +101,11 @@ class DeployProgress(StepDisplay[T]):
             entries = tuple(entry for entry in changes.entries if entry not in self._seen)
             unseen = msgspec.structs.replace(changes, entries=entries)
             show_changes(self._output, self.app, unseen, is_first=is_first)
+            if changes.variables and not self._seen:
+                heading = "New variables" if changes.variables[0].is_new else "Variables"
+                suffix = f" ({changes.part})" if changes.part else ""
+                show_variables(self._output, changes.variables, heading + suffix)
+                self._is_below_plan = True
             self._is_below_plan |= bool(entries or changes.removed or changes.suggestions)
             self._output.flush()
 

@@ -21,6 +21,7 @@ from ood.cli.deploying.deploy import run_deployment, with_resolved_source
 from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_suggestions
 from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.deploying.source_options import source_options, variables_from_options, with_setting
+from ood.cli.deploying.variable_table import show_variables
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
@@ -161,6 +162,9 @@ def _show(
             output.say()
             output.say(f"Component {name}:")
         show_entries(output, plan.entries)
+        if plan.variables:
+            output.say()
+            show_variables(output, plan.variables, "Variables", whole=True)
         if plan.suggestions:
             output.say()
             output.say("Not applied:")

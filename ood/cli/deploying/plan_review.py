@@ -19,8 +19,10 @@ from ood.cli.deploying.plan_text import (
     show_suggestions,
 )
 from ood.cli.deploying.source_options import with_setting
+from ood.cli.deploying.variable_table import ask_for_values, show_variables
 from ood.cli.session import CommandContext
 from ood.model import logins
+from ood.model.deployment.variable_table import VariableRow
 from ood.model.plan import (
     ADVICE_PRINTED,
     COMMANDS,
@@ -39,6 +41,8 @@ UNATTENDED_SECONDS = 30
 """Wait for the first answer: a script may have a terminal, too, and must not hang."""
 LEFT_TO_INIT = frozenset({"conflict", "no_route"})
 """Errors of a dry run that init may not have: the app exists, or the service is older."""
+FILL_IN = "v"
+"""The answer that asks for each unset variable."""
 
 Order = dict[str, Any]
 
@@ -73,9 +77,18 @@ async def review_plan(session: CommandContext, app: str, order: Order) -> Review
     prompt = "Press Enter to accept, or type a number or a setting to change"
     answer = ""
     if asks:
+        if _chosen_variables(plans, FILL_IN):
+            output.remark(
+                f"Most variables are optional. Type {FILL_IN} to fill them in, or a name for one."
+            )
         answer = ask_line(f"{prompt} (continuing in {UNATTENDED_SECONDS} s)", UNATTENDED_SECONDS)
     while answer:
-        corrected = _corrected(output, run.order, _changeable(app, plans), answer)
+        if rows := _chosen_variables(plans, answer):
+            corrected = run.order
+            for name, value in ask_for_values(output, rows).items():
+                corrected = with_setting(corrected, f"env.{name}", value)
+        else:
+            corrected = _corrected(output, run.order, _changeable(app, plans), answer)
         if corrected != run.order:
             try:
                 run = await run_deployment(session, request, corrected)
@@ -86,6 +99,12 @@ async def review_plan(session: CommandContext, app: str, order: Order) -> Review
                 _show(output, app, plans)
         answer = ask_line(prompt)
     return ReviewResult(run.order, [entry for plan in plans.values() for entry in plan.entries])
+
+
+def _chosen_variables(plans: Mapping[str, Plan], answer: str) -> list[VariableRow]:
+    rows = (row for plan in plans.values() for row in plan.variables)
+    chosen = (row for row in rows if row.name == answer or (answer == FILL_IN and not row.set_by))
+    return [*{row.name: row for row in chosen}.values()]
 
 
 def _changeable(app: str, plans: Mapping[str, Plan]) -> list[PlanEntry]:
@@ -105,6 +124,7 @@ def _show(output: Output, app: str, plans: Mapping[str, Plan]) -> None:
         rows = [(f"{numbers.get(id(entry), ''):>2}", *entry_cells(entry)) for entry in plan.entries]
         for line in align_rows(rows):
             output.say(INDENT + line)
+        show_variables(output, plan.variables, "Variables")
         if plan.suggestions:
             output.say("Not applied:")
             show_suggestions(output, plan.suggestions[:ADVICE_PRINTED])

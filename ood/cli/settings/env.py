@@ -8,6 +8,7 @@ from shlex import quote
 import click
 
 from ood.cli.connection import routes
+from ood.cli.connection.access import ApiError
 from ood.cli.console.text import escape_controls
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -31,6 +32,8 @@ def env_command(
     invocation: Invocation, app: str, words: tuple[str, ...], unset: tuple[str, ...]
 ) -> None:
     """List, show or set an app's environment variables.
+
+    The list is followed by the variables that the app reads, on standard error.
 
     Other users of the server can see command-line arguments. For secrets, use: ood config -a APP
     --env-file FILE
@@ -72,6 +75,25 @@ async def _show(session: CommandContext, app: str, *names: str) -> None:
     output.out.write(
         "\n".join(map(escape_controls, text.split("\n"))) if output.out.isatty() else text
     )
+    if not names:
+        output.flush()
+        await _show_table(session, app)
+
+
+async def _show_table(session: CommandContext, app: str) -> None:
+    """Print the variables that an app reads, apart from the output, which is an env file."""
+    import msgspec
+
+    from ood.cli.deploying.variable_table import table_lines
+    from ood.model.deployment.variable_table import VariableTable
+
+    try:
+        answer = await session.client.ask(routes.list_variables(app))
+    except ApiError:  # the service is older, or the app's server is down
+        return
+    if rows := msgspec.convert(answer, VariableTable).variables:
+        for line in ("", f"Variables that {app} reads:", *table_lines(rows)):
+            session.output.remark(line)
 
 
 async def _change(

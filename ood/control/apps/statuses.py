@@ -89,6 +89,7 @@ class AppStatuses:
             *([f"it runs on {node}"] if node is not None and node.lacking else []),
             *schedule_findings(name, app, update),
             *([rebuild.advice] if rebuild else []),
+            *self._deps.key_advice(name),
             *nextjs_cache_advice(name, placed),
             *self._losses(name),
         )

@@ -14,11 +14,14 @@ from typing import Protocol
 from ood.common.background import run_shielded
 from ood.control.deploying.progress import DeploymentProgress, PlanReporter
 from ood.control.deploying.risks import BUILD, MIGRATION, DataRisk
+from ood.control.deploying.unset_variables import name_unset_variables
+from ood.errors import WorkerError
 from ood.interfaces import IReleaseDraft, IReleases
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
 from ood.model.plan import Plan
+from ood.model.remedies import INIT
 from ood.snapshots.loss_detection.detector import LossWatch
 
 
@@ -76,6 +79,7 @@ class Pipeline:
         self._releases, self._target, self._progress = releases, target, progress
         self._report = PlanReporter(progress, releases.plan(target.name, target.app))
         self._verification = Verification.SKIP
+        self._plan = Plan()
 
     async def run(self) -> None:
         """Build a release and switch the app to it.
@@ -83,11 +87,16 @@ class Pipeline:
         :raises NothingNewError: the app already has this version.
         """
         target = self._target
-        async with target.building():
-            release = await self._releases.with_draft(
-                target.name, target.app, target.order, self._progress.step, self._prepare
-            )
-        await run_shielded(self._go_live(release), final=True)
+        try:
+            async with target.building():
+                release = await self._releases.with_draft(
+                    target.name, target.app, target.order, self._progress.step, self._prepare
+                )
+            await run_shielded(self._go_live(release), final=True)
+        except WorkerError as error:
+            then = "deploy" if target.app.release or target.app.cwd else INIT
+            name_unset_variables(error, target.name, self._plan.variables, then)
+            raise
 
     async def _prepare(self, draft: IReleaseDraft) -> Release:
         """Run the stages that can be cancelled. Visitors still get the old release."""
@@ -97,7 +106,8 @@ class Pipeline:
         self._progress.fetched(draft.commit)
         await target.fetched(draft.outline)
         await target.copy_ahead(DataRisk.NONE)  # a routine snapshot needs no plan
-        self._report.report_planned(await draft.plan())
+        self._plan = await draft.plan()
+        self._report.report_planned(self._plan)
         if target.order.verify:  # now, because a migration may break the current release
             self._verification = await target.baseline()
         await target.copy_ahead(_risk(draft.is_pending))

@@ -98,8 +98,9 @@ class PlanReporter:
         self._progress, self._known = progress, known
 
     def report_planned(self, plan: Plan) -> None:
-        """Report new entries. The build may add others, so none counts as removed yet."""
-        new = PlanChanges(entries=diff_plans(self._known, plan).entries)
+        """Report what is new. The build may add entries, so none counts as removed yet."""
+        variables = tuple(row for row in plan.variables if row.is_new or not self._known.entries)
+        new = PlanChanges(entries=diff_plans(self._known, plan).entries, variables=variables)
         self._known = merge_plans(self._known, new)
         self._progress.plan(new)
 

@@ -22,6 +22,7 @@ from ood.deploy.planning.request import (
     serves_files,
 )
 from ood.deploy.planning.situation import Situation
+from ood.deploy.planning.variables import has_random_key
 from ood.detect.building.facts import (
     API_PREFIX,
     BUILD_COMMAND,
@@ -239,8 +240,10 @@ class ServingDecision:
     def _add_variable(self, name: str, value: str, evidence: str) -> None:
         situation, key = self._situation, f"env.{name}"
         for_sqlite = sqlite_variables(situation).get(name) == value
-        if f"{VARIABLE}:{name}" in situation.skipped or (
-            for_sqlite and uses_database_server(situation)
+        if (
+            f"{VARIABLE}:{name}" in situation.skipped
+            or has_random_key(situation, name)
+            or (for_sqlite and uses_database_server(situation))
         ):
             return
         self.settings.setdefault("env", {})[name] = value

@@ -1,7 +1,8 @@
 """Decides which environment variables ood gives an app.
 
 An app keeps those that ood has set. Declared ones are added when they appear. An inferred one is
-only supplied at the first deployment, and only if the app can't work without it.
+only supplied at the first deployment, and only if the app can't work without it, or signs its own
+sessions or tokens with it.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import re
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import dropwhile, islice
-from shlex import join, quote
+from shlex import join
 
 from msgspec.structs import replace
 
@@ -18,11 +19,15 @@ from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.deploy.planning.situation import Situation
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
+from ood.detect.variables.advice import public_key_advice
 from ood.detect.variables.facts import OWN_CHOICE, Variable
+from ood.model.apps.types import STATIC
 from ood.model.apps.variables import ACTIONS_KEY, GENERATED, is_app_variable, is_build_time_variable
 from ood.model.deployment.release import Release
 from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Plan, PlanEntry
-from ood.model.plan_findings import PlanFinding, plan_advice
+from ood.model.plan_findings import PlanFinding, as_step, plan_advice
+from ood.model.remedies import random_variable_command
+from ood.model.secrecy.values import HIDDEN
 from ood.model.values.placeholders import DATA, URL
 
 KEPT = "an earlier release"
@@ -57,15 +62,39 @@ def plan_variables(situation: Situation) -> SuppliedVariables:
             entries[variable.name] = _entry(variable)
             if value := variable.value or _earlier_secret(situation, variable.name):
                 values[variable.name] = value
+    for key in _keys_to_generate(situation):
+        if not key.is_set({*given, *entries}) and not _is_declined(situation, key.name):
+            entries[key.name] = _entry(key)
     # A secret that has been replaced must not return, and the app's data may depend on the new one.
     secrets = {variable.name for variable in variables if variable.secret}
     values |= {name: value for name, value in app.env.items() if name in secrets or name in entries}
     used = [name for name in entries if name not in given and not app.is_removed(f"env.{name}")]
+    env = {**{name: values.get(name, HIDDEN) for name in used}, **given}
     plan = Plan(
         entries=tuple(entries[name] for name in used),
-        findings=tuple(_findings(situation, {*given, *used}, used)),
+        findings=(*_public_keys(situation, env), *_findings(situation, env, used)),
     )
     return SuppliedVariables(values, tuple(name for name in entries if name not in values), plan)
+
+
+def _keys_to_generate(situation: Situation) -> Iterator[Variable]:
+    """Yield a new app's own signing keys. One that takes over a deleted app's data isn't new."""
+    has_run = any(release.found.get("type") != STATIC for release in situation.records)
+    if situation.is_first and not (has_run or situation.engines):
+        keys = situation.facts.variables.signing_keys
+        for key in sorted(keys, key=lambda key: len(key.alternatives)):
+            if key.is_replaceable:
+                yield Variable(
+                    name=key.name, evidence=key.evidence, alternatives=key.alternatives, secret=True
+                )
+
+
+def has_random_key(situation: Situation, name: str) -> bool:
+    """Whether a variable is a signing key with ood's value, which a Dockerfile mustn't replace."""
+    if all(key.name != name for key in situation.facts.variables.signing_keys):
+        return False
+    supply = plan_variables(situation)
+    return name in supply.generated or bool(GENERATED.fullmatch(supply.values.get(name, "")))
 
 
 def _entry(variable: Variable) -> PlanEntry:
@@ -173,6 +202,13 @@ def _is_carried_over(situation: Situation, name: str, value: str) -> bool:
 # -- findings
 
 
+def _public_keys(situation: Situation, env: Mapping[str, str]) -> Iterator[PlanFinding]:
+    """Yield the advice that the app's status will have, which therefore is no lasting warning."""
+    for advice in public_key_advice(situation.name, situation.facts.variables.signing_keys, env):
+        cause = f"{advice.cause[0].upper()}{advice.cause[1:]}."
+        yield plan_advice(advice.code, cause, advice.remedies[0], subject=advice.subject)
+
+
 def _findings(
     situation: Situation, known: Container[str], supplied: Container[str]
 ) -> Iterator[PlanFinding]:
@@ -192,8 +228,9 @@ def _findings(
                 done_by=[f"env.{variable.name}"],
                 evidence=variable.evidence,
             )
+    placeholders = {key.name for key in facts.signing_keys if key.default in key.public}
     for name in facts.files:
-        if name in supplied and not facts.files_override:
+        if name in supplied and name not in placeholders and not facts.files_override:
             yield plan_advice(
                 "overridden_variable",
                 f"The app's env file has a value for {name}, but ood's takes precedence.",
@@ -204,11 +241,6 @@ def _findings(
 
 def _set(app: str, name: str, value: str = "") -> str:
     return join(("ood", "env", app, f"{name}={value or 'VALUE'}"))
-
-
-def _set_random(app: str, name: str) -> str:
-    """Return a command that keeps the secret out of the process list."""
-    return f"echo {quote(name)}=$(openssl rand -hex 32) | ood config -a {quote(app)} --env-file -"
 
 
 def _required(app: str, variable: Variable) -> Iterator[PlanFinding]:
@@ -222,7 +254,7 @@ def _required(app: str, variable: Variable) -> Iterator[PlanFinding]:
         yield plan_advice(
             "unset_secret",
             text,
-            _set_random(app, name),
+            random_variable_command(app, name),
             subject=name,
             done_by=[f"env.{name}"],
             evidence=evidence,
@@ -231,7 +263,7 @@ def _required(app: str, variable: Variable) -> Iterator[PlanFinding]:
     elif variable.value or variable.declared:
         about = f" ({variable.description})" if variable.description else ""
         text = f"The app {'needs' if variable.declared else 'may need'} {name}{about}."
-        yield plan_advice(
+        advice = plan_advice(
             "unset_variable",
             text,
             _set(app, name, variable.value),
@@ -239,6 +271,7 @@ def _required(app: str, variable: Variable) -> Iterator[PlanFinding]:
             done_by=[f"env.{name}"],
             evidence=evidence,
         )
+        yield as_step(advice, when=variable.declared and not variable.value)
     elif variable.is_lifetime:
         text = f"{name}, the lifetime of the app's tokens, is not set."
         yield plan_advice(

@@ -126,3 +126,9 @@ def object_values(values: Values) -> tuple[ObjectValue, ...]:
 def env_values(values: Values) -> tuple[EnvValue, ...]:
     """Return the environment variables among an expression's possible values."""
     return tuple(value for value in values if isinstance(value, EnvValue))
+
+
+def with_parts(values: Values) -> Values:
+    """Return an expression's possible values, followed by those of its concatenated parts."""
+    parts = (part for value in values if isinstance(value, Concatenation) for part in value.parts)
+    return (*values, *(value for part in parts for value in part))

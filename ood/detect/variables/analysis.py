@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice
 
 from msgspec.structs import replace
 
 from ood.detect.core.project import Project
 from ood.detect.databases.facts import DatabaseFacts
+from ood.detect.hosting.compose import find_compose
 from ood.detect.request import RUNNING, AnalysisRequest
 from ood.detect.source.environment import EnvRead
 from ood.detect.source.index import SourceIndex, index_of
@@ -30,10 +31,13 @@ from ood.detect.variables.examples import (
     value_for_server,
 )
 from ood.detect.variables.facts import OWN_CHOICE, Variable, VariableFacts
+from ood.detect.variables.listing import list_variables
 from ood.detect.variables.needs import fails_without
 from ood.detect.variables.sessions import find_signing
+from ood.detect.variables.signing_keys import KeySurvey
 from ood.detect.variables.usage import VariableUsage, find_usages
 from ood.model.apps.variables import PLACEHOLDER, is_app_variable, is_plain_value
+from ood.model.deployment.variable_table import VariableRow
 from ood.model.values.placeholders import DATA, URL
 
 VARIABLES_MAX = 1_000
@@ -54,11 +58,19 @@ _OF_TYPEORM = re.compile(r"TYPEORM_(?:CONNECTION|ENTITIES|MIGRATIONS(?:_TABLE_NA
 
 
 def analyse_variables(
-    project: Project, request: AnalysisRequest, databases: DatabaseFacts
+    project: Project,
+    request: AnalysisRequest,
+    databases: DatabaseFacts,
+    frontend: Project | None = None,
 ) -> VariableFacts:
-    """Detect the environment variables that a project needs."""
+    """Detect the environment variables that a project needs.
+
+    :param frontend: a package that is built apart, with the same variables.
+    """
     index = index_of(project)
     survey = _Survey(index, databases.names)
+    rows = survey.rows(frontend) if index.reads_code else ()
+    listed = (row for row in rows if row.name not in databases.names)
     return VariableFacts(
         variables=tuple(survey.variables()),
         files=dict(islice(survey.files.items(), VARIABLES_MAX)),
@@ -66,6 +78,8 @@ def analyse_variables(
         switches=tuple(survey.switches()),
         of_commands=tuple(islice(command_variables(project), VARIABLES_MAX)),
         actions_key=read_server_actions_key(project) if request.stage == RUNNING else "",
+        signing_keys=tuple(survey.keys.signing_keys()) if index.reads_code else (),
+        listed=tuple(islice(listed, VARIABLES_MAX)),
     )
 
 
@@ -81,17 +95,33 @@ class _Survey:
         usages = find_usages(index) if index.reads_code else {}
         usages |= {each.name: each for each in _demanded_secrets(index) if each.name not in usages}
         names = [*usages, *self._signing.secrets, *self._examples, *_named_secrets(index)]
-        self._declared = {each.name: each for each in declared_variables(project, names)}
+        self._declared = {
+            each.name: each for each in declared_variables(project, {*names, *self.files})
+        }
         self._usages = {
             name: usages.get(name) or _by_name(index, name)
             for name in islice(dict.fromkeys((*self._declared, *names)), VARIABLES_MAX)
             if is_app_variable(name) and name not in of_databases
         }
         self._secrets = {*self._signing.secrets, *filter(_SECRET.fullmatch, self._usages)}
+        self.keys = KeySurvey(index, self._signing, self._usages, self.files)
+        self._secrets -= {*filter(self.keys.is_foreign, self._secrets)}
         self._secrets |= {name for name, variable in self._declared.items() if variable.secret}
-        plain = {each.name for each in self._listed if is_plain_value(each.name, each.value)}
+        self._composed = {each.name: each for each in _composed_values(project)}
+        values = (*self._listed, *self._composed.values())
+        plain = {each.name for each in values if is_plain_value(each.name, each.value)}
         for name, usage in self._usages.items():
-            usage.is_followed = name in self._secrets or name in plain
+            usage.is_followed = name in self._secrets or name in plain or name in self.keys.names
+
+    def rows(self, frontend: Project | None) -> Iterable[VariableRow]:
+        usages = {name: usage for name, usage in self._usages.items() if usage.reads or usage.rules}
+        rows = {row.name: row for row in list_variables(self._index, usages, self.files)}
+        if frontend is not None:
+            index = index_of(frontend)
+            for row in list_variables(index, find_usages(index), env_file_values(index)):
+                if row.name not in rows or rows[row.name].evidence == row.evidence:
+                    rows[row.name] = row
+        return rows.values()
 
     def variables(self) -> Iterator[Variable]:
         for name, usage in self._usages.items():
@@ -101,7 +131,7 @@ class _Survey:
                     variable, alternatives=variable.alternatives + usage.alternatives
                 )
             elif usage.reads or usage.rules:
-                variable = self._of_code(usage)
+                variable = self._with_composed_value(self._of_code(usage), usage)
             elif name in self._signing.secrets:
                 variable = self._of_signing(name)
             elif (example := self._examples.get(name)) and not example.in_readme:
@@ -138,6 +168,22 @@ class _Survey:
             is_lifetime=name in self._signing.lifetimes,
         )
 
+    def _with_composed_value(self, variable: Variable, usage: VariableUsage) -> Variable:
+        """Adopt what Compose gives the app in production, if it is plain data or its address."""
+        given = self._composed.get(variable.name)
+        if given is None or variable.secret or variable.name in self.keys.names:
+            return variable
+        value = URL if value_for_server(given, usage) == URL else reusable_value(given, usage)
+        is_default = usage.default and usage.default.text == value
+        is_harmless = value == URL or has_harmless_name(given.name)
+        if (
+            not value
+            or is_default
+            or (not is_harmless and (usage.is_transformed or usage.may_decide))
+        ):
+            return variable
+        return replace(variable, value=value, evidence=given.place, declared=True, required=False)
+
     def _may_adopt(self, usage: VariableUsage) -> bool:
         """Whether to use an example's value, which takes evidence that the app fails without it."""
         if usage.is_transformed and not has_harmless_name(usage.name):
@@ -147,9 +193,11 @@ class _Survey:
 
     def _of_signing(self, name: str) -> Variable:
         """Describe a secret that only tracing has found, as through a function of the app."""
-        has_fallback = name in self._signing.with_fallback
+        has_fallback = name in self._signing.defaults
         place = self._signing.secrets[name]
-        return Variable(name=name, evidence=place, required=not has_fallback, secret=True)
+        return Variable(
+            name=name, evidence=place, required=not has_fallback, secret=name in self._secrets
+        )
 
     def _of_example(self, example: ExampleValue, usage: VariableUsage) -> Variable | None:
         """Describe a variable that only a dependency can be reading."""
@@ -179,6 +227,13 @@ class _Survey:
             is_default = usage.default and usage.default.text == value
             if not is_default and is_plain_value(name, value) and is_switch(example, usage):
                 yield name, value
+
+
+def _composed_values(project: Project) -> Iterator[ExampleValue]:
+    compose = find_compose(project)
+    for each in compose.variables if compose.is_for_production else ():
+        if each.value and not compose.service_in(each):
+            yield ExampleValue(each.name, each.value, each.place, in_readme=False, is_command=False)
 
 
 def _is_own_host(example: ExampleValue) -> bool:

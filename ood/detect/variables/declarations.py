@@ -58,6 +58,11 @@ def declared_variables(project: Project, mentioned: Container[str]) -> Iterator[
         )
 
 
+def library_secrets(project: Project) -> Iterator[str]:
+    """Yield the variables in which an app's libraries look for their sessions' key."""
+    return (name for package in filter(project.uses, _SECRETS) for name in _SECRETS[package])
+
+
 def _of_app_json(project: Project) -> Iterator[Variable]:
     env = project.settings("app.json").get("env")
     for name, about in env.items() if isinstance(env, dict) else ():
@@ -92,10 +97,15 @@ def _is_below(path: str, directory: str) -> bool:
 
 def command_variables(project: Project) -> Iterator[tuple[str, str]]:
     """Yield the environment variables set by start scripts, the Procfile or the Dockerfile."""
+    yield from script_variables(project)
+    yield from parse_dockerfile(project.text("Dockerfile")).env.items()
+
+
+def script_variables(project: Project) -> Iterator[tuple[str, str]]:
+    """Yield the environment variables set by start scripts or the Procfile."""
     starts = (line for name, line in project.scripts.items() if re.match("start|serve|prod", name))
     for line in (*starts, project.text("Procfile")):
         yield from ((name, "".join(value)) for name, *value in _ASSIGNMENT.findall(line))
-    yield from parse_dockerfile(project.text("Dockerfile")).env.items()
 
 
 def read_server_actions_key(project: Project) -> str:

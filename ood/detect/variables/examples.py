@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import takewhile
 from pathlib import PurePosixPath
 from typing import NamedTuple
 
@@ -47,6 +48,9 @@ _LISTENING = re.compile(
     r"(?:API|APP|HTTP|SERVER)_(?:PORT=\d{4}|HOST=(?:0\.0\.0\.0|127\.0\.0\.1|localhost)|PREFIX=/[\w/]*)"
 )
 """Where a server listens; ood reaches it on any port."""
+_PROSE = re.compile(r"\s*#(?![#\s]*(?:export )?\w+ ?=)")
+"""A comment, other than an assignment that is commented out."""
+_DECORATION = "#=-*\u2500\u2550 \t"
 
 
 class ExampleValue(NamedTuple):
@@ -57,6 +61,7 @@ class ExampleValue(NamedTuple):
     place: str
     in_readme: bool
     is_command: bool
+    comment: str = ""
 
 
 def find_examples(project: Project) -> Iterator[ExampleValue]:
@@ -70,7 +75,17 @@ def find_examples(project: Project) -> Iterator[ExampleValue]:
             line, place = lines[number - 1].strip(), f"{project.path(file)}:{number}"
             is_command = bool(_RUNS_PROGRAM.match(value)) or (not files and _is_shell(line, value))
             if files or line.partition("=")[0].rstrip().endswith(name):
-                yield ExampleValue(name, value, place, not files, is_command)
+                comment = _comment(lines, number, value)
+                yield ExampleValue(name, value, place, not files, is_command, comment)
+
+
+def _comment(lines: list[str], number: int, value: str) -> str:
+    """Return the comment after an assignment, or else the lines of prose directly above it."""
+    rest = lines[number - 1].partition("=")[2].replace(value, "", 1)
+    if after := re.search(r"\s#(.*)", rest):
+        return after[1].strip()
+    above = takewhile(_PROSE.match, (lines[at] for at in range(number - 2, -1, -1)))
+    return " ".join(filter(None, (line.strip(_DECORATION) for line in reversed([*above]))))
 
 
 def _is_shell(line: str, value: str) -> bool:

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Container, Mapping
+from enum import Enum
 
 import msgspec
+
+from ood.model.deployment.variable_table import VariableRow
 
 ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 """Files from which apps read variables; later ones take precedence."""
@@ -45,6 +48,34 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
         return any(name in known for name in (self.name, *self.alternatives))
 
 
+class KeyUse(Enum):
+    """What depends on a signing key: only the app's logins, stored data, or another party."""
+
+    OWN = "own"
+    DATA = "data"
+    SHARED = "shared"
+
+
+class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
+    """An environment variable that signs or verifies an app's sessions or tokens.
+
+    :ivar alternatives: variables that the app accepts in its place.
+    :ivar default: the key that the app uses unless ood sets one of them. It may be secret.
+    :ivar public: the values that anybody with the source code can try, and where each is.
+    :ivar is_fixed: whether its env file overrides the variable.
+    :ivar is_replaceable: whether a random value would take effect, and do no more than end logins.
+    """
+
+    name: str
+    evidence: str
+    alternatives: tuple[str, ...]
+    use: KeyUse
+    default: str
+    public: Mapping[str, str]
+    is_fixed: bool
+    is_replaceable: bool
+
+
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     """The findings of the source analysis on an app's environment variables and secrets.
 
@@ -54,6 +85,7 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar switches: names and values in its examples that are switches or command lines.
     :ivar of_commands: names and values that its own start commands set.
     :ivar actions_key: the key for Server Actions that Next.js has put into a build.
+    :ivar listed: the rows of its table of variables, with unmasked values.
     """
 
     variables: tuple[Variable, ...] = ()
@@ -62,6 +94,8 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     switches: tuple[tuple[str, str], ...] = ()
     of_commands: tuple[tuple[str, str], ...] = ()
     actions_key: str = ""
+    signing_keys: tuple[SigningKey, ...] = ()
+    listed: tuple[VariableRow, ...] = ()
 
     def missing(self, known: Container[str]) -> tuple[Variable, ...]:
         """Return the required variables that neither ``known`` nor an env file has."""

@@ -101,10 +101,10 @@ class VariableUsage:
 
     @property
     def is_required(self) -> bool:
-        return self.is_enforced or not (self._has_fallback or self.rules or self.is_tested)
+        return self.is_enforced or not (self.has_fallback or self.rules or self.is_tested)
 
     @property
-    def _has_fallback(self) -> bool:
+    def has_fallback(self) -> bool:
         return not all(isinstance(value, EnvValue) for value in self._fallbacks)
 
     @property
@@ -119,7 +119,11 @@ class VariableUsage:
     def is_compared(self) -> bool:
         """Whether the app compares the variable with other data, as it would a password."""
         tests = filter(_is_compared_with_data, self._tests)
-        return any(not (use.parent or use).operator.startswith(("<", ">")) for use in tests)
+        equalities = (
+            use for use in tests if not (use.parent or use).operator.startswith(("<", ">"))
+        )
+        others = (self._flow.values(_other_operand(use)) for use in equalities)
+        return any(text_values(values) != values for values in others)
 
     @property
     def may_decide(self) -> bool:
@@ -164,7 +168,7 @@ class VariableUsage:
             )
         is_absence = operator in {"!", "typeof"} or bool(other and other.text in _NOTHING)
         is_bare = any(use in read.uses and not read.fallback for read in self.reads)
-        return is_absence and (is_bare or not self._has_fallback)
+        return is_absence and (is_bare or not self.has_fallback)
 
     @cached_property
     def _tests(self) -> list[Node]:

@@ -231,7 +231,10 @@ class ReleaseMonitor(BackgroundService):
                 kind=KIND,
                 subject=finding.app,
                 cause=f"{finding.app}: {finding.verdict().summary}{'' if applies else REPLACED}",
-                remedies=(Remedy("", f"ood why {quote(finding.app)}"),),
+                remedies=(
+                    *(finding.variable_remedies() if applies else ()),
+                    Remedy("", f"ood why {quote(finding.app)}"),
+                ),
                 apps=tuple(dict.fromkeys((finding.app, name))),
                 relation=TroubleRelation.CAUSE if is_pending else self._relation(finding, age),
                 is_reported_elsewhere=is_pending or not applies,

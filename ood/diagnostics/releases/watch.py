@@ -277,6 +277,7 @@ class ReleaseWatch:
             return
         release = self._deps.deployments.release_record(app, switch.releases[app])
         errors = self._measured[app].errors if regression.symptom == "errors" else {}
+        env = self._deps.store.document.app(app).env
         finding = Finding(
             app=app,
             regression=regression,
@@ -288,6 +289,7 @@ class ReleaseWatch:
             build=self._state.build,
             blamed={name: switch.releases[name] for name in switch.changed},
             version=release.digest or release.source,
+            new_variables=tuple(name for name in release.new_variables if name not in env),
         )
         reason = self._state.veto or self._deps.rollback.objection(switch)
         if reason := reason or evidence_objection(regression) or self._missing():

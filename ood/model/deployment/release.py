@@ -281,6 +281,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar origin: its source without a version; empty in releases of older versions.
     :ivar carried: the keys of ``config`` that an earlier release's source has declared.
     :ivar archive_hash: the SHA-256 of its source, if that was an archive on this server.
+    :ivar new_variables: those that it was the first to read, and that were not set.
     """
 
     name: str
@@ -311,6 +312,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     origin: str = ""
     carried: Mapping[str, Declaration] = {}
     archive_hash: str = ""
+    new_variables: tuple[str, ...] = ()
 
     @property
     def is_built(self) -> bool:

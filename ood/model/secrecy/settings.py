@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import re
 import shlex
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from ood.model.document import App
@@ -64,8 +65,20 @@ def secrets_of(app: App) -> list[tuple[str, str]]:
 
 def mask_setting(key: str, text: str, least: Form = Form.WORD) -> str:
     """Return a setting's value with ``***`` in place of each of :func:`secrets_in`."""
+    return _masked(text, _in_text(path_of(key), text), least)
+
+
+def mask_comment(variable: str, text: str, values: Iterable[str]) -> str:
+    """Hide keys, logins and a variable's secret ``values`` in a developer's comment on it."""
+    hidden = (each for value in values for each in secrets_in(f"env.{variable}", value, Form.KEY))
+    quoted = (m for each in hidden for m in re.finditer(rf"(?<!\w){re.escape(each)}(?!\w)", text))
+    found = (*secrets_in_address(text), *(Secret(*match.span(), Form.KEY) for match in quoted))
+    return _masked(text, found, Form.WORD)
+
+
+def _masked(text: str, secrets: Iterable[Secret], least: Form) -> str:
     pieces, shown_from = list[str](), 0
-    for start, end, form in sorted(_in_text(path_of(key), text)):
+    for start, end, form in sorted(secrets):
         if form >= least:
             pieces += (text[shown_from:start], HIDDEN) if start >= shown_from else ()
             shown_from = max(shown_from, end)

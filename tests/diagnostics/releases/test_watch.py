@@ -22,6 +22,7 @@ from ood.model.deployment.release import DeployOrder
 from ood.model.monitoring.problems import TroubleRelation
 from ood.snapshots.core.losses import TableStats
 from ood.snapshots.loss_detection.detector import LossWatch
+from ood.testing import releases
 from ood.traffic.queues import Flood, QueueReport
 from ood.traffic.routes.samples import RequestSample
 from ood.traffic.routes.statistics import RouteStatistics, SavedRoutes
@@ -184,6 +185,14 @@ class WatchTests(WatchCase):
         self.assertIs(trouble.relation, TroubleRelation.NONE)
         self.deploy()
         self.assertEqual([*self.watcher.troubles()], [])
+
+    def test_rollback_names_the_variables_that_the_new_version_lacks(self):
+        self.patch(releases, "Release", partial(releases.Release, new_variables=("CMS_URL",)))
+        self.deploy()
+        self.visit(500)
+        (trouble,), (diagnosis,) = self.watcher.troubles(), self.watcher.diagnoses(APP)
+        command = f"ood config -a {APP} -s env.CMS_URL VALUE && ood deploy {APP}"
+        self.assertEqual([trouble.remedies[0].command, diagnosis.command], [command] * 2)
 
     def test_second_bad_release_goes_back_to_the_good_one(self):
         for _ in range(2):

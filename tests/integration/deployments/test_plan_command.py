@@ -49,10 +49,16 @@ class PlanCommandTests(SynchronousTestCase):
         def number(kind: str) -> str:
             return re.findall(rf"(\d+)  {kind} ", plain(terminal.seen))[-1]
 
+        (self.service.directory / "blog/.env.example").write_text("CITY=\nSKIPPED=\nMAIL_KEY=\n")
         with Terminal(
             "init", "blog", self.source, environment=self.service.environment
         ) as terminal:
             terminal.until("Enter to accept")
+            answer("v", r"CITY \[")
+            answer("Oslo", r"SKIPPED \[")
+            answer("", r"MAIL_KEY \[")
+            answer("sesame", "Enter to accept")
+            self.assertNotIn("sesame", terminal.seen)
             answer(number("build"), "buildCommand")
             answer(OWN_BUILD, "Enter to accept")
             answer(number("secret"), "Skip secret:SESSION_SECRET")
@@ -65,4 +71,4 @@ class PlanCommandTests(SynchronousTestCase):
         self.service.ood("start", "blog")
         with Client(self.service.http_port, "blog.localhost") as client:
             self.assertEqual(client.ask("/").body.decode(), OWN_PAGE)
-        self.assertNotIn("SESSION_SECRET", self.service.json("env", "blog"))
+        self.assertEqual(self.service.json("env", "blog"), {"CITY": "Oslo", "MAIL_KEY": "sesame"})

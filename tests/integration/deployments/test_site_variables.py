@@ -68,6 +68,43 @@ class SiteVariableTests(SynchronousTestCase):
     def page(self, path: str = "/") -> str:
         return get(self.service.http_port, NAME, path).body.decode()
 
+    def test_new_app_gets_a_signing_key_and_an_existing_one_advice(self) -> None:
+        server = (
+            "const key = process.env.SESSION_KEY || 'known'\n"
+            "const cookie = require('crypto').createHmac('sha256', key)\n"
+        ) + LISTEN % "(_, out) => out.end(key)"
+        self.assertNotIn("forge", self.init({"server.js": server}))
+        self.said("start", NAME)
+        self.assertRegex(self.page(), "^[0-9a-f]{64}$")
+        self.said("delete", NAME, "--purge")
+
+        self.init({}, "-s", "skipDetected", "secret:SESSION_KEY")
+        self.said("delete", NAME)
+        self.assertIn("SESSION_KEY has the value from server.js:1", self.init({}))
+        self.said("start", NAME)
+        self.assertEqual(self.page(), "known")
+        self.assertIn("forge", self.said("status", NAME))
+        self.said("env", NAME, "SESSION_KEY=mine")
+        self.assertNotIn("forge", self.said("status", NAME))
+
+    def test_failed_build_and_update_name_their_variables(self) -> None:
+        server = LISTEN % "(_, out) => out.end(process.env.MAP_ID)"
+        build = "node -e 'process.env.MAP_ID.length'"
+        self.write({"server.js": server, ".env.example": "# From the console\nMAP_ID="})
+        said = self.said("init", NAME, str(self.source), *AS, "-s", "buildCommand", build, status=1)
+        self.assertIn("Variables: MAP_ID not set server.js:1 # From the console", said)
+        self.assertIn("-s env.MAP_ID VALUE", said)
+        self.init({}, "--env", "OTHER=1", "-s", "env.MAP_ID", "m")
+        self.said("start", NAME)
+        listed = self.service.run("env", NAME)
+        self.assertEqual(listed.stdout, "MAP_ID=m\nOTHER=1\n")
+        self.assertIn("MAP_ID  set (setting)", listed.stderr)
+
+        self.write({"server.js": f"const cms = process.env.CMS_URL\n\n\n\ncms.trim()\n{server}"})
+        said = self.said("update", NAME, status=1)
+        self.assertIn("New variables: CMS_URL not set", said)
+        self.assertIn(f"-s env.CMS_URL VALUE && ood update {NAME}", said)
+
     def test_placeholder_password_is_not_replaced(self) -> None:
         server = "process.loadEnvFile()\n" + LISTEN % "(_, out) => out.end(process.env.PASSWORD)"
         self.init({".env": "PASSWORD=change_me\n", "server.js": server})

@@ -228,6 +228,8 @@ class FormTests(WebPageCase):
     def test_new_app_whose_home_page_fails_is_not_called_a_success(self) -> None:
         self.add("keyless")
         self.button("Install and start").click()
+        self.labelled("Value for KEY").wait_for()
+        self.button("Install and start").click()
         self.page.get_by_role("heading", name="keyless is installed, but doesn't work").wait_for()
         self.labelled("Result").get_by_text("GET / returned 500").wait_for()
         self.assertEqual(self.page.locator(".badge.ok, .toast.ok").count(), 0)

@@ -7,6 +7,7 @@ from twisted.trial.unittest import SkipTest
 from ood.system.packages import installable_packages
 from tests.support.plannedapp import OWN_BUILD, OWN_PAGE, write_project
 from tests.support.registry import Registry
+from tests.support.sources import write_sources
 from tests.support.webpage import WebPageCase
 
 
@@ -37,6 +38,23 @@ class PlanTests(WebPageCase):
         self.button("Install and start").click()
         self.page.get_by_role("heading", name="new is online").wait_for()
         self.assert_corrected("new")
+
+    def test_variables_are_filled_in_before_the_build_and_listed_later(self) -> None:
+        source = self.service.directory / "club"
+        server = """const { MAP_ID, PAGE_SIZE = 20, JWT_SECRET } = process.env
+        require('http').createServer((_, out) => out.end(MAP_ID)).listen(process.env.PORT)"""
+        example = "# From the <b>maps</b> console\nMAP_ID="
+        write_sources(source, {"server.js": server, ".env.example": example})
+        self.show("#/add")
+        self.page.locator("[name=name]").fill("club")
+        self.page.locator("[name=source]").fill(str(source))
+        self.button("Install and start").click()
+        self.page.get_by_label("Value for MAP_ID").fill("typed")
+        self.button("Install and start").click()
+        self.page.get_by_role("heading", name="club is online").wait_for()
+        self.assertEqual(self.ask("/", "club"), "typed")
+        self.show("#/apps/club/env")
+        self.page.get_by_role("row", name="<b>maps</b> console set (setting)").wait_for()
 
     def test_card_installs_a_private_app_and_leads_to_its_link(self) -> None:
         registry = Registry()

@@ -16,6 +16,7 @@ import { privateNotice } from "./privacy.js";
 import { errorView, findingView } from "./remedies.js";
 import { plannedApps } from "./remedy-settings.js";
 import { ariaDisable, button, field, heading, showFaults, textInput, toast } from "./ui.js";
+import { variableForm } from "./variable-table.js";
 
 /** Unsent input by field, kept across navigation and a new login. */
 let draft = {};
@@ -105,11 +106,14 @@ export function addView(root) {
   for (const item of textFields) if (item.name in draft) item.control.value = draft[item.name];
   const submit = h("button.btn.primary", "Install and start");
   const progress = h("span.summary", { role: "status" });
-  const plan = firstPlan(progress);
+  const table = variableForm(progress);
+  const plan = firstPlan(progress, table.draw);
   const planButton = button("Show the plan", () => attempt("Planning", async (app) => plan.load(app, await order())));
   // Corrections belong to one project.
-  source.control.addEventListener("input", plan.reset);
-  file.control.addEventListener("change", plan.reset);
+  for (const { reset } of [plan, table]) {
+    source.control.addEventListener("input", reset);
+    file.control.addEventListener("change", reset);
+  }
   const job = h("div");
   const result = h("section.card.stack", { hidden: true, "aria-label": "Result" });
   let view = null;
@@ -117,7 +121,7 @@ export function addView(root) {
   let added = null;
 
   async function order() {
-    const env = variables.get();
+    const env = { ...variables.get(), ...table.get() };
     const body = { answers: { database: database.control.value }, config: Object.keys(env).length ? { env } : {} };
     const from = await sourceOf(source, file, progress);
     if (from) body.source = from;
@@ -126,12 +130,15 @@ export function addView(root) {
   }
 
   async function add(app) {
+    const body = plan.corrected(await order());
+    if (!apps.has(app) && await table.offer(app, body)) return;
     view = jobView(app);
     job.replaceChildren(view.node);
-    const ended = await install(app, { ...plan.corrected(await order()), start: true });
+    const ended = await install(app, { ...body, start: true });
     if (!ended.app) return;
     form.reset();
     plan.reset();
+    table.reset();
     variables.control.value = "[]";
     draft = {};
     added = { app, job: ended, title: "" };
@@ -187,8 +194,8 @@ export function addView(root) {
   const form = h("form.card.stack", { novalidate: true, "aria-label": "Add an app", onsubmit: (event) => {
     event.preventDefault();
     attempt("Adding the app", add);
-  } }, name.node, h("div.fields", source.node, ref.node), file.node, h("div.fields", variables.node, database.node),
-  h("p.doc", "ood detects the framework, installs and builds the app, and runs it under its own user account. You can leave this page in the meantime."),
+  } }, name.node, h("div.fields", source.node, ref.node), file.node, h("div.fields", variables.node, database.node), table.node,
+  h("p.doc", "ood detects the framework, installs and builds the app, and runs it under its own user account. You can leave this page once the build has begun."),
   h("div.actions", submit, planButton, progress));
   const catalog = catalogView((chosen) => {
     source.control.value = chosen;

@@ -21,8 +21,8 @@ function corrected(order, answered, settings) {
   return result;
 }
 
-/** `status` shows the steps of a dry run. */
-export function firstPlan(status) {
+/** `status` shows the steps of a dry run, and `onPlanned(plans)` gets its result. */
+export function firstPlan(status, onPlanned) {
   const node = h("section.stack", { hidden: true, "aria-label": "Plan" });
   let settings = {};
   let answered = {};
@@ -34,6 +34,7 @@ export function firstPlan(status) {
     const { plans, answers } = await dryRun(appPath(app, "first-plan"), sent, status, loading.signal);
     for (const [key, value] of Object.entries(answers)) if (value !== sent.answers[key]) answered[key] = value;
     settings = wanted;
+    onPlanned(plans);
     const save = (key, value) => load(app, order, { [key]: value });
     node.replaceChildren(...Object.entries(plans).flatMap(([name, plan]) =>
       [h("h2", `Plan of ${name}`), planView(name, plan, settings, save, name === app ? undefined : reachesApi)]));

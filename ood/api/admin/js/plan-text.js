@@ -10,9 +10,10 @@ export function summary({ kind, name, value, pending }) {
 export const advice = ({ text, evidence, warning }) => `${warning ? "Warning: " : ""}${text}${text.includes(evidence) ? "" : ` (${evidence})`}`;
 
 /** Describe what a deployment reports as new in its plan, as `{ text, command }`. */
-export function changeLines({ entries, removed, suggestions, omitted, part }) {
+export function changeLines({ entries, removed, suggestions, omitted, part, variables = [] }) {
   return [
     ...entries.map((entry) => [`${entry.kind}: ${summary(entry)} (${entry.evidence})`]),
+    ...variables.filter((row) => row.isNew && !row.setBy).map((row) => [`New variable, not set: ${row.name} (${row.evidence})`]),
     ...removed.map((entry) => [`No longer in the plan: ${entry.kind} ${summary(entry)}`]),
     ...suggestions.map((suggestion) => [`Not applied: ${advice(suggestion)}`, suggestion.command]),
     ...omitted ? [[`${omitted} more under Plan`]] : [],

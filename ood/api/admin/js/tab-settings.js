@@ -10,6 +10,7 @@ import { count } from "./format.js";
 import { apps, reloadOn } from "./live.js";
 import { settingRow } from "./setting-row.js";
 import { button, clearWarnings, heading, newId, searchInput, showFaults, toast } from "./ui.js";
+import { appVariables } from "./variable-table.js";
 
 /** Basic settings that are on the pages Environment and Domains. */
 const ON_OTHER_PAGES = ["env", "redirects"];
@@ -214,7 +215,12 @@ export const allSettings = (root, name) => form(root, { app: name, done: saved(n
 /** A form for an app's basic settings, or for `only` one of them. */
 export const basicForm = (root, name, only) => form(root, { app: name, done: saved(name), basicOf: apps.get(name), only });
 
-export const environmentTab = (root, name) => basicForm(root, name, "env");
+export async function environmentTab(root, name) {
+  const editor = await basicForm(root, name, "env");
+  const table = appVariables(name);
+  root.append(table.node);
+  return { close: () => [editor, table].forEach((part) => part.close()) };
+}
 
 export async function settingsTab(root, name) {
   if (!rights.isAdmin) return basicForm(root, name);

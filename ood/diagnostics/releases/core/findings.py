@@ -19,10 +19,11 @@ from ood.diagnostics.releases.core.comparison import (
     unserved_requests,
 )
 from ood.errors import Remedy
+from ood.model.deployment.variable_table import describe_unset
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup
 from ood.model.monitoring.problems import with_full_stop
-from ood.model.remedies import risky_rollback_remedies
+from ood.model.remedies import risky_rollback_remedies, variables_remedy
 from ood.text.personal_data import error_signature
 
 WORKED_SHARE_MAX = 0.05
@@ -45,6 +46,7 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     :ivar version: identifies their source code.
     :ivar has_recovered: whether the route has worked since the rollback.
     :ivar is_withdrawn: whether the previous release has turned out to fail, too.
+    :ivar new_variables: the unset ones that the release was the first to read.
     """
 
     app: str
@@ -62,6 +64,13 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
     version: str = ""
     has_recovered: bool = False
     is_withdrawn: bool = False
+    new_variables: tuple[str, ...] = ()
+
+    def variable_remedies(self) -> tuple[Remedy, ...]:
+        if not self.new_variables:
+            return ()
+        text = f"The new version reads {describe_unset(self.new_variables)}"
+        return (variables_remedy(text, self.app, self.new_variables, "deploy"),)
 
     def is_same_failure(self, error: ErrorGroup | None) -> bool:
         """Whether a failure after the rollback has the same error, or else has gone on unbroken."""
@@ -127,11 +136,12 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True):
             evidence=tuple(evidence),
             time=time,
         )
+        remedies = self.variable_remedies()
         if self.is_risky:
             return diagnosis.with_remedies(
-                *risky_rollback_remedies(deployed, rollback.command, self.reason)
+                *remedies, *risky_rollback_remedies(deployed, rollback.command, self.reason)
             )
-        return diagnosis.with_remedies(rollback) if is_live else diagnosis
+        return diagnosis.with_remedies(*remedies, *([rollback] if is_live else []))
 
 
 def _printable(text: str) -> str:
