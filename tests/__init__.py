@@ -61,6 +61,8 @@ start of Node 20 takes three times as long.
 """
 # No test may ask a real registry for advisories.
 os.environ["OOD_AUDIT_ON_REQUEST"] = "1"
+# Nor a real name server or nodejs.org, and no line of Node.js ends while the tests age.
+os.environ.update(OOD_NAME_SERVER="none", OOD_NODE_DATE="2026-12-01")
 # A busy or full test machine is no problem of the service under test.
 os.environ["OOD_SHARED_MACHINE"] = f"/:/tmp:/var/tmp:/dev/shm:{os.path.dirname(__file__)}"
 os.environ["TERM"] = "xterm"

@@ -14,6 +14,7 @@ from tests.support.ports import free_port
 ROOT = Path(__file__).parent.parent
 ON_DEMAND = (
     "click",
+    "dns",
     "ood.balancer.engines",
     "ood.balancer.admin",
     "ood.certs.manager",

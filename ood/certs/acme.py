@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 from hashlib import sha256
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
-from twisted.internet.defer import Deferred, succeed
-from twisted.internet.threads import deferToThread
+from twisted.internet.defer import succeed
 from twisted.logger import Logger
 
 from ood.certs.account import AccountRecord, AcmeSession, account_binding
@@ -19,7 +16,7 @@ from ood.certs.context import CertificateContext
 from ood.certs.files import read_record, write_private, write_record
 from ood.certs.http import CaHttpClient
 from ood.certs.interfaces import IResponder
-from ood.certs.issuing import AcmeIssuingService
+from ood.certs.issuing import AcmeIssuingService, unknown_targets
 from ood.certs.jose import AccountKey
 from ood.certs.journal import IssuanceJournal
 from ood.certs.responders import (
@@ -32,52 +29,9 @@ from ood.certs.responders import (
 from ood.certs.store import IssuedCertificates
 from ood.common.registry import plugin
 from ood.model.document import Settings
+from ood.system.dns.targets import FindTargets
 
 log = Logger()
-
-
-RESOLVE_SECONDS = 20.0
-"""Timeout of name resolution."""
-ADDRESSES_SHOWN = 3
-
-Resolve = Callable[[str], Deferred[list[str]]]
-"""Fires with a name's addresses; an empty list if there are none."""
-
-
-def resolve_addresses(name: str) -> list[str]:
-    """Resolve a host name to its IP addresses. Blocks, so call it in a thread."""
-    try:
-        found: Any = socket.getaddrinfo(name, 443, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
-        return []
-    return list(dict.fromkeys(str(one[4][0]) for one in found))
-
-
-def is_own_address(address: str) -> bool:
-    """Whether this machine has the address, so that a socket can be bound to it."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_STREAM) as sock:
-        try:
-            sock.bind((address, 0))
-        except OSError:
-            return False
-    return True
-
-
-async def diagnose_dns(
-    name: str, resolve: Resolve, ours: Callable[[str], bool] = is_own_address
-) -> str:
-    """Return a DNS problem that may explain a domain's failed ACME validation, or ""."""
-    if name.startswith("*."):
-        return ""
-    addresses = await resolve(name)
-    if not addresses:
-        return "the name doesn't resolve: add an A or AAAA record for it"
-    remote = [address for address in addresses if not ours(address)]
-    if not remote:
-        return ""
-    shown = ", ".join(remote[:ADDRESSES_SHOWN])
-    return f"the name resolves to {shown}, not to this server (behind NAT, this may be correct)"
 
 
 class AccountFiles:
@@ -124,7 +78,6 @@ class AcmeIssuer:
 
     :param responders: the responders that answer challenges through the proxy.
     :param ended: called after each attempt to get a certificate.
-    :param ours: whether an IP address leads to ood.
     :param replicated: fires when the directory's changes are replicated to other machines.
     :raises OodError: the settings are invalid.
     """
@@ -139,10 +92,9 @@ class AcmeIssuer:
         responders: tuple[IResponder, ...],
         ended: Callable[[str, bool], None],
         replicated: AwaitReplication = lambda: succeed(None),
-        ours: Callable[[str], bool] = is_own_address,
+        find_targets: FindTargets = unknown_targets,
     ) -> None:
         directory, reactor, clock = context.directory, context.reactor, context.clock
-        self._clock = clock
         self._dns = _dns_responders(context, settings, replicated)
         available: list[IResponder] = [*responders, *self._dns]
         ca_file = Path(settings.acme_ca_file) if settings.acme_ca_file else None
@@ -172,14 +124,10 @@ class AcmeIssuer:
             email=settings.acme_email or "",
             profile=settings.acme_profile or "",
             preferred_chain=settings.acme_preferred_chain or "",
-            diagnose=lambda name: Deferred.fromCoroutine(diagnose_dns(name, self._resolve, ours)),
+            find_targets=find_targets,
             ended=ended,
             replicated=replicated,
         )
-
-    def _resolve(self, name: str) -> Deferred[list[str]]:
-        found: Deferred[list[str]] = deferToThread(resolve_addresses, name)
-        return found.addTimeout(RESOLVE_SECONDS, self._clock).addErrback(lambda _: [])
 
     async def start(self) -> None:
         """Clean up after an earlier run, then start."""

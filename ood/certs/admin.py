@@ -130,7 +130,7 @@ class CertificateAdmin:
             self._manager.check_files_now()
         elif status.source == "acme" and status.name in self._manager.plan.public:
             await self._manager.reload_ca()
-            await self._ca().service.issue_cert(status.name)
+            await self._ca().service.issue_cert(status.name, every_method=True)
         elif status.source == "acme":
             raise ConflictError(f"{status.name} is not renewed", "no running app needs it")
         else:

@@ -7,7 +7,7 @@ interrupted by a crash is resumed.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from random import SystemRandom
@@ -22,6 +22,7 @@ from twisted.python.failure import Failure
 
 from ood.certs.client import AcmeClient
 from ood.certs.core.schedule import (
+    REFUSALS_MAX,
     OrderRateLimit,
     RenewalState,
     RenewalWindow,
@@ -35,9 +36,13 @@ from ood.certs.errors import AcmeError, CertificateError
 from ood.certs.interfaces import IResponder
 from ood.certs.journal import IssuanceJournal, IssuanceRecord, PendingOrder
 from ood.certs.pem import load_pair, new_key
+from ood.certs.retries import after_lookup, after_refusal
 from ood.certs.store import IssuedCertificate, IssuedCertificates
 from ood.common.background import Background
+from ood.common.speed import scaled_wait_seconds
 from ood.errors import OodError, UnavailableError
+from ood.model.http.domain_targets import DomainTarget, Target
+from ood.system.dns.targets import FindTargets
 
 CHECK_SECONDS = 600.0
 """Longest interval between checks: timers stop while a machine sleeps."""
@@ -53,7 +58,20 @@ RESUMABLE = frozenset(
 )
 """Failures after which an order can still be resumed."""
 VALIDATION_FAILURES = frozenset({"dns", "connection", "tls", "unauthorized", "incorrectResponse"})
-"""Failures that a diagnosis of the name may explain."""
+"""Failures that the name's addresses may explain."""
+DNS_POLL_SECONDS = 60.0
+"""Interval between lookups of the names whose validation has failed."""
+DNS_SPREAD_SECONDS = 60.0
+"""Time for a changed record to reach all name servers, and for the CA's cache to expire."""
+
+
+async def unknown_targets(names: Collection[str]) -> dict[str, DomainTarget]:
+    """Stand in for DNS lookups."""
+    return dict.fromkeys(names, DomainTarget())
+
+
+def _is_refusal(error: OodError) -> bool:
+    return isinstance(error, AcmeError) and error.kind in VALIDATION_FAILURES and not error.status
 
 
 class AcmeIssuingService(Service):
@@ -69,7 +87,7 @@ class AcmeIssuingService(Service):
     :param journal: stores failures and orders.
     :param profile: the CA's certificate profile.
     :param preferred_chain: issuer of the last certificate in the chain.
-    :param diagnose: fires with a likely reason of a name's failure; empty if unknown.
+    :param find_targets: looks up where names lead.
     :param ended: ``ended(name, obtained)`` is called after each attempt to get a certificate.
     :param replicated: fires when stored data is replicated to other machines, which may take over.
     """
@@ -89,7 +107,7 @@ class AcmeIssuingService(Service):
         panic: Callable[[Failure, str], None] | None = None,
         profile: str = "",
         preferred_chain: str = "",
-        diagnose: Callable[[str], Deferred[str]] = lambda _: succeed(""),
+        find_targets: FindTargets = unknown_targets,
         ended: Callable[[str, bool], None] = lambda _name, _obtained: None,
         replicated: Callable[[], Deferred[None]] = lambda: succeed(None),
     ) -> None:
@@ -104,7 +122,8 @@ class AcmeIssuingService(Service):
         self._panic = panic or self._log_panic
         self._profile = profile
         self._preferred_chain = preferred_chain
-        self._diagnose = diagnose
+        self._find_targets = find_targets
+        self._is_watching_dns = False
         self._ended = ended
         self._replicated = replicated
         self._background = Background()
@@ -176,7 +195,27 @@ class AcmeIssuingService(Service):
             current = self._issued.by_name.get(name)
             if same_issuer and current is not None and current.leaf.validity.end > now:
                 self._check_window(name, current.leaf.ari_id)
+        if not self._is_watching_dns and self._refused_names():
+            self._is_watching_dns = True
+            self._background.run("watching DNS", self._watch_dns())
         self._schedule_check(now)
+
+    def _refused_names(self) -> list[str]:
+        waiting = (name for name in self._wanted if name not in self._issuing)
+        return [name for name in waiting if self.journal.entry(name).dns]
+
+    async def _watch_dns(self) -> None:
+        try:
+            await deferLater(self._clock, scaled_wait_seconds(DNS_POLL_SECONDS))
+            targets = await self._find_targets(self._refused_names())
+        finally:
+            self._is_watching_dns = False
+        soon = self._seconds() + scaled_wait_seconds(DNS_SPREAD_SECONDS)
+        for name in targets.keys() - self._issuing.keys():
+            entry = self.journal.entry(name)
+            if (changed := after_lookup(entry, targets[name], soon)) != entry:
+                self.journal.put(name, changed)
+        self.check()
 
     def _schedule_check(self, now: float) -> None:
         moments = [now + CHECK_SECONDS]
@@ -225,24 +264,29 @@ class AcmeIssuingService(Service):
         window = RenewalWindow(start, end, chosen, self._seconds() + pause)
         self.journal.put(name, msgspec.structs.replace(entry, window=window))
 
-    def issue_cert(self, server_name: str) -> Deferred[None]:
+    def issue_cert(self, server_name: str, *, every_method: bool = False) -> Deferred[None]:
         """Get a certificate now; fire when it is stored.
 
         A name has one order at a time, which later callers share.
+
+        :param every_method: whether to go on with the other methods after a failed validation.
         """
         waiter: Deferred[None] = Deferred()
         if server_name in self._issuing:
             self._issuing[server_name].append(waiter)
         else:
             self._issuing[server_name] = [waiter]
-            self._background.run(f"certificate for {server_name}", self._attempt(server_name))
+            self._background.run(
+                f"certificate for {server_name}",
+                self._attempt(server_name, every_method=every_method),
+            )
         return waiter
 
-    async def _attempt(self, name: str) -> None:
+    async def _attempt(self, name: str, *, every_method: bool) -> None:
         """Get a certificate, and record the outcome."""
         result: Failure | None = None
         try:
-            await self._issue(name)
+            await self._try_methods(name, every_method=every_method)
         except CancelledError:
             result = Failure()  # type: ignore[no-untyped-call]
         except OodError as error:
@@ -275,30 +319,52 @@ class AcmeIssuingService(Service):
         if kind not in RESUMABLE and not server_error and not isinstance(error, UnavailableError):
             self.journal.delete_order(name)
         entry = self.journal.entry(name)
-        count = entry.failures + 1
+        count, earlier_dns = entry.failures + 1, entry.dns
         pause = backoff_seconds(count, retry_after)
         entry = msgspec.structs.replace(
-            entry, failures=count, next_try=self._seconds() + pause, problem=str(error)
+            entry, failures=count, next_try=self._seconds() + pause, problem=str(error), dns=None
         )
         self.journal.put(name, entry)
         if self._renewal_state(name) is RenewalState.PANIC:
             self._panic(failure, name)
         else:
             self.log.warn("{name} was not renewed: {error}", name=name, error=error)
-        if kind in VALIDATION_FAILURES and isinstance(error, AcmeError) and not error.status:
+        if _is_refusal(error):
             with suppress(CancelledError):  # the diagnosis is optional
-                found = await self._diagnose(name)
-                text = f"{found}; {error}" if found else str(error)
-                self.journal.put(name, msgspec.structs.replace(entry, problem=text))
+                dns = (await self._find_targets([name]))[name]
+                methods = [one.challenge_type for one in self._responders_for(name)]
+                entry = msgspec.structs.replace(entry, dns=earlier_dns)
+                self.journal.put(name, after_refusal(entry, dns, kind, methods))
 
     def _log_panic(self, failure: Failure, name: str) -> None:
         self.log.error("no certificate for {name}: {error}", name=name, error=failure.value)
 
-    async def _issue(self, name: str) -> None:
+    async def _try_methods(self, name: str, *, every_method: bool) -> None:
+        """Order with each method in turn, or with one: another after each failure."""
+        usable = self._responders_for(name)
+        due = self.journal.entry(name).failures % len(usable)
+        errors = []
+        for first in range(len(usable)) if every_method else (due,):
+            try:
+                await self._issue(name, usable[first:] + usable[:first])
+            except AcmeError as error:
+                if not _is_refusal(error):
+                    raise
+                errors.append(error)
+                self.journal.delete_order(name)
+                entry = self.journal.entry(name)
+                refusals = (*entry.refusals, self._seconds())[-REFUSALS_MAX:]
+                self.journal.put(name, msgspec.structs.replace(entry, refusals=refusals))
+                if error.kind == "dns" and all(one.challenge_type != "dns-01" for one in usable):
+                    break  # the others need an address too
+            else:
+                return
+        raise errors[0]
+
+    async def _issue(self, name: str, responders: Sequence[IResponder]) -> None:
         wait = self._rate.reserve(self._clock.seconds())
         if wait > 0:
             await deferLater(self._clock, wait)
-        responders = self._responders_for(name)
         order = self.journal.pending_order(name, self.ca_profile)
         key = order.key.encode() if order else new_key()
         entry = self.journal.entry(name)
@@ -341,7 +407,7 @@ class AcmeIssuingService(Service):
         )
 
     def _responders_for(self, name: str) -> list[IResponder]:
-        """Return the responders for ``name``, starting with another one after each failure."""
+        """Return the responders that can validate ``name``."""
         usable = [
             one
             for one in self.responders
@@ -353,5 +419,7 @@ class AcmeIssuingService(Service):
                 "wildcards can only be validated through DNS",
                 "set acmeDnsProvider or acmeDnsHook, and keep dns-01 in acmeChallenges",
             )
-        first = self.journal.entry(name).failures % len(usable)
-        return usable[first:] + usable[:first]
+        dns = self.journal.entry(name).dns
+        if dns and dns.target is Target.PROXY:  # it terminates TLS
+            return [one for one in usable if one.challenge_type != "tls-alpn-01"] or usable
+        return usable

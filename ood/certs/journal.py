@@ -9,6 +9,7 @@ from twisted.logger import Logger
 
 from ood.certs.core.schedule import RenewalWindow
 from ood.certs.files import read_record, write_record
+from ood.model.http.domain_targets import DomainTarget
 
 
 class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults=True):
@@ -19,6 +20,9 @@ class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults
     :ivar next_try: time before which no attempt is made.
     :ivar problem: the last failure, in words.
     :ivar window: when the CA suggests renewal.
+    :ivar refusals: the times of the latest failed validations.
+    :ivar dns: the state of DNS after a failed validation; None after other failures.
+    :ivar early_tries: attempts that a change in DNS has brought forward.
     """
 
     ca_profile: str = msgspec.field(default="", name="terms")
@@ -26,6 +30,9 @@ class IssuanceRecord(msgspec.Struct, kw_only=True, rename="camel", omit_defaults
     next_try: float = 0.0
     problem: str = ""
     window: RenewalWindow | None = None
+    refusals: tuple[float, ...] = ()
+    dns: DomainTarget | None = None
+    early_tries: int = 0
 
 
 class PendingOrder(msgspec.Struct, kw_only=True, rename="camel"):
@@ -85,7 +92,9 @@ class IssuanceJournal:
         Names that need no certificate now aren't tried, so their failures are deleted, too.
         """
         for name, entry in self._entries.items():
-            fresh = msgspec.structs.replace(entry, next_try=0.0, failures=0, problem="")
+            fresh = msgspec.structs.replace(
+                entry, next_try=0.0, failures=0, problem="", refusals=(), dns=None, early_tries=0
+            )
             self._entries[name] = fresh
         self._write()
 

@@ -5,14 +5,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from datetime import datetime, timedelta
 from pathlib import Path
 
 from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 
-from ood.certs.acme import AcmeIssuer, is_own_address
+from ood.certs.acme import AcmeIssuer
 from ood.certs.context import CertificateContext
 from ood.certs.core.plan import EMPTY_PLAN, CertificatePlan, covers_name
 from ood.certs.core.schedule import RenewalState, renewal_state
@@ -30,8 +30,11 @@ from ood.common.reporting import log_on_error
 from ood.errors import OodError
 from ood.interfaces import Certificate, select_certificate
 from ood.model.document import Settings
+from ood.model.http.domain_targets import DomainTarget
 from ood.model.status import CertificateStatus
 from ood.model.values.hostnames import wildcard_of
+from ood.system.dns.targets import find_targets
+from ood.system.runner import Runner
 
 WARNING_DAYS = (14, 3, 0)
 """Days before the expiry of a user's own certificate at which a warning is sent."""
@@ -95,9 +98,14 @@ class CertificateManager:
         """Fire when stored data is replicated to the other machines, if there are any."""
         return succeed(None)
 
-    def is_ours(self, address: str) -> bool:
-        """Whether an IP address leads to ood."""
-        return is_own_address(address)
+    def is_member(self, address: str) -> bool:  # noqa: ARG002 - it matters in a cluster
+        """Whether an IP address leads to a cluster member."""
+        return False
+
+    async def _find_targets(self, names: Collection[str]) -> dict[str, DomainTarget]:
+        runner = Runner(self._context.reactor, self._context.clock)
+        proxies = self.settings.trusted_proxies if self.settings else ()
+        return await find_targets(runner, names, proxies, self.is_member)
 
     def forward(
         self,
@@ -245,7 +253,7 @@ class CertificateManager:
                 responders=self.responders,
                 ended=self._acme_ended,
                 replicated=self.replicated,
-                ours=self.is_ours,
+                find_targets=self._find_targets,
             )
             await self.replicated()  # never register a key that could still be lost
             self.update_wanted_names()

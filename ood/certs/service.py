@@ -207,6 +207,10 @@ class CertificateService(Service):
         """Whether a public name has a certificate; expiry doesn't move an app back to HTTP."""
         return bool(self._manager and not is_local(name) and self._manager.certificate_for(name))
 
+    def is_member(self, address: str) -> bool:
+        """Whether an IP address leads to a cluster member."""
+        return self._manager is not None and self._manager.is_member(address)
+
     def _state_of(self, name: str) -> DomainState:
         return DomainState() if self._manager is None else self._manager.state_of(name)
 

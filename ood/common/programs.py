@@ -19,6 +19,9 @@ from ood.common import userfiles
 from ood.common.system import OUTSIDE_UNIT, SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import StartupError
 
+QUERY_SECONDS = 5.0
+"""Timeout of a program that only prints some state."""
+
 
 def run_detached(
     command: Sequence[str], env: Mapping[str, str]
@@ -81,6 +84,15 @@ def run_program(
             check=False,
             **other,
         )
+
+
+def program_output(*words: str, user: userfiles.UserIdentity | None = None) -> str:
+    """Return a program's output; empty if it fails."""
+    try:
+        done = run_program(words, user=user, timeout=QUERY_SECONDS)
+    except (OSError, subprocess.TimeoutExpired):
+        return ""
+    return done.stdout.strip() if done.returncode == 0 else ""
 
 
 def ensure_service_user(name: str, server: str) -> pwd.struct_passwd:

@@ -23,13 +23,17 @@ from ood.problems.sources.fatal_requests import FatalRequestCounter
 from ood.problems.sources.health import HealthPathProbe
 from ood.problems.sources.interpreter import interpreter_probe
 from ood.problems.sources.machine import CpuProbe, MemoryProbe
+from ood.problems.sources.node_versions import NodeVersionSource
+from ood.problems.sources.reachability import DnsProbe, FirewallProbe, public_domains
 from ood.problems.sources.readiness import ReadinessProbe
 from ood.problems.sources.requester import AppRequester
 from ood.problems.sources.set_aside import set_aside_probe
+from ood.problems.sources.shared_ports import SharedPortSource
 from ood.problems.sources.stuck_workers import stuck_worker_troubles
 from ood.procmon.app import NodeApp
 from ood.procmon.verification.visitor import PageVisitor
 from ood.system import machine
+from ood.system.dns.targets import find_targets
 from ood.system.runner import Runner
 
 
@@ -69,6 +73,7 @@ class MonitoringSubsystem:
             cleanup=subsystems.controller.make_disk_cleanup(
                 home, Runner(reactor, clock), deferToThread
             ),
+            runner=Runner(reactor, clock),
             working=subsystems.is_working,
             problems=problems,
             in_thread=deferToThread,
@@ -130,6 +135,14 @@ class MonitoringSubsystem:
             ),
             "the processors": self._processors,
             "Python": interpreter_probe(clock),
+            "Node.js": NodeVersionSource(
+                problems.clock,
+                store,
+                subsystems.runtime.nodes,
+                subsystems.controller.machines.leads,
+                subsystems.controller.deps.releases.placed,
+            ),
+            **_reachability_sources(subsystems),
         }
 
     def _program(self, name: str) -> NodeApp | None:
@@ -146,3 +159,31 @@ class MonitoringSubsystem:
             free_memory_bytes=machine.free_bytes(),
             disks=self._disks.usage(),
         )
+
+
+def _reachability_sources(subsystems: Subsystems) -> dict[str, ProblemSource]:
+    clock, store, certificates = subsystems.clock, subsystems.store, subsystems.network.certificates
+    runner, (http, https) = Runner(subsystems.reactor, clock), subsystems.base.ports
+
+    def domains() -> dict[str, str]:
+        return public_domains(store.document, subsystems.controller.machines.leads)
+
+    return {
+        "DNS": DnsProbe(
+            clock,
+            domains,
+            lambda names: find_targets(
+                runner, names, store.document.settings.trusted_proxies, certificates.is_member
+            ),
+            subsystems.records.problems.unresolved(),
+        ),
+        "the firewall": FirewallProbe(
+            clock,
+            store,
+            runner,
+            # Visitors may reach a cluster's apps through other members.
+            dict if subsystems.cluster else domains,
+            lambda name: https if certificates.has_certificate(name) else http,
+        ),
+        "the public addresses": SharedPortSource(subsystems.base.listening, store),
+    }

@@ -29,7 +29,7 @@ log = Logger()
 class ListeningSockets:
     """The service's bound sockets for HTTP, HTTPS and the API.
 
-    :ivar http: one socket per address family, or none if the port is 0; likewise ``https``.
+    :ivar http: the sockets for HTTP, or none if the port is 0; likewise ``https``.
     :ivar api: the API's loopback socket.
     :ivar api_tls: the API's socket for other machines, with its TLS options; None if disabled.
     :ivar api_tls_fault: why that socket is missing although it is configured.

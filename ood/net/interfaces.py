@@ -30,6 +30,12 @@ def machine_addresses() -> Iterator[str]:
                 yield entry.address.partition("%")[0]
 
 
+def listening_addresses(family: socket.AddressFamily) -> set[str]:
+    """Return this machine's addresses of one family, except link-local ones."""
+    entries = (entry for interface in psutil.net_if_addrs().values() for entry in interface)
+    return {each.address for each in entries if each.family == family and "%" not in each.address}
+
+
 GROUPS = 0x10 | 0x100
 """Multicast groups for IPv4 and IPv6 address changes; see rtnetlink(7)."""
 MESSAGE_BYTES_MAX = 1 << 16

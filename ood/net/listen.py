@@ -5,12 +5,14 @@ from __future__ import annotations
 import _socket
 import errno
 import socket
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import psutil
 
 from ood.errors import StartupError
+from ood.net.interfaces import listening_addresses
 
 if TYPE_CHECKING:
     from ood.net.systemd import SystemdNotifier
@@ -27,6 +29,8 @@ DEFER_ACCEPT_SECONDS = 5
 IP_FREEBIND = 15
 """From ``linux/in.h``, for IPv6 as well; Python has no name for it."""
 FIRST_UNPRIVILEGED_PORT = 1024
+_ANY = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}  # noqa: S104
+_LOOPBACK = {socket.AF_INET: "127.0.0.1", socket.AF_INET6: "::1"}
 
 
 def bind_public(
@@ -34,21 +38,53 @@ def bind_public(
 ) -> list[socket.socket]:
     """Bind ``port`` on all addresses or on loopback, IPv4 and (where there is any) IPv6.
 
+    If another program has the port on single addresses, as Tailscale Serve does, the machine's
+    other addresses are bound one by one. Loopback must be free.
+
     :param what: what the port is for, and the setting's name, for the error.
     :param systemd: may have stored the sockets, and stores them for later.
     :raises StartupError: it can't be bound; nothing stays open.
     """
-    ipv4, ipv6 = ("127.0.0.1", "::1") if loopback else ("0.0.0.0", "::")  # noqa: S104
-    sockets = [_bind_kept(ipv4, port, what, systemd)]
+    sockets = _bind_family(socket.AF_INET, port, what, systemd, loopback=loopback)
     if socket.has_ipv6:
         try:
             ipv6_port = sockets[0].getsockname()[1]
-            sockets.append(_bind_kept(ipv6, ipv6_port, what, systemd))
+            sockets += _bind_family(socket.AF_INET6, ipv6_port, what, systemd, loopback=loopback)
         except StartupError as error:
             if not _without_ipv6(error):
                 unbind_public(sockets, systemd)
                 raise
     return sockets
+
+
+def _bind_family(
+    family: socket.AddressFamily,
+    port: int,
+    what: str,
+    systemd: SystemdNotifier | None,
+    *,
+    loopback: bool,
+) -> list[socket.socket]:
+    try:
+        return [_bind_kept((_LOOPBACK if loopback else _ANY)[family], port, what, systemd)]
+    except StartupError as error:
+        try:
+            sockets = [bind(_LOOPBACK[family], port, what=what)]
+        except StartupError:
+            raise error from error.__cause__
+    for address in listening_addresses(family):
+        with suppress(StartupError):
+            sockets.append(bind(address, port, what=what, early=True))
+    if systemd is not None:
+        for sock in sockets:
+            systemd.keep(sock)
+    return sockets
+
+
+def unbound_addresses(bound: Collection[str]) -> set[str]:
+    """Return the addresses that are left out by the sockets of one :func:`bind_public`."""
+    families = (family for family, address in _LOOPBACK.items() if address in bound)
+    return {address for family in families for address in listening_addresses(family)} - {*bound}
 
 
 def unbind_public(sockets: Iterable[socket.socket], systemd: SystemdNotifier | None) -> None:

@@ -46,13 +46,13 @@ class DiskUsageCounter:
         with suppress(OSError), userfiles.open_directory(path) as directory:
             if self._is_new(os.fstat(directory)):
                 total, largest = self._below(directory, 0)
-                return total, {_printable(name): size for size, name in largest}
+                return total, {printable_name(name): size for size, name in largest}
         return 0, {}
 
     def _below(self, directory: int, depth: int) -> tuple[int, Largest]:
         total = 0
         largest: Largest = []
-        for name, status in _entries(directory):
+        for name, status in directory_entries(directory):
             if not self._is_new(status):
                 continue
             total += status.st_blocks * BLOCK_BYTES
@@ -81,7 +81,8 @@ class DiskUsageCounter:
         return is_new
 
 
-def _entries(directory: int) -> Iterator[tuple[str, os.stat_result]]:
+def directory_entries(directory: int) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the name and status of each entry, without following links."""
     with os.scandir(directory) as entries:
         for entry in entries:
             with suppress(OSError):  # the app is running
@@ -94,7 +95,8 @@ def _named(name: str, size: int, inner: Largest) -> tuple[int, str]:
     return size, name
 
 
-def _printable(name: str) -> str:
+def printable_name(name: str) -> str:
+    """Replace the bytes of a file name that aren't UTF-8."""
     return os.fsencode(name).decode(errors="replace")
 
 

@@ -31,7 +31,7 @@ from ood.events.bus import EventBus
 from ood.model.access.grants import with_grant_renamed
 from ood.model.document import App
 from ood.model.http.passwords import HASH
-from ood.model.monitoring.problems import Problem, ProblemList
+from ood.model.monitoring.problems import GROWN, Problem, ProblemList
 from ood.model.schema import APP_KEYS
 from ood.model.security.sandbox import PENDING, AppSandboxStatus, SandboxStatus
 from ood.store.config_file import FileStore
@@ -342,6 +342,11 @@ class UserTests(AccessCase):
 
 
 class ViewTests(AccessCase):
+    def test_paths_that_fill_a_disk_are_hidden(self) -> None:
+        view = RestrictedView(frozenset({SHOP}), self.store, OPERATIONS[0])
+        shown = view({"cause": f"The disk is full.{GROWN}/srv/private.zip (9 GB)."})
+        self.assertEqual(shown, {"cause": "The disk is full."})
+
     def test_local_proxy_problem_hides_the_domains_of_other_apps(self) -> None:
         problem = {"kind": "local-proxy", "apps": [SHOP], "codes": [f"{OTHER} ::1 hidden.example"]}
         view = RestrictedView(frozenset({SHOP}), self.store, OPERATIONS[0])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,7 @@ from ood.certs.journal import IssuanceJournal
 from ood.certs.responders import HttpResponder
 from ood.certs.store import DirectoryStore, IssuedCertificates
 from ood.common.signing import certificate_builder
+from ood.model.http.domain_targets import DomainTarget, judge_domain
 from ood.net.httpsclient import Response
 
 EPOCH = datetime(2026, 1, 1, tzinfo=timezone.utc)
@@ -36,7 +37,7 @@ class MemoryCa:
 
     :ivar down: if true, every request fails with a network error.
     :ivar refusals: queued error responses by request kind: status, type, headers.
-    :ivar bad: names that never validate.
+    :ivar bad: names and challenge types that never validate.
     :ivar looks: number of polls for which an authorization stays pending.
     :ivar poll_after: Retry-After value for a pending authorization.
     :ivar lifetime: lifetime of issued certificates.
@@ -150,7 +151,7 @@ class MemoryCa:
         if name in order["looks"] and name not in order["proved"]:
             order["looks"][name] += 1
             if order["looks"][name] > self.looks:
-                order["proved"][name] = name not in self.bad
+                order["proved"][name] = self.bad.isdisjoint((name, order["kind"]))
         proved = order["proved"].get(name)
         status = {None: "pending", True: "valid", False: "invalid"}[proved]
         challenges = [
@@ -167,6 +168,7 @@ class MemoryCa:
     def _answer(self, rest: str, payload: Any) -> Response:
         number, name, kind = rest.split("/")
         self.chosen.append(kind)
+        self.orders[int(number)]["kind"] = kind
         self.orders[int(number)]["looks"][name] = 0
         return self._reply(200, {})
 
@@ -227,6 +229,8 @@ class Machine:
         self.responders: list[Any] = [self.http]
         self.panics: list[str] = []
         self.explained: list[str] = []
+        self.address = "192.0.2.1"
+        self.records: list[str] | None = None
         self.account = AccountKey.generate()
         self.url = f"{BASE}/dir"
         self.profile = ""
@@ -245,15 +249,15 @@ class Machine:
             journal=IssuanceJournal(self.directory),
             profile=self.profile,
             panic=lambda failure, name: self.panics.append(name),
-            diagnose=self.diagnose,
+            find_targets=self.find_targets,
         )
         self.service.startService()
         self.service.want(names)
         return self.service
 
-    def diagnose(self, name: str) -> Deferred[str]:
-        self.explained.append(name)
-        return succeed("it leads elsewhere")
+    async def find_targets(self, names: Collection[str]) -> dict[str, DomainTarget]:
+        self.explained += names
+        return dict.fromkeys(names, judge_domain(self.records, [self.address], ["104.16.0.0/13"]))
 
     def turn(self, seconds: float, steps: int = 200) -> None:
         """Advance the clock in small steps."""

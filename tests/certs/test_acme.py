@@ -1,4 +1,4 @@
-"""The DNS hook, name diagnosis, account files and ACME settings."""
+"""The DNS hook, account files and ACME settings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 import ood.plugins
 from ood.certs.account import AccountRecord, ExternalAccountBinding
-from ood.certs.acme import AccountFiles, AcmeIssuer, diagnose_dns, is_own_address, resolve_addresses
+from ood.certs.acme import AccountFiles, AcmeIssuer
 from ood.certs.client import Challenge
 from ood.certs.context import CertificateContext
 from ood.certs.errors import AcmeError, CertificateError
@@ -141,31 +141,6 @@ class HookTests(TestCase):
                 await started
 
         return Deferred.fromCoroutine(work())
-
-
-class DiagnosisTests(SynchronousTestCase):
-    def said(self, name: str, addresses: list[str]) -> str:
-        def ours(address: str) -> bool:
-            return address.startswith("127.")
-
-        found = Deferred.fromCoroutine(diagnose_dns(name, lambda _: succeed(addresses), ours))
-        return self.successResultOf(found)
-
-    def test_name_that_does_not_resolve_to_this_machine_is_reported(self) -> None:
-        """The diagnosis reports a name that doesn't resolve or points elsewhere, else nothing."""
-        self.assertIn("doesn't resolve", self.said("a.de", []))
-        elsewhere = self.said("a.de", ["203.0.113.7", "127.0.0.1"])
-        self.assertIn("resolves to 203.0.113.7, not to this server", elsewhere)
-        self.assertEqual(self.said("a.de", ["127.0.0.1"]), "")
-        self.assertEqual(self.said("*.a.de", []), "")
-
-    def test_local_addresses_are_recognized(self) -> None:
-        """Local addresses are recognized, and an invalid name resolves to nothing."""
-        self.assertTrue(is_own_address("127.0.0.1"))
-        self.assertFalse(is_own_address("203.0.113.7"))
-        self.assertFalse(is_own_address("2001:db8::7"))
-        self.assertIn("127.0.0.1", resolve_addresses("localhost"))
-        self.assertEqual(resolve_addresses("a" * 300 + ".invalid"), [])
 
 
 class AccountTests(SynchronousTestCase):

@@ -238,8 +238,8 @@ class SharingTests(SynchronousTestCase):
         members, has = Members("one", {"two": None}), {"203.0.113.10"}.__contains__
         peers = ClusterDependencies(self.machines.shared, members, home / "agreed.json", None, has)
         manager = ClusterCertificateManager(peers, context)
-        self.assertTrue(manager.is_ours("203.0.113.10"))
-        self.assertFalse(manager.is_ours("203.0.113.11"))
+        self.assertTrue(manager.is_member("203.0.113.10"))
+        self.assertFalse(manager.is_member("203.0.113.11"))
 
     def test_machine_that_takes_no_visitors_serves_no_certificates(self) -> None:
         part = self.start("one", alone=True)

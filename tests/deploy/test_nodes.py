@@ -425,6 +425,30 @@ class VersionsTests(unittest.TestCase):
             self.assertEqual(await self.versions.patch_for(app), due, version)
 
     @run
+    async def test_new_app_and_build_get_a_security_release_but_a_restart_does_not(self) -> None:
+        running = self.app(node="22", node_choice=await self.versions.choose(self.app("^22")))
+        self.mirror.publish("22.4.0", security=True, damage=b"x")
+        self.assertEqual(await self.choose(self.app("^22")), "22.3.0")
+        self.mirror.publish("22.4.0", security=True)
+        self.assertEqual(await self.choose(self.app("^22")), "22.4.0")
+        self.assertEqual(await self.choose(running), "22.3.0")
+        self.assertEqual((await self.versions.choose(running, installs=True)).version, "22.4.0")
+
+    @run
+    async def test_version_file_yields_to_a_security_release_unlike_enforced_pins(self) -> None:
+        (self.site / ".nvmrc").write_text("22.1.0")
+        app = self.app(node_choice=await self.versions.choose(self.app()))
+        self.assertEqual(app.node_version(), "22.1.0")
+        self.mirror.publish("22.2.0", security=True)
+        self.assertEqual(await self.versions.patch_for(app), "22.3.0")
+        patched = await self.versions.newest(app)
+        self.mirror.files.clear()
+        self.versions = self.service(None)
+        self.assertEqual(await self.choose(self.app(node_choice=patched)), "22.3.0")
+        self.assertEqual(await self.choose(self.app("22.1.0")), "22.1.0")
+        self.assertEqual(await self.choose(self.app(node="22.1.0")), "22.1.0")
+
+    @run
     async def test_update_stays_within_the_major_version(self) -> None:
         """An update stays within the major version, and pruning removes unused versions."""
         app = self.app("^22", node_choice=NodeChoice(version="22.1.0", because="x"))

@@ -78,7 +78,10 @@ Wants=driver.service
 """
 
 
-MANAGER = "[Manager]\nDefaultEnvironment=OOD_SHARED_MACHINE=/:/tmp:/var/tmp:/out\n"
+MANAGER = (
+    "[Manager]\nDefaultEnvironment=OOD_NAME_SERVER=none OOD_NODE_DATE=2026-12-01"
+    " OOD_SHARED_MACHINE=/:/tmp:/var/tmp:/out\n"
+)
 
 
 def lacks() -> str:

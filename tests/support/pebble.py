@@ -162,9 +162,15 @@ class Pebble:
 
     def spoil(self, name: str) -> None:
         """Make the DNS server answer SERVFAIL for ``name``."""
-        where = f"http://127.0.0.1:{self.dns_manage}/set-servfail"
-        body = json.dumps({"host": name + "."}).encode()
-        urllib.request.urlopen(where, body, timeout=30).close()
+        self._manage_dns("set-servfail", host=f"{name}.")
+
+    def resolve_to(self, address: str) -> None:
+        """Give every name this address, or none."""
+        self._manage_dns("set-default-ipv4", ip=address)
+
+    def _manage_dns(self, action: str, **values: str) -> None:
+        where = f"http://127.0.0.1:{self.dns_manage}/{action}"
+        urllib.request.urlopen(where, json.dumps(values).encode(), timeout=30).close()
 
     def hook(self) -> list[str]:
         """Write the DNS hook and return its command line."""

@@ -15,6 +15,7 @@ from ood.api.status_changes import Plain
 from ood.errors import mask_credentials
 from ood.interfaces import IStore
 from ood.model.http.local_proxies import LOCAL_PROXY
+from ood.model.monitoring.problems import GROWN
 from ood.model.schema import APP_KEYS
 
 OTHER_APP = "(another app)"
@@ -99,6 +100,7 @@ class RestrictedView:
             own = (step for step in value.split(" && ") if not self._is_for_other(step))
             value = " && ".join(own)
         if isinstance(value, str) and " " in value:
+            value = value.partition(GROWN)[0]
             return _WORD.sub(lambda word: OTHER_APP if self._is_other(word[0]) else word[0], value)
         return "" if key not in FIXED_WORDS and self._is_other(value) else value
 

@@ -6,7 +6,7 @@ Times are seconds since the epoch, because they are compared with those in certi
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
@@ -26,6 +26,11 @@ HOPELESS_PAUSE_SECONDS = 86_400
 """Pause once the repeats are used up: a hopeless name costs its CA one order a day."""
 RETRY_AFTER_MAX_SECONDS = 8 * 86_400
 """Longest wait that a CA can request: rate limits of public CAs span a week."""
+REFUSALS_MAX = 5
+REFUSALS_WINDOW_SECONDS = 3600.0
+"""Window in which Let's Encrypt allows ``REFUSALS_MAX`` failed validations of a name."""
+REFUSAL_PAUSE_SECONDS = 1200.0
+"""Shortest pause before a validation is repeated unchanged, which stays below that limit."""
 ORDERS_MAX = 10
 ORDERS_WINDOW_SECONDS = 10.0
 """Window in which ``ORDERS_MAX`` orders are allowed across all names, as in CertMagic."""
@@ -98,6 +103,12 @@ def backoff_seconds(failures: int, retry_after: float | None = None) -> float:
     else:
         pause = FAILURE_PAUSES_SECONDS[min(failures, len(FAILURE_PAUSES_SECONDS)) - 1]
     return max(pause, min(retry_after or 0.0, RETRY_AFTER_MAX_SECONDS))
+
+
+def next_allowed(refusals: Sequence[float], spare: int = 0) -> float:
+    """Return when another validation may fail, and leave ``spare`` failures of the CA's limit."""
+    allowed = REFUSALS_MAX - spare
+    return refusals[-allowed] + REFUSALS_WINDOW_SECONDS if len(refusals) >= allowed else 0.0
 
 
 class OrderRateLimit:

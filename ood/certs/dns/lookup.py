@@ -2,30 +2,24 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
-
-import dns.flags
-import dns.message
-import dns.query
 import dns.resolver
 from dns.exception import DNSException
 
 from ood.certs.dns.programs import UNTOUCHED, Lookup
+from ood.system.dns.queries import ask_authority, resolve
 from ood.system.programs.protocol import HelperProgramError
 
 ALIASES_MAX = 8
 """CNAME records to follow; a longer chain is a loop."""
-QUERY_SECONDS = 3.0
-"""Time after which a name server's address counts as unreachable."""
 
 
 def locate(name: str) -> tuple[str, str]:
     """Follow delegating CNAME records; return the final name and its zone."""
     try:
         for _ in range(ALIASES_MAX):
-            target = _resolve(name, "CNAME")
+            target = resolve(name, "CNAME")
             # A wildcard's CNAME delegates nothing: it ceases to apply once the name has a record.
-            if not target or target == _resolve(f"*.{name.partition('.')[2]}", "CNAME"):
+            if not target or target == resolve(f"*.{name.partition('.')[2]}", "CNAME"):
                 return name, dns.resolver.zone_for_name(name).to_text(omit_final_dot=True)
             name = target[0]
     except DNSException as error:
@@ -36,7 +30,7 @@ def locate(name: str) -> tuple[str, str]:
 def why_invisible(request: Lookup) -> str:
     """Return why a CA may miss the record; empty if every name server that answers has it."""
     name, zone = locate(request.name)
-    answers = {server: _values_at(server, name) for server in sorted(_resolve(zone, "NS"))}
+    answers = {server: _values_at(server, name) for server in sorted(resolve(zone, "NS"))}
     values = {server: found for server, found in answers.items() if found is not None}
     if not values:
         return f"no name server of {zone} answers"
@@ -44,23 +38,9 @@ def why_invisible(request: Lookup) -> str:
     return late and f"it is missing on {late}"
 
 
-def _resolve(name: str, kind: str) -> list[str]:
-    try:
-        return [each.to_text().rstrip(".").lower() for each in dns.resolver.resolve(name, kind)]
-    except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer):
-        return []
-
-
 def _values_at(server: str, name: str) -> set[str] | None:
     """Return a name's TXT values on a server; None if it gives no authoritative answer."""
-    addresses = []
-    for kind in ("A", "AAAA"):
-        with suppress(DNSException):
-            addresses += _resolve(server, kind)
-    query = dns.message.make_query(name, "TXT", flags=0)
-    for address in addresses:
-        with suppress(DNSException, OSError, EOFError):
-            reply, _ = dns.query.udp_with_fallback(query, address, QUERY_SECONDS)
-            if reply.flags & dns.flags.AA:
-                return {each.to_text().strip('"') for records in reply.answer for each in records}
-    return None
+    reply = ask_authority(server, name, "TXT")
+    if reply is None:
+        return None
+    return {each.to_text().strip('"') for records in reply.answer for each in records}

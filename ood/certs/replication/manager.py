@@ -113,9 +113,8 @@ class ClusterCertificateManager(CertificateManager):
         is_due = renewal_state(validity, self.now().timestamp()) is not RenewalState.VALID
         return NO_QUORUM if is_due and not self._store.quorum else super().order_problem(name)
 
-    def is_ours(self, address: str) -> bool:
-        """Whether an IP address leads to any of the machines."""
-        return super().is_ours(address) or self._deps.has(address)
+    def is_member(self, address: str) -> bool:
+        return self._deps.has(address)
 
     def forward(self, action: str, status: CertificateStatus) -> Deferred[CertificateStatus] | None:
         """Forward an operation to the machine that has the files or orders certificates. Returns

@@ -55,7 +55,11 @@ class SomeAppsFailedError(OodError):
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
 async def start_command(session: CommandContext, apps: Sequence[str]) -> None:
     """Start apps and wait until all their workers respond."""
-    await _each(session, apps, _start)
+    started = await _each(session, apps, _start)
+    if not session.output.json:
+        from ood.cli.apps.reachability import warn_if_unreachable
+
+        await warn_if_unreachable(session, started)
 
 
 @command("stop", "ood stop example.com", "ood stop all")
@@ -79,15 +83,18 @@ async def restart_command(session: CommandContext, apps: Sequence[str], *, no_ve
     await _each(session, apps, partial(_restart, verify=not no_verify))
 
 
-async def _each(session: CommandContext, apps: Sequence[str], action: AppAction) -> None:
-    """Apply ``action`` to each app in turn.
+async def _each(
+    session: CommandContext, apps: Sequence[str], action: AppAction
+) -> list[responses.AppStatus]:
+    """Apply ``action`` to each app in turn; return their statuses.
 
     :raises OodError: the action failed for at least one app.
     """
     names = await _select_apps(session, apps, action)
     if len(names) == 1 and apps != (ALL,):
-        await _show(session, await action(session, names[0]), with_link=action is _start)
-        return
+        status = await action(session, names[0])
+        await _show(session, status, with_link=action is _start)
+        return [status]
     done, failed = [], []
     for name in names:
         try:
@@ -103,6 +110,7 @@ async def _each(session: CommandContext, apps: Sequence[str], action: AppAction)
         session.output.value({"apps": done, "failed": failed})
     if failed:
         raise SomeAppsFailedError(f"{pluralize(len(failed), 'app')} failed: {', '.join(failed)}")
+    return done
 
 
 async def _select_apps(

@@ -9,10 +9,8 @@ from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 from ood.cli.status.problems import is_reported
 from ood.detect.runtime.scaling import NEEDS_STICKY
 from ood.errors import Remedy
+from ood.model.http.domain_targets import Target, judge_domain
 from ood.model.http.upstreams import unverified_upstreams
-from ood.model.values.networks import is_in_networks
-
-ADDRESSES_SHOWN = 3
 
 
 def check_apps(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -34,27 +32,24 @@ def check_dns(facts: MachineFacts) -> Iterator[CheckResult]:
             "a cluster member",
         )
     proxies = facts.document.settings.trusted_proxies if facts.document else ()
+    reached = {
+        one["name"]
+        for one in facts.certificates
+        if one.get("source") == "acme" and one["state"] == "valid"
+    }
+    listed = {one["subject"] for one in (*facts.problems, *facts.advice) if one["kind"] == "dns"}
     for name, found in facts.names.items():
         if facts.document and facts.document.settings.is_tunnelled(name):
             yield CheckResult(OK, "dns", f"{name} is in tunnelDomains, so it may point elsewhere")
             continue
-        fix = Remedy("set an A or AAAA record for it, then check", f"dig +short {quote(name)}")
-        if isinstance(found, str):
-            yield CheckResult(WARN, "dns", f"{name} does not resolve: {found}", fix)
-            continue
-        foreign = sorted(found - addresses)
-        shown = ", ".join(foreign[:ADDRESSES_SHOWN])
-        if foreign and all(is_in_networks(address, proxies) for address in foreign):
-            yield CheckResult(OK, "dns", f"{name} points to a trusted proxy")
-        elif not foreign:
-            yield CheckResult(OK, "dns", f"{name} points to {target}")
-        elif found & addresses:
-            yield CheckResult(
-                WARN, "dns", f"{name} also points to {shown}, which is not {target}", fix
-            )
-        else:
-            text = f"{name} points to {shown}, not to {target} (this can be correct behind NAT)"
-            yield CheckResult(WARN, "dns", text, fix)
+        dns = judge_domain(found, addresses, proxies, server=target)
+        is_confirmed = dns.target is Target.NAT and name in reached
+        if is_confirmed or dns.target in {Target.HERE, Target.PROXY}:
+            yield CheckResult(OK, "dns", f"{name} {dns.text}")
+        elif name not in listed:
+            check = Remedy("to see its records", f"dig +short {quote(name)}")
+            fix = (dns.advice, check) if dns.advice else check
+            yield CheckResult(WARN, "dns", f"{name} {dns.text}", fix)
 
 
 def check_stickiness(facts: MachineFacts) -> Iterator[CheckResult]:

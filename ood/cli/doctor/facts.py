@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
-from typing import Any, TypedDict
+from typing import TypedDict
 
 from ood.cli.connection import responses
 from ood.cli.console.text import local_time
@@ -15,6 +15,7 @@ from ood.errors import Hint, remedies_of
 from ood.model.document import App, Document
 from ood.model.remedies import advice_text
 from ood.model.security.sandbox import SandboxStatus
+from ood.system.firewall.closed_ports import Firewalls
 
 OK, WARN, FAIL = "ok", "warn", "fail"
 
@@ -175,12 +176,9 @@ class MachineFacts:
     :ivar npm: the path of npm; empty if there is none.
     :ivar ports: the service's ports, by their setting.
     :ivar listeners: the process that listens on each TCP port.
-    :ivar ufw: the output of ``ufw status verbose``.
-    :ivar ufw_rules: ufw's before.rules and after.rules, which its status doesn't show.
-    :ivar nftables: the kernel's ruleset, which includes that of firewalld.
     :ivar first_free_port: the lowest port that needs no privileges.
     :ivar addresses: this server's IP addresses.
-    :ivar names: the addresses of each public name; a string says why there are none.
+    :ivar names: the addresses of each public name; None if DNS didn't answer.
     :ivar disks: disk space by purpose, such as ``logs``.
     :ivar open_files: limit of open files of the service, or of this shell.
     :ivar owned: the owner and mode of the state directory's private files, by name.
@@ -220,13 +218,11 @@ class MachineFacts:
     npm: str = ""
     ports: Mapping[str, int] = field(default_factory=dict)
     listeners: Mapping[int, ListeningPort] = field(default_factory=dict)
-    ufw: str = ""
-    ufw_rules: str = ""
-    nftables: tuple[Mapping[str, Any], ...] = ()
+    firewalls: Firewalls = field(default_factory=Firewalls)
     first_free_port: int = 1024
     apps: Mapping[str, AppFacts] = field(default_factory=dict)
     addresses: frozenset[str] = frozenset()
-    names: Mapping[str, frozenset[str] | str] = field(default_factory=dict)
+    names: Mapping[str, Collection[str] | None] = field(default_factory=dict)
     disks: Mapping[str, DiskSpace] = field(default_factory=dict)
     open_files: int = 0
     owned: Mapping[str, Ownership] = field(default_factory=dict)

@@ -9,7 +9,7 @@ from shlex import quote
 from ood.cli.console.text import binary_size
 from ood.cli.doctor.facts import FAIL, OK, WARN, CheckResult, MachineFacts
 from ood.errors import Remedy
-from ood.model.values.node_versions import PRELOAD_MAJOR_MIN, parse_version, security_warning
+from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 
 FREE_FRACTION_FAIL = 0.02
 """A disk with less than this fraction free counts as full."""
@@ -24,8 +24,7 @@ DOWNLOADED = "apps use a Node.js that ood downloads"
 
 
 def check_node(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Report the system's Node.js version, and warn about apps on end-of-life versions."""
-    yield from _end_of_life(facts)
+    """Report the system's Node.js version."""
     if facts.node is None:
         yield CheckResult(OK, "node", f"Node.js is not installed; {DOWNLOADED}")
         return
@@ -49,19 +48,6 @@ def check_npm(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "npm", f"npm in {facts.npm}")
     elif facts.node is not None:
         yield CheckResult(OK, "npm", f"npm is not installed; {DOWNLOADED}")
-
-
-def _end_of_life(facts: MachineFacts) -> Iterator[CheckResult]:
-    """Report each end-of-life Node version once, with the apps that use it."""
-    apps: dict[str, list[str]] = {}
-    for name, app in facts.configured.items():
-        version = parse_version(app.node_version())
-        fault = security_warning(version, None, facts.now.date()) if version and app.running else ""
-        if fault:
-            apps.setdefault(f"Node.js {app.node_version()} has had {fault}", []).append(name)
-    for text, names in apps.items():
-        fix = Remedy("try a newer version", f"ood config -a {quote(names[0])} -s node lts")
-        yield CheckResult(WARN, "node", f"{', '.join(names)}: {text}", fix)
 
 
 def check_kernel(facts: MachineFacts) -> Iterator[CheckResult]:

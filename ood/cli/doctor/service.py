@@ -29,7 +29,7 @@ START = (
 )
 APP_KINDS = ("exposed", "pending_restart")
 """Kinds of advice whose check has the released name ``app``."""
-WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "processor"})
+WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "node", "processor"})
 """Kinds of problems that don't stop apps from working."""
 
 

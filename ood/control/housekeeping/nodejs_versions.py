@@ -9,6 +9,7 @@ from ood.control.cluster import RemoteRequest
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.control.machines import Machines
+from ood.errors import OodError
 from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 
 
@@ -28,12 +29,19 @@ class NodejsCommands:
         """
         names = [name] if name else sorted(self._store.document.apps)
         done: list[NodeUpdate] = []
+        failures: list[OodError] = []
         for app in names:
             ask = RemoteRequest("POST", "/node/update", {"app": app})
             here = partial(self._update_one, app)
             kind = dict[str, list[NodeUpdate]]
-            answer = await (here() if name else self._machines.execute(app, here, ask, kind))
-            done += answer["updates"]
+            try:
+                answer = await (here() if name else self._machines.execute(app, here, ask, kind))
+            except OodError as error:  # the others still get their patches
+                failures.append(error)
+            else:
+                done += answer["updates"]
+        if failures:
+            raise failures[0].with_details(*(error.message for error in failures[1:]))
         await self.prune()
         return done
 

@@ -127,6 +127,12 @@ class NodeInstaller:
         finally:
             self._lock.release()
 
+    async def index(self) -> dict[Version, bool]:
+        """Like :meth:`offered`, but only from nodejs.org or its mirror."""
+        async with self._lock:
+            with self._scratch_directory() as scratch:
+                return await self.releases.index(scratch)
+
     @contextmanager
     def _scratch_directory(self) -> Iterator[Path]:
         """Yield a temporary directory for a download.

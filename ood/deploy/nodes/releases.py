@@ -23,6 +23,8 @@ MIRROR_VARIABLE = "NVM_NODEJS_ORG_MIRROR"
 NPM_REGISTRY = "https://registry.npmjs.org"
 LIST_SECONDS_MAX = 60.0
 """Timeout for the lists of versions: one megabyte from each server."""
+INDEX_SECONDS_MAX = 15.0
+"""Timeout for the check for security releases, which a new app waits for."""
 DOWNLOAD_SECONDS_MAX = 900.0
 """Timeout for downloading 50 MB, which needs 60 kB/s."""
 NPMRC_BYTES_MAX = 1 << 16
@@ -67,6 +69,14 @@ class NodeReleases:
         """
         return dict(await self._run(scratch, LIST_SECONDS_MAX))
 
+    async def index(self, scratch: Path) -> dict[Version, bool]:
+        """Like :meth:`versions`, but without the npm registry, which marks no security releases."""
+        return dict(await self._run(scratch, INDEX_SECONDS_MAX, uses_registry=False))
+
+    @property
+    def url(self) -> str:
+        return self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG
+
     async def download(self, version: Version, scratch: Path) -> Path:
         """Download a version into ``scratch``; return its directory.
 
@@ -76,7 +86,12 @@ class NodeReleases:
         return scratch / "node"
 
     async def _run(
-        self, scratch: Path, seconds: float, version: Version | None = None
+        self,
+        scratch: Path,
+        seconds: float,
+        version: Version | None = None,
+        *,
+        uses_registry: bool = True,
     ) -> list[tuple[Version, bool]]:
         machine = _MACHINES.get(platform.machine())
         if machine is None or platform.libc_ver()[0] != "glibc":
@@ -85,8 +100,8 @@ class NodeReleases:
         target.mkdir()
         account = temporary_user(scratch, target)
         request = NodeRequest(
-            mirror=self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG,
-            registry=npm_registry(self._inherited),
+            mirror=self.url,
+            registry=npm_registry(self._inherited) if uses_registry else "",
             platform=f"linux-{machine}",
             scratch=str(scratch),
             target=str(target),

@@ -162,6 +162,8 @@ def main(request: NodeRequest) -> list[tuple[Version, bool]]:
     """
     problems = []
     for kind, url in (DistSource, request.mirror), (RegistrySource, request.registry):
+        if not url:
+            continue
         source: NodeSource = kind(url, request.platform, request.scratch)
         try:
             if request.version is not None:

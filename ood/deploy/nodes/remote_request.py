@@ -11,7 +11,7 @@ from ood.system.programs.protocol import HelperProgram
 class NodeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """A request to download Node.js ``version`` into ``target``; None lists all versions.
 
-    :ivar mirror: the URL of nodejs.org or a mirror; if it fails, the npm ``registry`` is used.
+    :ivar mirror: the URL of nodejs.org or a mirror; if it fails, any npm ``registry`` is used.
     :ivar platform: such as ``linux-x64``.
     :ivar scratch: a directory for downloads.
     """

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import date
 from functools import partial
 from pathlib import Path
@@ -36,6 +37,9 @@ NODE_PROGRAMS = frozenset({"node", "npm"})
 PNPM_WORKSPACE = "pnpm-workspace.yaml"
 WORKSPACE_DEPTH_MAX = 4
 """Maximum depth of a package below its workspace: ``apps/shop/web``, and one more."""
+
+FIXED_DATE = "OOD_NODE_DATE"
+"""Environment variable for tests: today's date. Only a mirror is then watched for releases."""
 
 PACKAGE = "package.json"
 VERSION_FILES = (".nvmrc", ".node-version")
@@ -82,7 +86,8 @@ class RequiredVersion:
 
 def today() -> date:
     """Return today's date, which decides which Node.js versions are supported."""
-    return wall_time().date()
+    fixed = os.environ.get(FIXED_DATE)
+    return date.fromisoformat(fixed) if fixed else wall_time().date()
 
 
 def required_version(
@@ -117,6 +122,26 @@ def required_version(
             why = f"the system's Node.js {format_version(machine)} is too old"
             return RequiredVersion(supported_lts(today()), "Node.js", why)
     return required
+
+
+def allowing_fixes(
+    required: RequiredVersion, app: App, fixes: Iterable[Version]
+) -> RequiredVersion:
+    """Treat a version in an app's files as a minimum if it excludes its line's security release.
+
+    The setting ``node`` stays binding, and so do the fields that package managers enforce.
+    """
+    wider = required.range.widened()
+    excluded = [fix for fix in fixes if fix in wider and fix not in required.range]
+    if required.by_user or not excluded:
+        return required
+    manifest = read_manifest(app.cwd)
+    for text in filter(None, (_at(manifest, "engines", "node"), _runtime(manifest))):
+        with suppress(ValueError):
+            wider &= parse_range(text, today())
+    if not any(fix in wider for fix in excluded):
+        return required
+    return replace(required, range=wider, because=f"{required.because}, with security fixes")
 
 
 def _package_requirements(directory: str) -> PackageRequirements:

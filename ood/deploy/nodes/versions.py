@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -18,10 +17,16 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.background import Background, InThread, TaskService
-from ood.common.clock import PeriodicCall
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.nodes.installer import NodeInstaller, Progress, UnusableNodeError
-from ood.deploy.nodes.requirements import NODE_PROGRAMS, RequiredVersion, required_version, today
+from ood.deploy.nodes.requirements import (
+    NODE_PROGRAMS,
+    RequiredVersion,
+    allowing_fixes,
+    required_version,
+    today,
+)
+from ood.deploy.nodes.security import SecurityReleases
 from ood.detect.building.nodecall import parse_node_call
 from ood.detect.core.project import Project
 from ood.detect.directory import DiskFiles
@@ -49,8 +54,7 @@ RETRY_PAUSES_SECONDS = (5.0, 15.0, 60.0, 300.0, 900.0)
 """Pauses between attempts to get the Node of an app: the network may be down at boot."""
 FAILURES_MAX = 3
 """Failed downloads for one choice: a mirror may lack a version or two, but not all."""
-CHECK_SECONDS = 86_400.0
-"""Interval between checks for vulnerable versions; new ones are announced every few weeks."""
+SECURITY_FILE = "node-security.json"
 ANSWER_SECONDS_MAX = 20.0
 """Timeout for Node's list of accepted options."""
 
@@ -137,14 +141,7 @@ class NodeVersions(TaskService):
         self._installer = NodeInstaller(reactor, clock, in_thread, runtime.versions, environment)
         self._runtime = runtime
         self._probed: object = None
-        self._offered: Mapping[Version, bool] = {}
-        self._timer = PeriodicCall(
-            clock,
-            CHECK_SECONDS,
-            lambda: self._background.run(
-                "checking the Node.js version", self._check_vulnerabilities()
-            ),
-        )
+        self.security = SecurityReleases(runtime.versions.parent / SECURITY_FILE, self._installer)
 
     def number(self, version: str) -> str:
         machine = self._runtime.machine
@@ -155,19 +152,12 @@ class NodeVersions(TaskService):
         parsed = parse_version(self.number(version))
         if parsed is None:
             return ""
-        newer = [other for other in self._offered if other[0] == parsed[0] and other > parsed]
-        closes = any(self._offered[other] for other in newer)
-        return security_warning(parsed, max(newer) if closes else None, today())
+        return security_warning(parsed, self.security.missed_by(parsed), today())
 
-    async def _check_vulnerabilities(self) -> None:
-        """Check which versions are vulnerable, if any app uses a version installed by ood."""
-        if self.present():
-            with suppress(UnavailableError):
-                await self.tracked(self._refresh_offered)
-
-    async def _refresh_offered(self) -> Mapping[Version, bool]:
-        self._offered = await self._installer.offered()
-        return self._offered
+    async def _offered(self) -> Collection[Version]:
+        offered = await self._installer.offered()
+        self.security.learn(offered)
+        return offered
 
     def present(self) -> list[str]:
         """Return the installed versions, except the machine's own."""
@@ -184,13 +174,7 @@ class NodeVersions(TaskService):
     def startService(self) -> None:
         """Download missing versions, as after a move to another machine."""
         super().startService()  # type: ignore[no-untyped-call]
-        self._timer.start()
         self.converge(self._document)
-
-    def stopService(self) -> Deferred[None]:
-        """Cancel all downloads; fire when they have ended."""
-        self._timer.stop()
-        return super().stopService()
 
     def converge(self, document: Document) -> None:
         """Download missing versions that apps need, and start their workers again."""
@@ -294,7 +278,7 @@ class NodeVersions(TaskService):
         """Return the choice for a build, and whether it is installed; if not, it names a range."""
         required, machine = await self._required(app, installs=True)
         present = self._present_choice(app, required, machine)
-        if present is not None or required is None:
+        if required is None or (present is not None and not self._safer(present, required)):
             return present, True
         return NodeChoice(version=required.text, because=required.because), False
 
@@ -317,7 +301,7 @@ class NodeVersions(TaskService):
                 range_of_majors(machine[0]), "npm", why, guessed=True
             )
             machine = None
-        return required, machine
+        return required and allowing_fixes(required, app, self.security.fixes), machine
 
     def _present_choice(
         self, app: App, required: RequiredVersion | None, machine: Version | None
@@ -334,16 +318,45 @@ class NodeVersions(TaskService):
     async def _choose(self, app: App, progress: Progress, *, installs: bool) -> NodeChoice | None:
         required, machine = await self._required(app, installs=installs)
         present = self._present_choice(app, required, machine)
-        if present is not None or required is None:
+        if required is None:
             return present
+        if present is not None:
+            is_change = present.version not in {SYSTEM, app.node_version()}
+            if is_change and not self.security.is_unreachable:
+                await self.security.check()
+            if not (installs or is_change):  # a restart changes nothing
+                return present
+            required = allowing_fixes(required, app, self.security.fixes)
+            return await self._patched(present, required, progress)
         progress("looking up the available Node.js versions")
         offer = await self._offer(machine)
+        required = allowing_fixes(required, app, self.security.fixes)
         fetched = await self._fetch(required.range, offer, progress, newest=required.by_user)
         if fetched is not None:
             return NodeChoice(version=fetched, because=required.because)
         if required.by_user:
             raise offer.refusal(required)
         return await self._fallback(required, app, offer, progress)
+
+    def _safer(self, choice: NodeChoice, required: RequiredVersion) -> VersionRange | None:
+        """Return the allowed versions with the security fixes that ``choice`` lacks, if any."""
+        version = parse_version(choice.version)
+        fix = self.security.missed_by(version) if version else None
+        if fix is None or fix not in required.range:
+            return None
+        return required.range & VersionRange(((fix, (fix[0] + 1, 0, 0)),))
+
+    async def _patched(
+        self, choice: NodeChoice, required: RequiredVersion, progress: Progress
+    ) -> NodeChoice:
+        """Replace a vulnerable version, unless its fix can't be downloaded."""
+        safer = self._safer(choice, required)
+        if safer is None:
+            return choice
+        is_installed = any(version in safer for version in self._installer.installed())
+        offer = _Offer(None, ()) if is_installed else await self._offer(None)
+        version = await self._fetch(safer, offer, progress)
+        return NodeChoice(version=version, because=required.because) if version else choice
 
     def _installed_match(
         self, allowed: VersionRange, app: App, machine: Version | None, *, newest: bool = False
@@ -373,7 +386,7 @@ class NodeVersions(TaskService):
 
     async def _offer(self, machine: Version | None) -> _Offer:
         try:
-            return _Offer(machine, await self._refresh_offered())
+            return _Offer(machine, await self._offered())
         except UnavailableError as error:
             return _Offer(machine, [], error)
 
@@ -449,12 +462,16 @@ class NodeVersions(TaskService):
 
     async def _newer(self, app: App, before: Version) -> list[Version]:
         """Return the newer versions of the same major that an app allows."""
-        allowed = range_of_majors(before[0])
-        required = required_version(app, before)
-        if required is not None:
-            allowed = allowed & required.range
-        offered = await self._refresh_offered()
+        offered = await self._offered()
+        allowed = self.update_range(app, before)
         return [other for other in offered if other in allowed and other > before]
+
+    def update_range(self, app: App, before: Version) -> VersionRange:
+        """Return the versions to which an app may be updated from ``before``."""
+        line, required = range_of_majors(before[0]), required_version(app, before)
+        if required is None or not (required.by_user or before in required.range.widened()):
+            return line  # it is on a substitute already
+        return line & allowing_fixes(required, app, self.security.fixes).range
 
     def patch_for(self, app: App) -> Deferred[str]:
         """Fire with the newest version for ``app`` if it lacks a patch or a security release."""
@@ -464,7 +481,8 @@ class NodeVersions(TaskService):
             if before is None:
                 return ""
             newer = await self._newer(app, before)
-            is_due = any(other[1] == before[1] or self._offered.get(other) for other in newer)
+            fix = self.security.missed_by(before)
+            is_due = any(other[1] == before[1] or other == fix for other in newer)
             return format_version(max(newer)) if is_due else ""
 
         return self.tracked(work)

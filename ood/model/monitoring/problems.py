@@ -15,6 +15,9 @@ BEGAN, LASTS, ENDED = "began", "lasts", "ended"
 SILENCE_SECONDS_MAX = 30 * 86_400
 """Longest silence, 30 days, so that no problem is forgotten."""
 
+GROWN = " Recently grown: "
+"""Begins the last sentence about a disk, whose paths are hidden from limited callers."""
+
 FLOOD = "flood"
 """Kind of the problem that an app gets more requests than it can handle."""
 HOME_PAGE_DOWN = "home_page_down"

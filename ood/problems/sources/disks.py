@@ -11,15 +11,18 @@ from itertools import chain
 from shlex import join, quote
 from typing import NamedTuple
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.atomic import RESERVED_BYTES_MAX, RESERVED_SHARE
 from ood.common.background import InThread
+from ood.common.clock import wall_time
 from ood.common.home import StateDirectory
+from ood.common.speed import monitoring_speed
 from ood.control.housekeeping.disk_cleanup import DiskCleanup
 from ood.errors import Remedy, UnavailableError
 from ood.interfaces import IStore
-from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.monitoring.problems import GROWN, Trouble, TroubleRelation
 from ood.model.monitoring.resources import DiskUsage
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
@@ -41,6 +44,9 @@ from ood.problems.sources.volumes import (
     write_locations,
 )
 from ood.problems.wording import display_name
+from ood.system.accounts import find_account
+from ood.system.programs.protocol import HelperProgramError
+from ood.system.runner import Runner
 from ood.text.durations import rough_duration
 from ood.text.sizes import format_size
 
@@ -54,6 +60,14 @@ FREEING_SECONDS = 120.0
 """Pause between attempts to free a disk."""
 FREED_SECONDS = 3600.0
 """Time for which a problem mentions what ood has removed."""
+RECENT_SECONDS = 86_400.0
+"""Age up to which a file counts as grown, and after which a disk is searched again."""
+SEARCH_PAUSE_SECONDS = 5.0
+"""Time in which a search sees files grow."""
+SEARCH_SECONDS_MAX = 900.0
+"""Enough for millions of files on a cold disk."""
+SEARCH_WAIT_SECONDS = 60.0
+"""Time for which a warning waits to name what has grown; failing writes don't wait."""
 FAILING_SHARE = 0.1
 """Upper bound on :attr:`_Resource.failing`, for small disks."""
 FULL_SHARE = 0.002
@@ -111,6 +125,7 @@ class _Disk:
     :ivar at: the time of ``levels``.
     :ivar was_calm: whether ood did no work of its own then.
     :ivar freed: what ood has removed, by time.
+    :ivar grown: the paths that fill it, with their sizes; None during the search for them.
     """
 
     volume: Volume
@@ -120,6 +135,8 @@ class _Disk:
     was_calm: bool = False
     freeing_at: float = -math.inf
     freed: dict[float, list[str]] = field(default_factory=dict)
+    searched_at: float = -math.inf
+    grown: tuple[str, ...] | None = ()
 
 
 class DiskProbe(PeriodicProbe):
@@ -137,13 +154,14 @@ class DiskProbe(PeriodicProbe):
         *,
         more_locations: Callable[[], Iterable[WriteLocation]],
         cleanup: DiskCleanup,
+        runner: Runner,
         working: Callable[[], bool],
         problems: ProblemService,
         in_thread: InThread,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._home, self._store, self._more_locations = home, store, more_locations
-        self._cleanup, self._working = cleanup, working
+        self._cleanup, self._working, self._runner = cleanup, working, runner
         self._problems, self._in_thread = problems, in_thread
         self._now = problems.clock.seconds
         self._finding: ConcurrentChecks[None, list[Volume]] = ConcurrentChecks(
@@ -208,6 +226,8 @@ class DiskProbe(PeriodicProbe):
             self._free_if_due(disk)
             if trouble := self._judge(disk, known.get(path)):
                 troubles.append(trouble)
+            else:
+                disk.searched_at = -math.inf
         return troubles
 
     async def _find_disks(self) -> None:
@@ -266,12 +286,39 @@ class DiskProbe(PeriodicProbe):
             if level.is_low(margin):
                 is_full = level.is_failing and level.free <= level.total * FULL_SHARE
                 state = f"is {'' if is_full else 'almost '}{level.resource.full} ({level})"
-                return _trouble(disk, state, _du(disk, level), fails=level.is_failing)
+                return self._filling(disk, level, state, LASTING_SECONDS)
         for level, growth in zip(disk.levels, disk.growths, strict=False):
             if level.total and (left := growth.predict(level.free)) is not None:
                 state = f"will be {level.resource.full} in about {rough_duration(left)} ({level})"
-                return _trouble(disk, state, _du(disk, level), fails=False, seconds=0)
+                return self._filling(disk, level, state, 0)
         return known if disk.levels and disk.growths[0].is_undecided else None
+
+    def _filling(self, disk: _Disk, level: _Level, state: str, seconds: float) -> Trouble:
+        if disk.grown is not None and self._now() - disk.searched_at >= RECENT_SECONDS:
+            disk.searched_at, disk.grown = self._now(), None
+            self._background.run("finding what fills a disk", self._search(disk, level.resource))
+        if disk.grown is None and not level.is_failing:
+            seconds = SEARCH_WAIT_SECONDS
+        trouble = _trouble(disk, state, _du(disk, level), fails=level.is_failing, seconds=seconds)
+        grown = f"{GROWN}{join_names(disk.grown)}." if disk.grown else ""
+        return replace(trouble, cause=trouble.cause + grown)
+
+    async def _search(self, disk: _Disk, resource: _Resource) -> None:
+        from ood.system.diskgrowth import PROGRAM, GrowthQuery  # noqa: PLC0415 - rarely needed
+
+        query = GrowthQuery(
+            mount=os.fsencode(disk.volume.path),
+            counts_inodes=resource is INODES,
+            since=wall_time().timestamp() - RECENT_SECONDS,
+            pause_seconds=SEARCH_PAUSE_SECONDS / monitoring_speed(),
+        )
+        account = find_account(None, None)
+        try:
+            sizes = await self._runner.call(PROGRAM, query, account, seconds=SEARCH_SECONDS_MAX)
+        except (HelperProgramError, OSError) as error:
+            self.log.warn("can't search {path}: {error}", path=disk.volume.path, error=error)
+            sizes = {}
+        disk.grown = tuple(f"{path} ({resource.show(size)})" for path, size in sizes.items())
 
     def _free_if_due(self, disk: _Disk) -> None:
         is_due = self._now() - disk.freeing_at >= FREEING_SECONDS and not self._is_freeing

@@ -28,7 +28,7 @@ from ood.model.monitoring.problems import Problem
 from ood.model.security.sandbox import AppSandboxStatus, SandboxStatus
 from ood.model.services import Service
 from ood.model.status import AppCertificate, AppStatus, WorkerStatus
-from ood.model.values.node_versions import NodeChoice
+from ood.system.firewall.closed_ports import Firewalls
 from tests.cli.support import listed_advice
 
 GB = 1 << 30
@@ -82,7 +82,7 @@ WITH_POSTFIX = {**confined(), "forwarder": "Postfix"}
 ONE_USER = dict.fromkeys(("shop", "blog"), App(cwd="/", port=1, user="ood-shop"))
 WITH_ONE_USER = {**confined(), "document": Document(apps=ONE_USER)}
 FROM_CA: Any = {"source": "acme", "apps": ("shop",)}
-OLD_NODE = App(cwd="/", port=1, running=True, node_choice=NodeChoice(version="16.1.0"))
+BEHIND_NAT = {"names": {"a.example": ["203.0.113.7"]}, "addresses": frozenset({"10.0.0.5"})}
 L4 = msgspec.structs.replace(Document(), services=(Service(host="10.0.0.1", port=80),))
 
 UNVERIFIED = UPSTREAMS.parse("https://10.0.0.5 verify=false, https://10.0.0.6")
@@ -134,13 +134,6 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     # check, what differs from a healthy machine, level, part of the text, part of the fix
     (service.check_redis, {"has_old_redis": True}, WARN, "5 minutes", "restart"),
     (machine.check_node, {"node": None}, OK, "ood downloads", ""),
-    (
-        machine.check_node,
-        {"document": a_document(dict.fromkeys(("a", "b c"), OLD_NODE))},
-        WARN,
-        "a, b c: Node.js 16.1.0 has had no security fixes since May 2024",
-        "-a a -s node lts",
-    ),
     (machine.check_node, {"node": ("/n", "v16.9.1")}, OK, "too old", ""),
     (machine.check_node, {"node": ("/n", "")}, WARN, "its version", "/n --version"),
     (machine.check_node, {}, OK, "Node.js v20.1.0", ""),
@@ -216,7 +209,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     ),
     (
         firewall.check_firewall,
-        {"ufw": "Default: deny (incoming)", "ports": {"httpPort": 80}},
+        {"firewalls": Firewalls(ufw="Default: deny (incoming)"), "ports": {"httpPort": 80}},
         WARN,
         "ufw closes port 80",
         "ufw allow 80/tcp",
@@ -497,7 +490,28 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "smaller connection pool",
     ),
     (apps.check_apps, {"apps": {"shop": AppFacts()}}, OK, "can be started", ""),
-    (apps.check_dns, {"names": {"a.example": "unknown"}}, WARN, "does not resolve", "dig +short"),
+    (apps.check_dns, {"names": {"a.example": ()}}, WARN, "doesn't resolve", "add an A record"),
+    (apps.check_dns, {"names": {"a.example": ["127.0.1.1"]}}, OK, "this server", ""),
+    (apps.check_dns, BEHIND_NAT, WARN, "behind NAT", "provider's firewall"),
+    (
+        apps.check_dns,
+        {
+            **BEHIND_NAT,
+            "certificates": [
+                {
+                    "name": "a.example",
+                    "source": "acme",
+                    "state": "valid",
+                    "apps": ["a"],
+                    "notAfter": None,
+                    "trouble": "",
+                }
+            ],
+        },
+        OK,
+        "behind NAT",
+        "",
+    ),
     (
         cluster.check_quorum,
         a_cluster({}, {}, {}),
@@ -594,7 +608,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     ),
     (
         apps.check_dns,
-        {"names": {"a.example": frozenset({"192.0.2.1"})}, "addresses": frozenset({"10.0.0.5"})},
+        {"names": {"a.example": frozenset({"192.0.2.1"})}, "addresses": frozenset({"192.0.2.2"})},
         WARN,
         "points to 192.0.2.1, not to this server",
         "dig +short a.example",
@@ -602,8 +616,8 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     (
         apps.check_dns,
         {
-            "names": {"a.example": frozenset({"192.0.2.1", "10.0.0.5"})},
-            "addresses": frozenset({"10.0.0.5"}),
+            "names": {"a.example": frozenset({"192.0.2.1", "192.0.2.2"})},
+            "addresses": frozenset({"192.0.2.2"}),
         },
         WARN,
         "also points to 192.0.2.1",

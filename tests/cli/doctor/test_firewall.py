@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.cli.doctor.facts import MachineFacts
 from ood.cli.doctor.firewall import check_firewall
 from ood.common.programs import run_program
+from ood.system.firewall.closed_ports import Firewalls
 
 UFW = """Status: active
 Default: deny (incoming), allow (outgoing), disabled (routed)
@@ -31,10 +32,27 @@ TABLE = """table inet filter {
     }
 }
 """
+IPTABLES = """*nat
+:INPUT ACCEPT [0:0]
+COMMIT
+*filter
+:INPUT %s [0:0]
+:web - [0:0]
+-A INPUT -m state --state RELATED,ESTABLISHED -j ACCEPT
+-A INPUT -p icmp -j ACCEPT
+-A INPUT -i lo -j ACCEPT
+-A INPUT -p udp -m udp --sport 123 -j ACCEPT
+-A INPUT -p tcp -m state --state NEW -m tcp --dport 22 -j ACCEPT
+%s
+-A web -p tcp -m tcp --dport 443 -j ACCEPT
+COMMIT
+"""
 
 
 def closed(**facts: Any) -> list[int]:
-    findings = check_firewall(MachineFacts(ports={"httpPort": 80, "httpsPort": 443}, **facts))
+    findings = check_firewall(
+        MachineFacts(ports={"httpPort": 80, "httpsPort": 443}, firewalls=Firewalls(**facts))
+    )
     return [int(finding.text.split()[3]) for finding in findings]
 
 
@@ -72,3 +90,20 @@ class FirewallTests(SynchronousTestCase):
         ):
             ruleset = json.loads(run_program(LOAD, text=TABLE % (policy, rules)).stdout)
             self.assertEqual(closed(nftables=ruleset["nftables"]), expected, rules)
+
+    def test_iptables_closes_the_ports_that_no_rule_could_accept(self) -> None:
+        for policy, rules, expected in (
+            ("ACCEPT", "-j LOG", []),
+            ("DROP", "-j LOG", [80, 443]),
+            ("ACCEPT", "-j REJECT --reject-with icmp-host-prohibited;-j web", [80, 443]),
+            ("ACCEPT", "-j web;-j REJECT", [80]),
+            ("ACCEPT", '-p tcp -m tcp --dport 80 -m comment --comment "-j ACCEPT" -j DROP', [80]),
+            ("DROP", "-p tcp -m multiport --dports 80,400:500 -j ACCEPT", []),
+            ("DROP", "-m set --match-set cdn src -j ACCEPT", []),
+            ("DROP", "! -i lo -j ACCEPT", []),
+            ("DROP", "-j NFQUEUE", []),
+            ("ACCEPT", "-s 192.0.2.1/32 -j DROP", []),
+            ("ACCEPT", "-p tcp -m connlimit --connlimit-above 9 -j REJECT", []),
+        ):
+            lines = "\n".join(f"-A INPUT {rule}" for rule in rules.split(";"))
+            self.assertEqual(closed(iptables=IPTABLES % (policy, lines)), expected, rules)

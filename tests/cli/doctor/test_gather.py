@@ -13,7 +13,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.connection.access import not_running_error
 from ood.cli.console.output import Output
-from ood.cli.doctor import gather as gathering
 from ood.cli.doctor.command import UnhealthyError, report_findings
 from ood.cli.doctor.facts import ListeningPort, MachineFacts
 from ood.cli.doctor.gather import (
@@ -21,7 +20,6 @@ from ood.cli.doctor.gather import (
     gather_facts,
     listening_ports,
     public_names,
-    resolve_names,
 )
 from ood.common.home import StateDirectory
 from ood.errors import remedies_of
@@ -134,25 +132,6 @@ class GatherTests(SynchronousTestCase):
         app = App(cwd="/", port=1, domains=("a.test", "*.b.example", "b.example", "10.0.0.1"))
         names = public_names({"shop.example": app, "plain": App(cwd="/", port=2)})
         self.assertEqual(names, ["shop.example", "b.example"])
-
-    def test_lookups_run_concurrently_and_time_out(self) -> None:
-        """Names are resolved concurrently, and a lookup that hangs times out."""
-        release = gathering.threading.Event()
-        self.addCleanup(release.set)
-
-        def look(name: str, *_: object, **__: object) -> list[Any]:
-            if name == "silent.example":
-                release.wait(60)
-            if name == "gone.example":
-                raise socket.gaierror(-2, "Name or service not known")
-            return [(0, 0, 0, "", ("192.0.2.1", 0))]
-
-        self.patch(gathering.socket, "getaddrinfo", look)
-        self.patch(gathering, "RESOLVE_SECONDS", 2)  # time for two threads
-        found = resolve_names(["a.example", "gone.example", "silent.example"])
-        self.assertEqual(found["a.example"], frozenset({"192.0.2.1"}))
-        self.assertEqual(found["gone.example"], "Name or service not known")
-        self.assertIn("no answer", found["silent.example"])
 
     def test_mode_and_ownership_are_reported_for_existing_paths(self) -> None:
         home = StateDirectory(self.home)

@@ -40,6 +40,7 @@ class DiskTests(WatchedTests):
         filler = disk / "filler"
         self.told(f"The disk {disk}", "full", f"{HOST} needs it", meanwhile=lambda: fill(filler))
         wait_until(lambda: "rotated logs" in self.problems()[0]["cause"], "it says what it freed")
+        wait_until(lambda: f"grown: {filler}" in self.problems()[0]["cause"], "it names the file")
         self.assertIn(f"2 old releases of {HOST}", self.problems()[0]["cause"])
         self.assertEqual([path for path in (*own, *kept) if path.exists()], kept)
         self.assertEqual(sorted(app.glob("releases/*.json")), releases[2:])

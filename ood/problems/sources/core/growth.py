@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections import deque
 from itertools import pairwise
 
-DAY_SECONDS = 86_400.0
-SCALES = ((10.0, 2 * 3600.0), (120.0, DAY_SECONDS), (2700.0, DAY_SECONDS))
-"""Seconds between samples, and how far they predict. They span 80 s, 16 minutes and 6 hours."""
+STEPS_SECONDS = (10.0, 40.0, 150.0, 600.0, 2700.0)
+"""Intervals between the samples of each scale. The scales span 80 s to 6 hours."""
+HORIZONS_SECONDS = (120.0, 600.0, 3600.0, 4 * 3600.0, 86_400.0)
+"""How far each scale predicts: a few times its span, as a copy of some minutes says little."""
 SAMPLES = 9
 """Samples of a scale: four quarters of two intervals each."""
 EARLY_SHARE = 0.9
@@ -32,8 +33,8 @@ class GrowthForecast:
 
     def __init__(self, *, predicted: bool = False) -> None:
         self._now: _Sample = (0.0, 0.0)
-        self._samples = [deque([self._now], SAMPLES) for _ in SCALES]
-        self._scale = 1 if predicted else None
+        self._samples = [deque([self._now], SAMPLES) for _ in STEPS_SECONDS]
+        self._scale = len(STEPS_SECONDS) - 1 if predicted else None
 
     @property
     def is_undecided(self) -> bool:
@@ -42,7 +43,7 @@ class GrowthForecast:
 
     def add(self, seconds: float, grown: float) -> None:
         self._now = (self._now[0] + seconds, self._now[1] + grown)
-        for (step, _), samples in zip(SCALES, self._samples, strict=True):
+        for step, samples in zip(STEPS_SECONDS, self._samples, strict=True):
             if self._now[0] - samples[-1][0] >= step * EARLY_SHARE:
                 samples.append(self._now)
 
@@ -50,7 +51,7 @@ class GrowthForecast:
         """Return the seconds until ``free`` is used up; None if that isn't in sight."""
         if self.is_undecided:
             return None
-        for scale, (_, horizon) in enumerate(SCALES):
+        for scale, horizon in enumerate(HORIZONS_SECONDS):
             samples = self._samples[scale]
             rate = _rate(samples[0], self._now)
             goes_on = scale == self._scale and free < rate * horizon * MARGIN

@@ -1,0 +1,1 @@
+"""Looks up domains in DNS."""
