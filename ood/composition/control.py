@@ -129,8 +129,8 @@ class ControlSubsystem:
                 run_job=runtime.monitor.run_job,
                 store_evidence=runtime.monitor.store_evidence,
                 amend_remedies=runtime.monitor.amend_remedies,
-                with_undo=lambda name, *failure: records.rollback_advice(
-                    name, runtime.monitor.with_undo(name, *failure)
+                advise=lambda name, *failure: records.rollback_advice(
+                    name, runtime.monitor.advise(name, *failure)
                 ),
                 inspect_storage=runtime.monitor.inspect_storage,
                 overlap_objection=runtime.monitor.overlap_objection,

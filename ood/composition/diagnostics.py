@@ -11,18 +11,21 @@ from ood.common.paths import ERRORS_DIRECTORY
 from ood.composition.assembly import Subsystems
 from ood.composition.release_watch import make_release_monitor
 from ood.composition.slowness import make_slowness_monitor
+from ood.diagnostics.errors.advisor import RouteAdvisor
 from ood.diagnostics.errors.capture import ErrorCapturer
-from ood.diagnostics.errors.causes import error_remedies
 from ood.diagnostics.errors.monitor import ErrorMonitor
 from ood.diagnostics.errors.recorder import ErrorRecorder
 from ood.diagnostics.floods import FloodMonitor
 from ood.diagnostics.leaks.descriptors import DescriptorMonitor
 from ood.diagnostics.leaks.monitor import LeakMonitor
 from ood.diagnostics.locations import LocationResolver
+from ood.diagnostics.outages.mail import MailMonitor
+from ood.diagnostics.outages.monitor import OutageMonitor
 from ood.diagnostics.releases.traffic import ReleaseTraffic
 from ood.diagnostics.service import DiagnosticsService
 from ood.diagnostics.slowness.profiles import Profiles
 from ood.diagnostics.workers import node_processes
+from ood.model.document import App
 from ood.model.monitoring.problems import ProblemSource, Trouble
 from ood.problems.sources.machine import OUT_OF_MEMORY
 from ood.system import machine
@@ -44,7 +47,10 @@ class DiagnosticsSubsystem:
         self.locations = LocationResolver(
             subsystems.runtime.context, subsystems.store, subsystems.runtime.releases.placed
         )
-        self.errors = self.service.add(_error_monitor(subsystems, self.locations))
+        self.outages = _outage_monitor(subsystems)
+        self.outages.setServiceParent(self.service)  # type: ignore[no-untyped-call]
+        self.sources["the system's services"] = self.outages.services.troubles
+        self.errors = self.service.add(self._error_monitor(subsystems))
         self.service.error_groups = self.errors.groups
         self.sources["the apps' routes"] = self._explained(self.errors.troubles)
         self._traffic, routes = subsystems.records.traffic, subsystems.records.routes
@@ -70,6 +76,28 @@ class DiagnosticsSubsystem:
         )
         self.first_sources = {"new releases": self._explained(releases.troubles)}
 
+    def _error_monitor(self, subsystems: Subsystems) -> ErrorMonitor:
+        store, runtime, records = subsystems.store, subsystems.runtime, subsystems.records
+        directory = subsystems.base.home.path / ERRORS_DIRECTORY
+        recorder = ErrorRecorder(directory, store, self.locations, subsystems.state.masker.secrets)
+        mail = MailMonitor(records.problems.clock, runtime.monitor, records.problems.unresolved)
+        self.sources["the apps' mail"] = mail.troubles
+
+        def watch_output(name: str, settings: App, lines: list[str]) -> None:
+            text = "\n".join(lines)
+            recorder.watch_output(name, settings, text)
+            self.outages.services.watch_output(name, text)
+            mail.watch_output(name, text)
+
+        runtime.context.watch_output = watch_output
+        processes = partial(node_processes, runtime.monitor)
+        capturer = ErrorCapturer(processes, records.routes, recorder, self.locations)
+        advisor = RouteAdvisor(store, runtime.monitor, records.routes, self.outages)
+        self.service.hang_remedies = advisor.without_errors
+        return ErrorMonitor(
+            subsystems.clock, store, capturer, runtime.releases, records.problems, advisor=advisor
+        )
+
     def _explained(self, troubles: Callable[[], Iterable[Trouble]]) -> ProblemSource:
         return lambda: map(self.service.explain, troubles())
 
@@ -78,23 +106,14 @@ class DiagnosticsSubsystem:
         return self._traffic.queue_report(app).flood is not None or self.slowness.is_computing(app)
 
 
-def _error_monitor(subsystems: Subsystems, locations: LocationResolver) -> ErrorMonitor:
-    store, runtime, records = subsystems.store, subsystems.runtime, subsystems.records
-    directory = subsystems.base.home.path / ERRORS_DIRECTORY
-    recorder = ErrorRecorder(directory, store, locations, subsystems.state.masker.secrets)
-    runtime.context.watch_output = recorder.watch_output
-    processes = partial(node_processes, runtime.monitor)
-    capturer = ErrorCapturer(processes, records.routes, recorder, locations)
-    remedies = partial(error_remedies, runtime.monitor)
-    return ErrorMonitor(
-        subsystems.clock,
-        store,
-        capturer,
-        runtime.releases,
-        records.problems,
-        remedies=remedies,
-        with_undo=runtime.monitor.with_undo,
+def _outage_monitor(subsystems: Subsystems) -> OutageMonitor:
+    runtime, records = subsystems.runtime, subsystems.records
+    problems, is_locked = records.problems, subsystems.controller.is_locked
+    outages = OutageMonitor(
+        problems.clock, runtime.monitor, records.routes, problems.of_app, is_locked
     )
+    runtime.context.outages = outages.remedies
+    return outages
 
 
 def _leak_monitor(

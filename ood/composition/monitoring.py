@@ -78,6 +78,7 @@ class MonitoringSubsystem:
             problems=problems,
             in_thread=deferToThread,
         )
+        diagnostics.outages.databases = servers
         servers.is_disk_full = self._disks.is_full
         self._processors = CpuProbe(
             clock,
@@ -112,7 +113,13 @@ class MonitoringSubsystem:
             "the apps' variables": UnsafeVariableSource(
                 store, subsystems.runtime.analyzer.of, subsystems.controller.machines.leads
             ),
-            "the sites' health": HealthPathProbe(clock, store, asker, problems),
+            "the sites' health": HealthPathProbe(
+                clock,
+                store,
+                asker,
+                problems,
+                partial(subsystems.runtime.monitor.advise, has_worked=True),
+            ),
             "the apps' logins": ExposedAppProbe(
                 clock, store, asker, problems, partial(PageVisitor, reactor, clock)
             ),

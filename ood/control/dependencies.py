@@ -41,7 +41,7 @@ from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document, Settings
 from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
-from ood.model.remedies import RemedyChange, WithUndo
+from ood.model.remedies import Advise, RemedyChange
 from ood.model.security.findings import SecurityFinding
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.status import AppCertificate
@@ -124,7 +124,7 @@ class Dependencies:
     run_job: Callable[[str, str], Awaitable[None]]
     store_evidence: Callable[[str], str]
     amend_remedies: Callable[[str, str, RemedyChange], None]
-    with_undo: WithUndo
+    advise: Advise
     inspect_storage: Callable[[str], Awaitable[None]]
     overlap_objection: Callable[[str, App], str]
     audits: IAudits

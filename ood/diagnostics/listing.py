@@ -9,10 +9,11 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.errors import LossyRemedy, Remedy, remedies_of
-from ood.model.monitoring.diagnostics import DIAGNOSED_BY, FAILED_REQUESTS, Diagnosis
+from ood.model.monitoring.diagnostics import DIAGNOSED_BY, FAILED_REQUESTS, MAIL, Diagnosis
 from ood.model.monitoring.findings import ADVICE
 from ood.model.monitoring.problems import Problem, Trouble, without_numbers
 from ood.model.remarks import UNREADY
+from ood.model.remedies import is_pointer
 
 
 def _explains(diagnosis: Diagnosis, problem: Trouble | Problem) -> bool:
@@ -23,8 +24,8 @@ def _explains(diagnosis: Diagnosis, problem: Trouble | Problem) -> bool:
 
 
 def are_due_to_unreadiness(diagnoses: Sequence[Diagnosis], problems: Iterable[Problem]) -> bool:
-    """Whether the problem that an app isn't ready has the first remedy of every failing route."""
-    known = {remedy for one in problems if one.kind == UNREADY for remedy in one.remedies}
+    """Whether a problem of an app's tables or mail has the first remedy of every failing route."""
+    known = {remedy for one in problems if one.kind in (UNREADY, MAIL) for remedy in one.remedies}
     failing = [one for one in diagnoses if one.kind != "slow"]
     return bool(failing) and all(known.intersection(one.remedies[:1]) for one in failing)
 
@@ -45,6 +46,7 @@ def with_diagnoses(
     remedies = [remedy for diagnosis in own for remedy in diagnosis.remedies]
     is_lossy = any(isinstance(one, LossyRemedy) for one in remedies)  # a pointer would precede it
     remedies += (one for one in trouble.remedies if not (is_lossy and "ood why" in one.command))
+    remedies.sort(key=is_pointer)
     return replace(trouble, evidence=tuple(lines), remedies=remedies_of(remedies))
 
 

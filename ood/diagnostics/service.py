@@ -11,9 +11,10 @@ from zope.interface import implementer
 
 from ood.diagnostics.listing import as_advice, with_diagnoses
 from ood.diagnostics.merging import merge_diagnoses
+from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.interfaces.diagnostics import IDiagnostics
-from ood.model.monitoring.diagnostics import AppDiagnostics, Diagnosis, ErrorGroup
+from ood.model.monitoring.diagnostics import FAILED_REQUESTS, AppDiagnostics, Diagnosis, ErrorGroup
 from ood.model.monitoring.problems import Problem, Trouble
 from ood.model.remedies import Reconsider
 
@@ -35,6 +36,7 @@ class DiagnosticsService(MultiService):
 
     :ivar error_groups: returns an app's errors, the most recent first.
     :ivar problems_of: returns an app's listed problems.
+    :ivar hang_remedies: takes an app and a route that fails without errors.
     """
 
     def __init__(self, store: IStore) -> None:
@@ -45,6 +47,7 @@ class DiagnosticsService(MultiService):
         self._turn = 0
         self.error_groups: Callable[[str], Sequence[ErrorGroup]] = lambda _name: ()
         self.problems_of: Callable[[str], Sequence[Problem]] = lambda _name: ()
+        self.hang_remedies: Callable[[str, str], Sequence[Remedy]] = lambda _name, _route: ()
         self.reconsider: Reconsider = lambda _name, remedies: remedies
 
     def add(self, source: SourceT) -> SourceT:
@@ -66,7 +69,12 @@ class DiagnosticsService(MultiService):
 
     def explain(self, trouble: Trouble) -> Trouble:
         """Give a trouble the evidence and remedies of its diagnoses."""
-        return with_diagnoses(trouble, self._of(trouble.subject), self.problems_of(trouble.subject))
+        name, diagnoses = trouble.subject, self._of(trouble.subject)
+        advised = {diagnosis.route for diagnosis in diagnoses if diagnosis.remedies}
+        routes = sorted({*trouble.codes} - advised) if trouble.kind in FAILED_REQUESTS else []
+        added = [remedy for route in routes for remedy in self.hang_remedies(name, route)]
+        trouble = replace(trouble, remedies=(*added, *trouble.remedies))
+        return with_diagnoses(trouble, diagnoses, self.problems_of(name))
 
     def advice(self) -> Iterator[Trouble]:
         """Report the diagnoses that are not part of a problem."""

@@ -16,8 +16,8 @@ _THEN = " && "
 RemedyChange = Callable[[Iterable[Remedy]], tuple[Remedy, ...]]
 Reconsider = Callable[[str, tuple[Remedy, ...]], tuple[Remedy, ...]]
 """Takes an app and the remedies of its failure; returns those that suit its last switch."""
-WithUndo = Callable[[str, tuple[Remedy, ...], str], tuple[Remedy, ...]]
-"""Takes an app, a failure's remedies and its start in RFC 3339; may add an undo of settings."""
+Advise = Callable[[str, tuple[Remedy, ...], str], tuple[Remedy, ...]]
+"""Takes an app, a failed check's own remedies and its start in RFC 3339; returns all, in order."""
 
 
 def setting_remedy(text: str, app: str, key: str, value: str, then: str = "restart") -> Remedy:
@@ -67,8 +67,26 @@ def risky_rollback_remedies(app: str, rollback: str, risk: str) -> tuple[Remedy,
     )
 
 
+def unlock_remedy(quoted: str, then: str, options: Iterable[str] = ()) -> Remedy:
+    """Return the remedy for Knex's migration lock, given an app's quoted name and a subcommand."""
+    command = join(("knex", "migrate:unlock", *options))
+    return Remedy(
+        "if no migration is running, remove the lock",
+        f"ood run {quoted} -- {command} && ood {quote(then)} {quoted}",
+    )
+
+
 def see_why(app: str) -> Remedy:
     return Remedy("see", f"ood why {quote(app)}")
+
+
+def report_remedy(app: str) -> Remedy:
+    return Remedy("send the app's developer a report", f"ood report {quote(app)}")
+
+
+def is_pointer(remedy: Remedy) -> bool:
+    """Whether a remedy only shows details."""
+    return remedy.command.startswith(("ood why ", "ood log ", "ood report "))
 
 
 def enter_command(real_path: str) -> str:
@@ -86,8 +104,8 @@ def upstream_remedies(app: str, address: str) -> tuple[Remedy, ...]:
 
 def need_new_code(remedies: Iterable[Remedy]) -> bool:
     """Whether no remedy has a command, other than to deploy corrected code or to show details."""
-    commands = (remedy.command for remedy in remedies if remedy.command)
-    return all(command.startswith(("ood update ", "ood why ", "ood log ")) for command in commands)
+    commands = (each.command for each in remedies if each.command and not is_pointer(each))
+    return all(command.startswith("ood update ") for command in commands)
 
 
 def advice_text(remedies: Iterable[Remedy]) -> str:

@@ -22,6 +22,7 @@ from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, app_urls
+from ood.model.monitoring.notify import RESTART_AFTER_OUTAGE
 from ood.model.status import AppStatus
 from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
 from ood.procmon.context import MonitorContext
@@ -440,6 +441,8 @@ class NodeApp(BaseApp):
     def _publish_result(self, error: OodError | None, cause: str) -> None:
         count, reason = len(self.slots), error.message if error else ""
         by = f" by the {cause} setting" if cause else ""
+        if cause == RESTART_AFTER_OUTAGE:
+            by += ", after it kept failing although its database was back"
         text = f"could not be restarted{by}: {reason}" if error else f"was restarted{by}"
         data = {"done": 0 if error else count, "workers": count, "reason": reason, "doing": ""}
         data |= {"cause": cause} if cause else {}

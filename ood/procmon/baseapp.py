@@ -18,7 +18,7 @@ from ood.common.worker_starts import WorkerStarts
 from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
 from ood.model.apps.types import CRON
-from ood.model.death import DeathReport, SandboxDenial
+from ood.model.death import KILL_TIMEOUT, DeathReport, SandboxDenial
 from ood.model.document import App, Document
 from ood.model.remedies import see_why, with_retry
 from ood.model.settings.key import fields_where
@@ -27,8 +27,9 @@ from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
-from ood.procmon.core.causes import NO_PORT, CrashCause
+from ood.procmon.core.causes import NO_PORT, OF_LOGINS, CrashCause
 from ood.procmon.core.ending import Ending
+from ood.procmon.core.remedy_order import Failure, order_remedies
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.crashes.history import CrashHistory, explain_death
 from ood.procmon.crashes.last_good import LastGoodSettings
@@ -46,6 +47,8 @@ from ood.procmon.worker_count import WorkerCount
 
 SUDDEN_CAUSES = frozenset({"heap", "oom-kill", "killed", "abort", "native", "hang"})
 """Causes of death after which a process can't run code, and so can't report its requests."""
+OUTSIDE_CAUSES = frozenset({"killed", "unseen", KILL_TIMEOUT})
+"""Causes of death that are no failure of the app."""
 TRACING_SECONDS = 600.0
 """How long requests are recorded after the last such death."""
 
@@ -264,18 +267,36 @@ class BaseApp(ABC):
         return self.context.serving.way_back(self.name, has_served=has_served)
 
     def _explain(self, death: WorkerDeath) -> CrashCause:
-        failed = death.evidence.settings
         if death.ending is Ending.EXITED and death.uptime_seconds < LOOP_SECONDS:
             self.context.serving.record_output(self.name, death.evidence.log)
-        way_back = None if failed is None else self.last_good.way_back(failed)
-        undo = self._undo(failed, True) if failed and way_back else None
-        release = self.settings.release or ""
-        cause = explain_death(self.name, death, release, way_back, undo.keys if undo else ())
+        cause = explain_death(self.name, death, self.settings.release or "")
+        if cause.kind not in OUTSIDE_CAUSES:
+            cause = replace(cause, hint=order_remedies(self._failure(death, cause)))
         kind, _, job = self.task.partition(".")
         if kind != CRON:
             return cause
         retry = f"ood restart {quote(self.name)} && ood cron run {quote(self.name)} {quote(job)}"
         return replace(cause, hint=with_retry(cause.remedies, self.name, retry, ("restart",)))
+
+    def _failure(self, death: WorkerDeath, cause: CrashCause) -> Failure:
+        failed = death.evidence.settings
+        if failed is None or failed.release != self.settings.release:  # ood undoes the switch
+            outage = self.context.outages(self.name) if cause.kind in OF_LOGINS else ()
+            return Failure(self.name, cause, outage)
+        if death.was_serving:
+            self.last_good.note_uptime(failed, death.uptime_seconds)
+        change = self.last_good.change_to(failed)
+        if change and not change.keys and self.crashes.had_error(cause.error, change.release):
+            change = None
+        return Failure(
+            self.name,
+            cause,
+            outage=self.context.outages(self.name),
+            change=change,
+            has_worked=self.last_good.has_worked(failed),
+            was_restarted=self.settings.autorestart or not death.was_serving,
+            env=failed.env,
+        )
 
     def _trace_requests(self) -> None:
         """Record each request before the app sees it, so that the next sudden death is explained.

@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.background import Background
 from ood.detect.analyzer.service import Analyzer
 from ood.detect.facts import Facts
+from ood.errors import Remedy
 from ood.events.bus import EventBus
 from ood.interfaces import IProxy
 from ood.model.apps.site_port import ObservedPorts
@@ -55,6 +56,7 @@ class MonitorContext:
     :ivar inherited: the service's own environment.
     :ivar preload_path: path of the preload module's entry file, once it is installed.
     :ivar watch_output: called with an app, a worker's settings, and lines that it has written.
+    :ivar outages: returns the remedies for whatever an app needs, and that is down.
     :ivar proxy: the proxy, once it is set.
     :ivar page_files: verifies what a browser loads, once there is a proxy.
     :ivar permits: None on a standalone machine.
@@ -89,6 +91,7 @@ class MonitorContext:
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
     preload_path: str = ""
     watch_output: Callable[[str, App, list[str]], None] | None = None
+    outages: Callable[[str], tuple[Remedy, ...]] = lambda _: ()
     proxy: IProxy | None = None
     page_files: PageFileCheck | None = None
     permits: StartPermits | None = None

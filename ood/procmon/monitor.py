@@ -7,6 +7,7 @@ import os
 import shutil
 import stat
 from collections.abc import Awaitable, Callable
+from datetime import timedelta
 from functools import partial
 from importlib import resources
 from pathlib import Path
@@ -18,14 +19,16 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from ood.common.atomic import replace_file, write_error_remedy
-from ood.common.clock import Condition, PeriodicCall
+from ood.common.clock import Condition, PeriodicCall, to_rfc3339, wall_time
 from ood.errors import ConflictError, OodError, Remedy, StartupError
 from ood.interfaces import IProxy, ReservedRequests
 from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.document import App, Document
-from ood.model.remedies import RemedyChange
+from ood.model.remedies import RemedyChange, need_new_code
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
+from ood.procmon.core.causes import CrashCause
+from ood.procmon.core.remedy_order import Failure, order_remedies
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.idle_scaler import IdleScaler
@@ -56,7 +59,7 @@ class ProcessMonitor(Service):
     def __init__(
         self, context: MonitorContext, provision: Callable[[str, App], Awaitable[None]]
     ) -> None:
-        self._context = context
+        self.context = context
         self._provision = provision
         self._document = Document()
         self._hosts = HostsByApp(self._document)
@@ -78,13 +81,13 @@ class ProcessMonitor(Service):
 
     def set_proxy(self, proxy: IProxy) -> None:
         """Set the proxy, which takes connections back from workers."""
-        self._context.proxy = proxy
+        self.context.proxy = proxy
 
     def set_permits(self, permits: StartPermits) -> None:
-        self._context.permits = permits
+        self.context.permits = permits
 
     def _reserved(self, app: str) -> ReservedRequests:
-        proxy = self._context.proxy
+        proxy = self.context.proxy
         return ReservedRequests() if proxy is None else proxy.reserved(app)
 
     def reserved_changed(self) -> None:
@@ -98,17 +101,17 @@ class ProcessMonitor(Service):
 
         :raises StartupError: the directory can't be used.
         """
-        run = self._context.run
+        run = self.context.run
         try:
             run.mkdir(parents=True, exist_ok=True)
             run.chmod(0o711)  # apps' users reach their own directory in it
         except OSError as error:
             reason = f"can't use {run}: {error.strerror}"
             raise StartupError(reason, "make the state directory writable") from None
-        inherited = self._context.inherited_workers.workers()
-        self._context.preload_path = install_preload(run, in_use=bool(inherited))
-        sandboxer = self._context.sandboxer
-        sandboxer.modules = os.path.dirname(self._context.preload_path)
+        inherited = self.context.inherited_workers.workers()
+        self.context.preload_path = install_preload(run, in_use=bool(inherited))
+        sandboxer = self.context.sandboxer
+        sandboxer.modules = os.path.dirname(self.context.preload_path)
         sandboxer.ports.start(
             {
                 worker.token: sandboxer.firewall_subject(worker.name, worker.app, worker.own_port)
@@ -128,14 +131,14 @@ class ProcessMonitor(Service):
                 self._converge_one(name)
             else:
                 self._end_deleted(saved)
-        self._context.inherited_workers.close()
+        self.context.inherited_workers.close()
         for name, app in self._document.apps.items():
             if app.is_program and self.apps[name].size.begins_asleep(app):
                 self._converge_one(
                     name
                 )  # proxy processes only wake an app that they know to be asleep
-        self._context.store.become_current(run)
-        self._context.background.run("starting the apps", self._start_each())
+        self.context.store.become_current(run)
+        self.context.background.run("starting the apps", self._start_each())
 
     async def _start_each(self) -> None:
         """Start the apps one at a time, letting the earlier ones serve in between."""
@@ -145,11 +148,11 @@ class ProcessMonitor(Service):
                 if name in self._document.apps:
                     await self._provision(name, self._document.apps[name])
             except OodError as error:
-                self._context.logs.notice(name, str(error))
+                self.context.logs.notice(name, str(error))
             if name in self._unstarted:  # else it was changed and started meanwhile
                 del self._unstarted[name]
                 self._converge_one(name)
-            await deferLater(self._context.clock, 0)
+            await deferLater(self.context.clock, 0)
 
     def _end_deleted(self, saved: SavedWorker) -> None:
         """End the workers of an app that was deleted from config.json by hand."""
@@ -176,16 +179,16 @@ class ProcessMonitor(Service):
         return 2 * max((app.kill_timeout for app in apps), default=0) / 1000 + STOP_SLACK_SECONDS
 
     async def _stop(self) -> None:
-        deadline = self._context.clock.seconds() + self.stop_seconds()
-        self._context.is_stopping = True
+        deadline = self.context.clock.seconds() + self.stop_seconds()
+        self.context.is_stopping = True
         self.converge(Document(settings=self._document.settings))
         self._stopping = True
         await self._changes.until(lambda: not self.apps, deadline)
-        await self._context.background.stop()
-        self._stopping = self._context.is_stopping = False
+        await self.context.background.stop()
+        self._stopping = self.context.is_stopping = False
         if not self.apps:
             self._leftovers.close()
-            self._context.sandboxer.ports.stop()
+            self.context.sandboxer.ports.stop()
 
     # -- the apps
 
@@ -229,9 +232,35 @@ class ProcessMonitor(Service):
         """Return why several workers of an app would lose data; empty if nothing shows that."""
         return self.apps[name].store_evidence() if name in self.apps else ""
 
-    def with_undo(self, name: str, remedies: tuple[Remedy, ...], began: str) -> tuple[Remedy, ...]:
+    def advise(
+        self, name: str, remedies: tuple[Remedy, ...], began: str, *, has_worked: bool = False
+    ) -> tuple[Remedy, ...]:
+        """Return all remedies for a running app that has failed a check since ``began``.
+
+        :param has_worked: whether its workers have passed that check before.
+        """
         app = self.apps.get(name)
-        return remedies if app is None else app.last_good.with_undo(remedies, began)
+        if app is None:
+            return remedies
+        failure = Failure(
+            name,
+            CrashCause("check", hint=remedies, is_certain=not need_new_code(remedies)),
+            outage=self.context.outages(name),
+            change=None if has_worked else app.last_good.change_before(began),
+            has_worked=has_worked,
+            was_restarted=self.was_restarted(name, began),
+        )
+        return order_remedies(failure)
+
+    def was_restarted(self, name: str, since: str) -> bool:
+        """Whether an app has online workers, all of which started after an RFC 3339 time."""
+        app = self.apps.get(name)
+        workers = app.workers if isinstance(app, NodeApp) else ()
+        starts = [worker.started for worker in workers if worker.state == "online"]
+        if not starts:
+            return False
+        age = timedelta(seconds=self.context.clock.seconds() - min(starts))
+        return to_rfc3339(wall_time() - age) > since
 
     def amend_remedies(self, name: str, since: str, change: RemedyChange) -> None:
         """Change the remedies for the deaths in a switch of releases that has failed."""
@@ -257,14 +286,14 @@ class ProcessMonitor(Service):
         if self._stopping:
             return  # a command may still save its change, but all apps have to end
         before, self._document = self._document, document
-        self._context.public_ports = frozenset(document.settings.ports(root=os.getuid() == 0))
-        self._context.private_apps = frozenset(
+        self.context.public_ports = frozenset(document.settings.ports(root=os.getuid() == 0))
+        self.context.private_apps = frozenset(
             name
             for name, app in document.apps.items()
             if (app.private or app.part_of) and document.private_over(name)
         )
-        self._context.sandboxer.converge(document)
-        self._context.memory.setting = document.settings.memory_reserve
+        self.context.sandboxer.converge(document)
+        self.context.memory.setting = document.settings.memory_reserve
         self._hosts = hosts = HostsByApp(document, self._reserved)
         for name in [*self.apps]:  # an app that changes its type calls this method again
             if name in self.apps and not self._is_wanted(name):
@@ -294,9 +323,9 @@ class ProcessMonitor(Service):
     def _create(self, name: str, document: Document, hosts: HostsByApp) -> Program:
         settings, gone = document.apps[name], partial(self._forget_if_gone, name)
         if settings.type == JOB:
-            return JobApp(self._context, name, settings, hosts.of(name), gone)
+            return JobApp(self.context, name, settings, hosts.of(name), gone)
         missing = partial(self._pending_dependencies, name)
-        return NodeApp(self._context, name, settings, hosts.of(name), gone, dependencies=missing)
+        return NodeApp(self.context, name, settings, hosts.of(name), gone, dependencies=missing)
 
     def long_running(self) -> list[NodeApp]:
         return [app for app in self.apps.values() if isinstance(app, NodeApp)]

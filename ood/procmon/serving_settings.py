@@ -140,41 +140,44 @@ class ServingSettings:
         old, new = before.values.get(key), now.values.get(key)
         return not _is_free_text(key) or self.is_ordinary(key, old, new)
 
-    def _undos(self, name: str, before: SettingValues | None) -> Iterator[Difference]:
-        """Yield ever larger undos: the suspects, all but new secrets, all but protection, and all.
+    def _undo(self, name: str, before: SettingValues | None) -> Difference | None:
+        """Return the undo of the variables that the error points to, or else of the whole change.
 
-        An ID depends on the values, so an outdated remedy can't overwrite a later change.
+        Protection is taken away only if nothing else has changed. Unless the history has the same
+        change, the ID depends on the values, so an outdated remedy can't overwrite a later change.
         """
-        now, salt = self.current(name), self.records.of(name).salt
-        before = before or now
-        every = tuple(now.changed_since(before))
-        most = tuple(key for key in every if key not in _PROTECTION_KEYS)
-        few = tuple(key for key in most if key not in now.values or self._is_safe(key, before, now))
-        suspects = tuple(key for key in self._suspects(name, before, now) if key in most)
-        first = suspects if any(map(_is_free_text, suspects)) else few
-        for keys in filter(None, dict.fromkeys((first, few, most, every))):
-            old, new = before.only(keys), now.only(keys)
-            content = msgspec.json.encode((salt, old.values, new.values), order="sorted")
-            yield Difference(hashlib.sha256(content).digest()[:ID_BYTES].hex(), old, new)
+        now, record = self.current(name), self.records.of(name)
+        if before is None or not (every := now.changed_since(before)):
+            return None
+        most = [key for key in every if key not in _PROTECTION_KEYS]
+        suspects = [key for key in self._suspects(name, before, now) if key in most]
+        keys = suspects if any(map(_is_free_text, suspects)) else most or every
+        old, new = before.only(keys), now.only(keys)
+        for change in record.changes:
+            if (change.before, change.after) == (old, new):
+                return change
+        content = msgspec.json.encode((record.salt, old.values, new.values), order="sorted")
+        return Difference(hashlib.sha256(content).digest()[:ID_BYTES].hex(), old, new)
 
     def find_undo(self, name: str, wanted: str) -> Difference | None:
         """Return the undo that a remedy has offered under an ID, if it still applies."""
         record = self.records.of(name)
-        undos = (*self._undos(name, record.serving), *self._undos(name, record.previous))
-        return next((undo for undo in undos if undo.id == wanted), None)
+        undos = (self._undo(name, record.serving), self._undo(name, record.previous))
+        return next((undo for undo in undos if undo and undo.id == wanted), None)
 
     def way_back(self, name: str, *, has_served: bool = False) -> Difference | None:
-        """Return the smallest undo, unless it would take away protection.
+        """Return the undo, unless it would take away protection.
 
         :param has_served: whether to consider a change with which workers have served for a while.
         """
         record = self.records.of(name)
         before = record.previous if has_served and not self.changed(name) else record.serving
-        undo = next(self._undos(name, before), None)
+        undo = self._undo(name, before)
         return undo if undo is not None and _PROTECTION_KEYS.isdisjoint(undo.keys) else None
 
     def findings(self, name: str) -> Iterator[Finding]:
-        if not self.has_failed(name):
+        undo = self._undo(name, self.records.of(name).serving) if self.has_failed(name) else None
+        if undo is None:
             return
         keys, returning = self.changed(name), self._returning(name)
         staying = ", ".join(key for key in keys if key not in returning)
@@ -184,7 +187,7 @@ class ServingSettings:
         yield app_fault(
             f"a start failed after {', '.join(keys)} changed; "
             f"after a crash or reboot, ood {effect}",
-            *(undo_remedy(name, undo) for undo in self._undos(name, self.records.of(name).serving)),
+            undo_remedy(name, undo),
             Remedy("if you have fixed another cause", f"ood restart {quote(name)}"),
             kind=FAILED_SETTINGS,
         )

@@ -41,11 +41,20 @@ def find_listener(port: int, programs: Container[str]) -> ListeningProcess | Non
 
 def listens_on(pid: int, port: int) -> bool:
     """Whether a process has the socket that gets the loopback connections to ``port``."""
+    return has_socket(pid, _listening_inodes(port))
+
+
+def has_listener(port: int) -> bool:
+    """Whether any process gets the loopback connections to ``port``."""
+    return 0 < port < 1 << 16 and bool(_listening_inodes(port))
+
+
+def _listening_inodes(port: int) -> list[int]:
     inodes = set()
     for family, address in ((socket.AF_INET, LOOPBACK), (socket.AF_INET6, LOOPBACK_6)):
         with suppress(OSError):
             inodes.add(listening_inode(family, address, port))
-    return has_socket(pid, filter(None, inodes))
+    return [*filter(None, inodes)]
 
 
 def has_socket(pid: int, inodes: Iterable[int]) -> bool:

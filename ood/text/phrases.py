@@ -10,3 +10,4 @@ UNSET_VARIABLE = (
 NO_DATABASE_TLS = r"The server does not support SSL|Server does not support secure connection"
 SELF_SIGNED = r"(?i:self[- ]signed certificate)(?! in)"
 """Node's error for a server's own certificate, as opposed to one in its chain."""
+KNEX_LOCKED = r"MigrationLocked|[Mm]igration table is already locked"

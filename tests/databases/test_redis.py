@@ -14,6 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SkipTest, TestCase
 
 from ood.common.daemons import PID_FILE, find_daemon
+from ood.common.ports import first_port_to_try
 from ood.databases import server_process
 from ood.databases.clients import DatabaseError
 from ood.databases.redis import engine as redis_module
@@ -166,7 +167,7 @@ class RedisTests(TestCase):
         if os.geteuid() != 0:
             raise SkipTest("only root can run servers as another user")
         servers, user = server_directory(self) / "redis", pwd.getpwnam("daemon")
-        self.patch(redis_module, "USUAL_PORT", free_port())
+        self.patch(redis_module, "FIRST_PORT", free_port())
         engine = RedisEngine(reactor, reactor, servers, user.pw_name)
         self.addCleanup(lambda: Deferred.fromCoroutine(engine.end()))
         login = await engine.login("shop")
@@ -277,6 +278,10 @@ class RedisTests(TestCase):
             self.assertIn("db2", (await self.refused(engine.compare(login, directory))).message)
             await redis_cli(engine, login, f"SELECT 2\n{undo}")
         await engine.compare(login, directory)
+
+    async def test_port_of_the_packages_server_is_left_free(self):
+        engine = RedisEngine(reactor, reactor, server_directory(self) / "redis")
+        self.assertGreater((await engine.login("shop")).port, first_port_to_try(engine.port))
 
     async def test_each_site_has_its_own_server_and_loading_is_atomic(self):
         """Each site has its own server, and loading a dump is atomic."""

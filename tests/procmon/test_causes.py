@@ -278,8 +278,8 @@ class CauseTests(SynchronousTestCase):
             ("ENOENT: no such file or directory, open '.env'", "ENOENT", "no-file", ".env"),
             ("listen EACCES: permission denied 0.0.0.0:80", "EACCES", "not-allowed", ""),
             ("was compiled against a different Node.js version", "", "native-module", ""),
-            ("read ECONNRESET", "ECONNRESET", "reset", ""),
-            ("This error originated", "ERR_UNHANDLED_REJECTION", "rejection", ""),
+            ("connect ETIMEDOUT 192.0.2.1:587", "ETIMEDOUT", "unreachable", "192.0.2.1:587"),
+            ("Migration table is already locked", "", "migration-lock", ""),
         ):
             found = cause(code=1, thrown=UncaughtException("Error", message, code))
             self.assertEqual(found.kind, kind, message)
@@ -312,7 +312,7 @@ class CauseTests(SynchronousTestCase):
         texts = [
             str(error.advise(site, "x"))
             for error in ERRORS
-            if error.kind != "refused"
+            if error.kind not in ("refused", "service-login")
             for site in sites
         ]
         for text in (*texts, *(str(status.advice) for status in STATUSES.values())):

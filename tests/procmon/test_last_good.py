@@ -6,7 +6,6 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.errors import Remedy
 from ood.model.document import App
 from ood.model.settings_history import Difference, SettingValues
 from ood.procmon.baseapp import needs_new_workers
@@ -23,8 +22,8 @@ class WayBackTests(SynchronousTestCase):
         self.history.went_online(GOOD)
 
     def command(self, failed: App) -> str:
-        remedy = self.history.way_back(failed)
-        return remedy.command if remedy else ""
+        change = self.history.change_to(failed)
+        return change.undo.command if change else ""
 
     def test_settings_are_undone_without_showing_a_secret(self) -> None:
         self.assertEqual(
@@ -32,12 +31,15 @@ class WayBackTests(SynchronousTestCase):
             "ood config -a shop --undo 3fa9c1d2 && ood restart shop",
         )
 
-    def test_undo_follows_specific_remedies_and_is_not_for_older_failures(self) -> None:
+    def test_change_is_not_blamed_for_an_older_failure(self) -> None:
         self.history.went_online(new := replace(GOOD, script="b.js"))
-        undo, log, fix = self.history.way_back(new), Remedy("", "ood log a"), Remedy("", "ood run")
-        self.assertEqual(self.history.with_undo((log,), "9999"), (undo, log))
-        self.assertEqual(self.history.with_undo((fix,), "9999"), (fix, undo))
-        self.assertEqual(self.history.with_undo((log,), "2000"), (log,))
+        self.assertEqual(self.history.change_before("9999"), self.history.change_to(new))
+        self.assertIsNone(self.history.change_before("2000"))
+
+    def test_rollback_from_a_release_that_ran_well_is_undone(self) -> None:
+        self.history.went_online(replace(GOOD, release="2"))
+        self.history.went_online(GOOD)
+        self.assertEqual(self.command(GOOD), "ood rollback shop 2")
 
     def test_only_a_recent_release_is_blamed(self) -> None:
         self.history.went_online(new := replace(GOOD, release="2"))

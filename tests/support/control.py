@@ -105,7 +105,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         commands=IdleCommands(),
         run_job=lambda *_: succeed(None),
         store_evidence=lambda _: "",
-        with_undo=lambda _name, remedies, _began: remedies,
+        advise=lambda _name, remedies, _began: remedies,
         amend_remedies=lambda *_: None,
         inspect_storage=lambda _: succeed(None),
         overlap_objection=lambda *_: "",

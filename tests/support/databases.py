@@ -123,7 +123,7 @@ def as_debian(server: ManagedPostgres) -> PostgresEngine:
 
 def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
     """Return a Redis engine, which runs one server per database."""
-    case.patch(redis_module, "USUAL_PORT", free_port())
+    case.patch(redis_module, "FIRST_PORT", free_port())
     engine = RedisEngine(
         reactor, clock, directory or server_directory(case) / "redis", server_user()
     )

@@ -305,6 +305,7 @@ if TYPE_CHECKING:
         skipDetected: NotRequired[list[str]]
         diagnostics: NotRequired[bool]
         verifyPaths: NotRequired[list[str]]
+        restartAfterOutage: NotRequired[bool]
         upstreams: list[AppUpstream]
         balance: str
         healthInterval: int

@@ -14,6 +14,7 @@ from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
 from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import DIAGNOSED_BY
+from ood.model.remedies import report_remedy
 
 ERRORS_SHOWN = 5
 """Error groups to show; --json and the report have them all."""
@@ -39,7 +40,7 @@ def show_diagnoses(
     :param implied: the app whose name is left out.
     """
     for app, diagnostics in found.items():
-        shown: set[Remedy] = set()
+        shown = {report_remedy(app)}  # it comes last
         for diagnosis in diagnostics["diagnoses"]:
             prefix = "" if app == implied else f"{app}: "
             show_diagnosis(output, diagnosis, prefix, shown)

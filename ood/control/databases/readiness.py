@@ -151,7 +151,7 @@ class ReadinessChecker:
         if is_suspect and (unusable := await unusable_database_warnings(self._deps, name)):
             # Its other problems can't be checked now, so they stay.
             found = [*unusable, *(each for each in problems if each.kind != UNUSABLE_DATABASE)]
-        found = lasting = self._with_undo(name, found or await self._symptoms(name))
+        found = lasting = self._advised(name, found or await self._symptoms(name))
         if not found and (is_start or any(finding.cause == NO_TABLES_YET for finding in known)):
             found = await empty_database_warnings(self._deps, name)
             lasting = found if found and await self._uses_tables(name) else []
@@ -162,12 +162,12 @@ class ReadinessChecker:
             self.findings.pop(name, None)
         return found
 
-    def _with_undo(self, name: str, found: list[Finding]) -> list[Finding]:
+    def _advised(self, name: str, found: list[Finding]) -> list[Finding]:
         began = self._failing_since.pop(name, to_rfc3339(wall_time()))
         for index, finding in enumerate(found):
             if finding.severity == PROBLEM or finding.cause.startswith(LOGGED):
                 self._failing_since[name] = began
-                remedies = self._deps.with_undo(name, finding.remedies, began)
+                remedies = self._deps.advise(name, finding.remedies, began)
                 found[index] = replace(finding, remedies=remedies)
         return found
 

@@ -59,6 +59,8 @@ from ood.model.logins import SECRET_FILE, ClientProgram, Login
 NAMES = ("redis", "valkey")
 """Names of programs, packages and users, by preference: Valkey can't read Redis 8's data."""
 USUAL_PORT = 6379
+FIRST_PORT = USUAL_PORT + 1
+"""The usual one belongs to the package's own server, even while that is stopped."""
 PROMPT_DUMPS = ("--repl-diskless-sync-delay", "0")
 """By default, each dump waits 5 seconds for other replicas, and visitors may wait for the dump."""
 GROUP_PASSAGE_MODE = 0o710
@@ -201,7 +203,7 @@ class RedisEngine:
 
     async def login(self, name: str) -> Login:  # noqa: ARG002 - they have numbers
         self._program()
-        port = free_server_port(self._directory, USUAL_PORT)
+        port = free_server_port(self._directory, FIRST_PORT)
         return new_login(self.name, port, "0", "")
 
     async def create(self, login: Login) -> None:

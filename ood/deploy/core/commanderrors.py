@@ -21,8 +21,6 @@ from ood.text.truncation import truncate
 LINES_KEPT = 20
 """Last lines to include in an error."""
 
-SEE_ABOVE = "see the lines above"
-
 
 class FailureKind(Enum):
     """The causes of a failed command that ood investigates further."""
@@ -245,7 +243,6 @@ _REASONS = (
         r"EACCES|Permission denied",
         "the app's user doesn't have permission",
         kind=FailureKind.UNEXPLAINED,
-        detail=SEE_ABOVE,
     ),
     _Rule(
         r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
@@ -343,7 +340,7 @@ class CommandErrors:
         found = min(self._explanatory, default=None) if found is None else found
         if found is None:
             thrown = next(filter(None, map(_THROWN.match, reversed(self._last))), None)
-            return Explanation(thrown[1] if thrown else "", "", FailureKind.UNEXPLAINED, SEE_ABOVE)
+            return Explanation(thrown[1] if thrown else "", "", FailureKind.UNEXPLAINED)
         _, cause, hint, kind, detail = _REASONS[found]
         text = "\n".join(self.lines)
         if kind is FailureKind.NO_CONNECTION and (host := _HOST.search(text)):

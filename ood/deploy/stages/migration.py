@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -46,14 +47,17 @@ from ood.model.data.tables import abbreviate_names, has_own_tables, is_migration
 from ood.model.deployment.release import MIGRATING, SchemaSetup
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Plan
+from ood.model.remedies import unlock_remedy
 from ood.system.command import OWN_PROGRAMS
 from ood.system.requirements import provide_command, unmet_requirement
 from ood.text.encoding import without_colours
+from ood.text.phrases import KNEX_LOCKED
 
 VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
 """Variables of a server that migrations need too, if they load its validated settings."""
 UNUSED_PORT = "3000"
 """Passes for a port; a release command opens none."""
+_KNEX_OPTION = re.compile(r"(--(?:knexfile|cwd|env))[ =]([\w./-]+)")
 LOGIN_FIELDS = ("url", "host", "port", "database", "user", "password")
 
 
@@ -382,6 +386,7 @@ class MigrationStage:
             or diagnose_refused_login(
                 situation.facts.databases, self._database.engine, "\n".join(error.log)
             )
+            or self._locked(error, step)
             or self._unset(error)
         )
         if step.client_user:
@@ -391,6 +396,14 @@ class MigrationStage:
         if found is None:
             return error
         return _DiagnosedError(f"{error.message}; {found.cause}", found.remedies, error.log)
+
+    def _locked(self, error: ReleaseError, step: SchemaStep) -> Finding | None:
+        if self._situation.is_first or not re.search(KNEX_LOCKED, "\n".join(error.log)):
+            return None
+        options = (word for pair in _KNEX_OPTION.findall(step.expanded) for word in pair)
+        remedy = unlock_remedy(quote(self._situation.name), "update", options)
+        cause = "an interrupted migration has left its lock in the database"
+        return app_fault(cause, remedy, code="migration_lock")
 
     def _unset(self, error: ReleaseError) -> Finding | None:
         missing = self._situation.facts.variables.missing({*self._steps.context.env, *self._env})

@@ -14,8 +14,8 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall, to_rfc3339, wall_time
 from ood.common.speed import monitoring_clock
+from ood.diagnostics.errors.advisor import RouteAdvisor, RouteFailure
 from ood.diagnostics.errors.capture import ErrorCapturer
-from ood.diagnostics.errors.causes import call_remedies
 from ood.diagnostics.errors.core.captures import GROUPS_MAX, REPEAT_SECONDS, CaptureSchedule
 from ood.diagnostics.errors.core.failing import (
     WINDOWS_SECONDS,
@@ -38,7 +38,8 @@ from ood.model.monitoring.problems import (
     expiry,
     with_full_stop,
 )
-from ood.model.remedies import WithUndo
+from ood.model.remedies import is_pointer
+from ood.procmon.core.causes import CrashCause
 from ood.text.personal_data import error_signature, mask_digit_groups
 
 KIND = "route"
@@ -61,7 +62,7 @@ class _AppState:
 
     :ivar releases: the current one and the one before it, once a route fails.
     :ivar cause: the text of its problem.
-    :ivar remedies: by the message of each error of a failing route.
+    :ivar causes: by the message of each error of a failing route.
     :ivar noticed: when each route was first seen to fail, in RFC 3339.
     """
 
@@ -71,15 +72,12 @@ class _AppState:
     is_capturing: bool = False
     releases: Sequence[Release] | None = None
     cause: str = ""
-    remedies: dict[str, Sequence[Remedy]] = field(default_factory=dict)
+    causes: dict[str, CrashCause] = field(default_factory=dict)
     noticed: dict[str, str] = field(default_factory=dict)
 
 
 class ErrorMonitor(BackgroundService):
-    """Follows the errors and failing routes of the apps on this machine.
-
-    :param remedies: takes an app and the message of an error.
-    """
+    """Follows the errors and failing routes of the apps on this machine."""
 
     def __init__(
         self,
@@ -89,15 +87,14 @@ class ErrorMonitor(BackgroundService):
         releases: IReleases,
         problems: KnownProblems,
         *,
-        remedies: Callable[[str, str], Sequence[Remedy]],
-        with_undo: WithUndo,
+        advisor: RouteAdvisor,
     ) -> None:
         super().__init__()
         self._clock = monitoring_clock(clock)
         self._store, self._releases, self._problems = store, releases, problems
         self._capturer, self._recorder, self._routes = capturer, capturer.recorder, capturer.routes
         self._apps: dict[str, _AppState] = {}
-        self._remedies, self._with_undo = remedies, with_undo
+        self._advisor = advisor
         self._expired: set[str] = set()
         self._checking: set[str] = set()
         for problem in problems.unresolved():
@@ -209,10 +206,20 @@ class ErrorMonitor(BackgroundService):
         longer = (self._routes.recent(name, seconds, release) for seconds in WINDOWS_SECONDS[1:])
         windows = [{stats.route: stats for stats in window} for window in (latest, *longer)]
         self._judge(name, state, windows)
+        self._renew_captures(name, state)
         due = state.captures.due(self._clock.seconds(), windows, CHECK_SECONDS)
         if due or state.is_capturing:
             state.is_capturing = bool(due)
             await self._capturer.poll(name, release, due)
+
+    def _renew_captures(self, name: str, state: _AppState) -> None:
+        """Capture again after a restart, or when a route stops working: the error may be new."""
+        streaks = self._routes.streaks(name)
+        for route, capture in state.captures.routes.items():
+            capture.time = capture.time or to_rfc3339(wall_time())
+            has_stopped = route in streaks and streaks[route].since > capture.time
+            if has_stopped or self._advisor.monitor.was_restarted(name, capture.time):
+                capture.repeat(self._clock.seconds())
 
     def _refreshed(self, name: str, release: str, state: _AppState) -> _AppState:
         """Follow a change of release or of routes' names, and drop outdated captures."""
@@ -247,33 +254,48 @@ class ErrorMonitor(BackgroundService):
             self._expired.add(name)
         if not state.failing:
             return
-        self._find_remedies(name, state)
+        self._find_causes(name, state)
         if state.releases is None:
             listed = self._releases.listed(name, state.release)
             state.releases = [one for one in listed if one.name <= state.release][:2]
         for stats in self._routes.of_release(name, state.release):
             if (failing := state.failing.get(stats.route)) and failing.is_current:
                 failing.note_release(stats)
+        self._sort_routes(name, state)
         routes = [
             route for route, one in state.failing.items() if one.is_problem and one.is_current
         ]
         if routes:
             state.cause = f"On {name}, {self._describe(name, state, routes)}"
 
-    def _find_remedies(self, name: str, state: _AppState) -> None:
-        """Examine the errors that are new or have just recurred, which reads the app's files."""
-        since, known = to_rfc3339(wall_time() - timedelta(seconds=CHECK_SECONDS)), state.remedies
+    def _find_causes(self, name: str, state: _AppState) -> None:
+        """Examine the errors that are new or recent, which reads the app's files."""
+        since = to_rfc3339(wall_time() - timedelta(seconds=WINDOWS_SECONDS[0]))
         errors = {
             group.message: group
             for route in state.failing
             for group in self._errors(name, state, route)
         }
-        state.remedies = {
-            message: known[message]
-            if message in known and group.last_seen < since
-            else self._remedies(name, group.latest)
+        state.causes = {
+            message: state.causes[message]
+            if message in state.causes and group.last_seen < since
+            else self._advisor.explain(name, group)
             for message, group in errors.items()
         }
+
+    def _sort_routes(self, name: str, state: _AppState) -> None:
+        """Put the newest failure first, and those that only the developer can fix last."""
+
+        def urgency(route: str) -> tuple[bool, str]:
+            remedies = self._diagnose(name, state, route).remedies
+            return not all(map(is_pointer, remedies)), state.noticed[route]
+
+        order = sorted(state.failing, key=urgency, reverse=True)
+        state.failing = {route: state.failing[route] for route in order}
+
+    def _causes(self, name: str, state: _AppState, route: str) -> list[CrashCause]:
+        messages = (group.message for group in self._errors(name, state, route))
+        return [state.causes[message] for message in messages if message in state.causes]
 
     def _describe(self, name: str, state: _AppState, routes: Sequence[str]) -> str:
         """Describe failing routes without the app's own text, which may quote a visitor."""
@@ -282,30 +304,41 @@ class ErrorMonitor(BackgroundService):
         sentences = [self._diagnose(name, state, worst).summary]
         if evidence:
             sentences.append(with_full_stop(str(evidence)))
+        sentences += self._explanations(name, state, worst)
         if others:
             sentences.append(f"Also failing: {', '.join(others)}.")
         return " ".join(sentences)
 
+    def _explanations(self, name: str, state: _AppState, route: str) -> list[str]:
+        """Put a route's first known error into words, without the part that quotes it."""
+        texts = [cause.text.partition(": ")[0] for cause in self._causes(name, state, route)]
+        return [with_full_stop(text[0].upper() + text[1:]) for text in texts if text][:1]
+
     def _diagnose(self, name: str, state: _AppState, route: str) -> Diagnosis:
         failing, culprit = state.failing[route], self._culprit(name, state, route)
         summary = f"{route} fails: {failing.stats.errors} of {failing.stats.requests} requests"
-        capture, remedies = state.captures.routes.get(route), list[Remedy]()
-        began = state.noticed.get(route, "")
-        for group in self._errors(name, state, route):
-            began = min(began, group.first_seen) if group.routes else began
-            remedies += state.remedies.get(group.message, ())
         if culprit:
             summary += f", since {_describe_deployment(culprit)}"
-            remedies.append(Remedy("To go back", f"ood rollback {quote(name)}"))
-        for call in capture.calls if capture else ():
-            remedies += call_remedies(name, call, self._store.document.apps[name].env)
+        capture, noticed = state.captures.routes.get(route), state.noticed.get(route, "")
+        own = (group.first_seen for group in self._errors(name, state, route) if group.routes)
+        failure = RouteFailure(
+            route,
+            began=max(own, default=noticed),
+            causes=self._causes(name, state, route),
+            calls=capture.calls if capture else (),
+            rollback=Remedy("To go back", f"ood rollback {quote(name)}") if culprit else None,
+        )
+        notes = self._explanations(name, state, route)
         return Diagnosis(
             kind="failing",
             route=route,
             summary=f"{summary}.",
-            evidence=tuple(self._evidence(name, state, route, _quotation)),
+            evidence=(
+                *self._evidence(name, state, route, _quotation),
+                *(DiagnosisEvidence(kind="note", text=note) for note in notes),
+            ),
             time=to_rfc3339(self._failed_at(failing)),
-        ).with_remedies(*self._with_undo(name, tuple(remedies), began))
+        ).with_remedies(*self._advisor.remedies(name, failure))
 
     def _failed_at(self, failing: FailingRoute) -> datetime:
         return wall_time() - timedelta(seconds=self._clock.seconds() - failing.failed_at)
@@ -315,8 +348,8 @@ class ErrorMonitor(BackgroundService):
         if state.releases is None or len(state.releases) < 2:
             return None
         current, previous = state.releases
-        capture = state.captures.routes.get(route)
-        if capture and any(group.first_release == previous.name for group in capture.groups):
+        errors = self._errors(name, state, route)
+        if errors and all(group.first_release <= previous.name for group in errors):
             return None
         known = (problem for problem in self._problems.listed() if name in problem.apps)
         if any(one.kind == "database" or MIGRATED in (one.codes or ()) for one in known):

@@ -11,7 +11,13 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordList
 from ood.diagnostics.errors.core.groups import GROUPS_MAX, ErrorGroups, StoredGroup
 from ood.diagnostics.errors.core.messages import as_logged, scrub_message
-from ood.diagnostics.errors.core.stacks import CAUSED_BY, FRAME_MARK, StackTrace, parse_stack_traces
+from ood.diagnostics.errors.core.stacks import (
+    CAUSED_BY,
+    FRAME_MARK,
+    SYSTEM_ERROR_MARK,
+    StackTrace,
+    parse_stack_traces,
+)
 from ood.diagnostics.locations import LocationResolver, own_location
 from ood.interfaces import IStore
 from ood.model.document import App, Document
@@ -68,10 +74,9 @@ class ErrorRecorder:
             self._groups[name] = ErrorGroups(reversed(self._file(name).newest_first()))
         return self._groups[name]
 
-    def watch_output(self, name: str, settings: App, lines: Sequence[str]) -> None:
+    def watch_output(self, name: str, settings: App, text: str) -> None:
         """Note the stack traces in lines that a worker has written at once."""
-        text = "\n".join(lines)
-        if FRAME_MARK not in text or not self.is_enabled(name):
+        if not (FRAME_MARK in text or SYSTEM_ERROR_MARK in text) or not self.is_enabled(name):
             return
         pending = self.pending.setdefault(name, _Pending())
         text = text[: PARSED_CHARACTERS_MAX - pending.characters]

@@ -48,6 +48,7 @@ class Measurement:
     :ivar errors: each route's most telling error.
     :ivar missing: the machines that run the app, and haven't replied.
     :ivar flood_limit: the highest concurrency limit where the app is overloaded; else 0.
+    :ivar with_old_errors: the routes whose errors all came before the release.
     """
 
     before: Routes
@@ -56,6 +57,7 @@ class Measurement:
     missing: Sequence[str]
     flood_limit: int
     failures: Failures
+    with_old_errors: frozenset[str]
 
 
 AskPeers = Callable[[TrafficQuery], Awaitable[Mapping[str, TrafficReply | None]]]
@@ -131,15 +133,27 @@ class ReleaseTraffic:
             total(reply.not_found for reply in replies),
             total(reply.lapses_before for reply in replies),
         )
+        known = [error for reply in replies for error in reply.errors]
+        after = merged(stats for reply in replies for stats in reply.after)
+
+        def has_old_errors(route: str) -> bool:
+            """Until ood has captured a route's errors, those in the log stand in for them."""
+            own = [error for error in known if route in map(local_name, error.routes)]
+            recent = [error for error in own if error.last_seen >= since]
+            logged = [error for error in known if error.last_seen >= since and not error.routes]
+            found = recent or logged or own
+            return bool(found) and all(error.first_release <= query.previous for error in found)
+
         errors = sorted(
-            (error for reply in replies for error in reply.errors if error.last_seen >= since),
+            (error for error in known if error.last_seen >= since),
             key=lambda error: (error.first_release == query.release, error.count),
         )
         return Measurement(
             merged(stats for reply in replies for stats in reply.before),
-            merged(stats for reply in replies for stats in reply.after),
+            after,
             {local_name(route): error for error in errors for route in error.routes},
             [machine for machine, reply in peers.items() if reply is None],
             max(reply.flood_limit for reply in replies),
             failures,
+            frozenset(route for route in after if after[route].errors and has_old_errors(route)),
         )

@@ -231,8 +231,16 @@ class ReleaseWatch:
             )
             if is_due and self._finding is None:
                 regressions += comparison.unconfirmed()
-            found += [(app, regression) for regression in regressions]
+            found += [
+                (app, regression)
+                for regression in regressions
+                if not (regression.before.errors and self._has_old_error(app, regression))
+            ]
         return found
+
+    def _has_old_error(self, app: str, regression: Regression) -> bool:
+        routes = self._measured[app].with_old_errors
+        return regression.symptom == "errors" and regression.after.route in routes
 
     def _conclude(self, *, is_last: bool) -> None:
         """End the watch if there is enough evidence, or else extend it."""
@@ -292,6 +300,8 @@ class ReleaseWatch:
             new_variables=tuple(name for name in release.new_variables if name not in env),
         )
         reason = self._state.veto or self._deps.rollback.objection(switch)
+        if self._has_old_error(app, regression):
+            reason = reason or "an earlier release had the same error"
         if reason := reason or evidence_objection(regression) or self._missing():
             self._publish(finding, RollbackResult("withheld", reason))
         else:

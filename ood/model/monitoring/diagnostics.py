@@ -17,6 +17,8 @@ DIAGNOSED_BY = {
     "errors": ("failing", "regression", "slow"),
 }
 """The kinds of diagnoses that each kind of problem or advice includes."""
+MAIL = "mail"
+"""The kind of the problem that an app fails to send mail."""
 FAILED_REQUESTS = ("route", "errors")
 """The kinds of problems that count failed requests."""
 

@@ -61,6 +61,8 @@ class Event(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     data: Mapping[str, Any] = {}
 
 
+RESTART_AFTER_OUTAGE = "restartAfterOutage"
+"""The ``cause`` of the one kind of restart that every channel hears of by default."""
 TARGETS_MAX = 16
 """Maximum number of targets; each may have its own queue."""
 ALL = "all"

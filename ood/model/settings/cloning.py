@@ -20,7 +20,7 @@ _UNCHANGED = frozenset(
         *("root", "index", "fallback", "precompressed", "cacheControl", "compress", "cache"),
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),
         *("responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
-        *("releaseWatch", "autoRollback", "concurrency", "concurrencyExempt"),
+        *("releaseWatch", "autoRollback", "restartAfterOutage", "concurrency", "concurrencyExempt"),
         *("updateCheck", "updateChannel", "minimumReleaseAge", "deployPaths", "observedPorts"),
         *("setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),

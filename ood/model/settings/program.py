@@ -961,3 +961,13 @@ class ProgramSettings(
             group=Group.HEALTH,
         ),
     ] = ()
+    restart_after_outage: Annotated[
+        bool,
+        Key(
+            kinds.BOOLEAN,
+            "Whether ood restarts the app once if it keeps failing after its database is back.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            group=Group.HEALTH,
+        ),
+    ] = True

@@ -11,7 +11,14 @@ from collections.abc import Callable
 
 import msgspec
 
-from ood.model.monitoring.notify import ALL, ATTENTION, DEFAULT_EVENTS, Event, NotifyTarget
+from ood.model.monitoring.notify import (
+    ALL,
+    ATTENTION,
+    DEFAULT_EVENTS,
+    RESTART_AFTER_OUTAGE,
+    Event,
+    NotifyTarget,
+)
 from ood.model.monitoring.problems import BEGAN, ENDED, Problem
 from ood.model.remarks import HOME_PAGE_FAILS
 
@@ -31,7 +38,9 @@ PROBLEM_TOPICS = {
     **dict.fromkeys(("backup", "data"), "backup"),
 }
 """The kind of event that also tells of each kind of problem."""
-ABOUT_REQUESTS = frozenset({"errors", "route", "regression", "flood", HOME_PAGE_FAILS})
+ABOUT_REQUESTS = frozenset(
+    {"errors", "route", "regression", "flood", "mail", "service", HOME_PAGE_FAILS}
+)
 """Kinds of problems during which an app's log is likely to quote its visitors."""
 QUOTING = frozenset(
     {"app", "automation", "crash", "death", "deploy", "deployment", "errors", "job", "task"}
@@ -74,7 +83,9 @@ def wants_event(target: NotifyTarget, event: Event, *, is_duplicate: bool = Fals
     selected = target.selected
     if ALL in selected or event.kind in selected:
         return covers_event(target, event)
-    if ATTENTION in selected:
+    if event.kind == "restart" and event.data.get("cause") == RESTART_AFTER_OUTAGE:
+        wanted = ATTENTION in selected or not selected
+    elif ATTENTION in selected:
         is_update = event.kind == "security" and event.data.get("outcome") == "done"
         wanted = event.kind in {"problem", "outage"} or _is_deployment_news(event) or is_update
     else:

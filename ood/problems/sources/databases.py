@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from shlex import join, quote
+from shlex import quote
 from typing import Any
 
 from msgspec.structs import replace
@@ -37,6 +37,7 @@ from ood.problems.sources.database_ping import SILENT, STOPPED, ping_database
 from ood.problems.sources.volumes import WriteLocation
 from ood.system import processes
 from ood.system.listeners import ListeningProcess, find_listener
+from ood.system.services import unit_command
 
 KIND = UNUSABLE_DATABASE
 LOOK_SECONDS = 15.0
@@ -54,7 +55,6 @@ PACKAGED: dict[str, tuple[str, ...]] = {
     "redis": ("redis-server", "/var/lib/redis"),
 }
 """The units and data directories of Debian's packages."""
-SYSTEMD = Path("/run/systemd/system")
 REFUSED = re.compile(r"\bERROR (1044|1045|1049|4151) ")
 """MariaDB refuses or has locked one app's login, or lacks its database; the server works."""
 
@@ -272,6 +272,5 @@ def _remedy(server: _Server, document: Document) -> Remedy:
         return Remedy("correct the error in its log", command)
     if server.package:
         verb, unit = "start" if server.fault == STOPPED else "restart", server.package[0]
-        words = ("systemctl", verb, unit) if SYSTEMD.is_dir() else ("service", unit, verb)
-        return Remedy(f"{verb} it", join(("sudo", *words)))
+        return Remedy(f"{verb} it", unit_command(verb, unit))
     return login_remedy(document, server.apps[0], server.login, server.fault or "")

@@ -8,11 +8,14 @@ from __future__ import annotations
 from functools import partial
 from shlex import quote
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.remedies import Advise
 from ood.net.health_probes import HEALTHY, describe_status, without_query
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
@@ -31,10 +34,17 @@ class HealthPathProbe(PeriodicProbe):
     """Periodically requests each app's ``healthPath`` from its workers; reports failures."""
 
     def __init__(
-        self, clock: IReactorTime, store: IStore, requester: AppRequester, problems: ProblemService
+        self,
+        clock: IReactorTime,
+        store: IStore,
+        requester: AppRequester,
+        problems: ProblemService,
+        advise: Advise,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._store, self._requester, self._problems = store, requester, problems
+        self._advise = advise
+        self._failing_since: dict[str, str] = {}
         self._checks: ConcurrentChecks[Worker, int | None] = ConcurrentChecks(
             clock, self._background
         )
@@ -55,30 +65,34 @@ class HealthPathProbe(PeriodicProbe):
                 for worker in workers[name]
             }
         )
-        troubles = []
+        troubles, now = [], to_rfc3339(wall_time())
         for name, path in paths.items():
             online = [worker for worker in workers[name] if worker.state == "online"]
             found = [status for status in map(statuses.get, online) if status != LIMITED]
             failed = [status for status in found if status is None or status not in HEALTHY]
             if failed:
-                troubles.append(_trouble(name, path, failed, len(found)))
+                trouble = _trouble(name, path, failed, len(found))
+                remedies = self._advise(name, trouble.remedies, self._failing_since.get(name, now))
+                troubles.append(replace(trouble, remedies=remedies))
             elif not found and name in known:
                 troubles.append(known[name])
+        names = (trouble.subject for trouble in troubles)
+        self._failing_since = {name: self._failing_since.get(name, now) for name in names}
         return troubles
 
 
 def _trouble(name: str, path: str, failed: list[int | None], workers: int) -> Trouble:
     some = f" in {len(failed)} of its {workers} workers" if len(failed) < workers else ""
     answer = describe_status(failed[0])
-    remedy = Remedy("replace its workers", f"ood restart {quote(name)}")
+    remedies = [Remedy("see its log", f"ood log {quote(name)}")]
     if failed[0] and failed[0] < SERVER_ERROR:
         command = f"ood config -a {quote(name)} -s healthPath /PATH"
-        remedy = Remedy("choose a page that exists and needs no login", command)
+        remedies.insert(0, Remedy("choose a page that exists and needs no login", command))
     return Trouble(
         kind=KIND,
         subject=name,
         cause=f"{name} is running but not healthy: GET {without_query(path)} {answer}{some}.",
-        remedies=(remedy, Remedy("see its log", f"ood log {quote(name)}")),
+        remedies=tuple(remedies),
         apps=(name,),
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.SYMPTOM,

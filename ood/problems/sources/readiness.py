@@ -19,6 +19,7 @@ from ood.interfaces import IStore
 from ood.model.monitoring.diagnostics import FAILED_REQUESTS
 from ood.model.monitoring.findings import PROBLEM, Finding, app_fault
 from ood.model.monitoring.problems import (
+    MIGRATED,
     Problem,
     Trouble,
     TroubleRelation,
@@ -111,7 +112,7 @@ class ReadinessProbe(PeriodicProbe):
         if finding.severity == PROBLEM:
             sentence = not_ready_text(cause, name) if kind == UNREADY else f"{name}: {cause}"
             cause, parent = with_full_stop(sentence), self._store.document.apps[name].part_of
-        is_known = self._crashes(name) or (kind == UNREADY and self._was_announced(name, finding))
+        is_known = self._has_cause(name) or (kind == UNREADY and self._was_announced(name, finding))
         return Trouble(
             kind=kind,
             severity=finding.severity,
@@ -135,8 +136,10 @@ class ReadinessProbe(PeriodicProbe):
             if problem.subject == name and problem.kind in FAILED_REQUESTS
         )
 
-    def _crashes(self, name: str) -> bool:
-        return any(problem.kind == "crash" for problem in self._problems.listed_for(name))
+    def _has_cause(self, name: str) -> bool:
+        """Whether an app crashes, or an interrupted migration has changed its tables."""
+        listed = self._problems.listed_for(name)
+        return any(problem.kind == "crash" or MIGRATED in problem.all_codes for problem in listed)
 
     def _is_server_down(self, name: str) -> bool:
         return any(

@@ -61,6 +61,8 @@ class AppFacts:
     :ivar url_variables: unset variables from which its code reads a database's URL.
     :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
     :ivar resolving_script: a script of its package.json that starts it with those; may be empty.
+    :ivar is_serving: whether it has survived the error, and so needs no restart.
+    :ivar unset_on_line: the unset variables that the failing line reads.
     """
 
     user: str = ""
@@ -100,6 +102,8 @@ class AppFacts:
     url_variables: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     resolving_script: str = ""
+    is_serving: bool = False
+    unset_on_line: tuple[str, ...] = ()
 
 
 NO_APP_FACTS = AppFacts()
@@ -360,6 +364,8 @@ def advise_on_missing_file(facts: AppFacts, _: str) -> Hint:
         return "paths are relative to {cwd}; is the file part of the release?"
     path = PurePath(facts.missing_directory)
     is_inside = not path.is_absolute() and ".." not in path.parts
+    if facts.is_serving and facts.mkdir_command:
+        return Remedy(f"the directory {path} doesn't exist; create it", facts.mkdir_command)
     if facts.released and is_inside and not any(map(path.is_relative_to, facts.persistent)):
         quoted = shlex.quote(",".join((*facts.persistent, f"{path}/")))
         command = f"ood config -a {{app}} -s shared {quoted}{REBUILD}"

@@ -29,7 +29,18 @@ from ood.procmon.core.advice import (
 )
 from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
-from ood.procmon.core.nodeerrors import ERRORS, NO_COLUMN, NO_SQLITE, NO_TABLE, STATUSES, KnownError
+from ood.procmon.core.nodeerrors import (
+    CONNECTIONS,
+    ERRORS,
+    MIGRATION_LOCK,
+    NO_COLUMN,
+    NO_SQLITE,
+    NO_TABLE,
+    SERVICE_LOGIN,
+    STATUSES,
+    UNREACHABLE,
+    KnownError,
+)
 from ood.procmon.core.variables import is_unrelated, requested_variables
 from ood.text.encoding import without_colours
 from ood.text.truncation import truncate
@@ -122,6 +133,7 @@ class CrashCause:
     :ivar error: the uncaught exception on one line.
     :ivar subject: the thing that a known error names, such as a variable.
     :ivar is_generic: whether the text says no more than the exit status or signal.
+    :ivar is_certain: whether its remedy is tested, and helps whatever the app's state.
     """
 
     kind: str
@@ -130,6 +142,7 @@ class CrashCause:
     error: str = ""
     subject: str = ""
     is_generic: bool = False
+    is_certain: bool = False
 
     @property
     def advice(self) -> str:
@@ -147,6 +160,14 @@ class CrashCause:
         return "" if self.is_generic else self.text
 
 
+UNKNOWN_CAUSE = CrashCause("exception")
+CERTAIN = frozenset(
+    {"variable", "no-command", "no-extension", "locked", "disk-full", "openssl", NO_TABLE}
+    | {NO_COLUMN, MIGRATION_LOCK}
+)
+"""Kinds of known errors whose remedies come before an undo or a restart."""
+OF_PATHS = frozenset({"no-file", "not-allowed", NO_SQLITE})
+"""Kinds that are certain once ood has found the missing directory, or the path's wrong owner."""
 UNEXPLAINED = frozenset({"exception", "exit", "ended", "rejection", "database-login"})
 """Kinds of causes that may be mere effects of a missing database."""
 
@@ -194,6 +215,11 @@ OF_PAGES = OF_LOGINS | {
     "database-driver",
 }
 """Kinds of errors that a running app may log when it fails to render a page."""
+OF_REQUESTS = {
+    *(*OF_PAGES, *UNREACHABLE, CONNECTIONS, SERVICE_LOGIN),
+    *("fixed-login", "native-module", "newer-node", "no-browser", "service-key"),
+}
+"""Further kinds that mean the same in a request. A visitor's input can cause the others."""
 
 
 def _by_fixed_login(app_facts: AppFacts, cause: CrashCause) -> CrashCause:
@@ -217,7 +243,22 @@ def explain_error_page(
 def explain_failed_check(app: str, lines: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
     """Like :func:`explain_error_page`, for a worker whose log no visitor can have written to."""
     cause = explain_error_page(app, lines, app_facts) or _by_variables(last_error(lines), app_facts)
-    return cause and _filled(cause, app, "")
+    cause = cause or explain_survived_error(app, last_error(lines), app_facts)
+    return None if cause == UNKNOWN_CAUSE else _filled(cause, app, "")
+
+
+def explain_survived_error(
+    app: str, message: str, app_facts: AppFacts, code: str = "", cwd: str = ""
+) -> CrashCause:
+    """Return the cause of an error in a request, by the rules for crashes."""
+    thrown = UncaughtException(message=message, code=code)
+    cause = explain_exit(ExitFacts(app, cwd, code=1, thrown=thrown, app_facts=app_facts))
+    is_set = cause.kind == "variable" and cause.subject in app_facts.variables
+    is_lock = cause.kind == "locked"  # one worker's own transactions cause that, too
+    if (cause.is_certain or cause.kind in OF_REQUESTS) and not (is_set or is_lock):
+        return cause
+    unset = _unset_cause(app_facts.unset_on_line, app_facts)
+    return _filled(unset, app, cwd) if unset else UNKNOWN_CAUSE
 
 
 def _of_database(lines: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
@@ -234,9 +275,9 @@ def _known_cause(
     text = f"{known_error.text}: {subject}" if subject else known_error.text
     if known_error.kind == "variable" and subject in app_facts.variables:
         text = f"it rejects the value of an environment variable: {subject}"
-    return CrashCause(
-        known_error.kind, text, known_error.advise(app_facts, subject), error, subject
-    )
+    kind, hint = known_error.kind, known_error.advise(app_facts, subject)
+    is_found = kind in OF_PATHS and bool(app_facts.missing_directory or app_facts.denied_path)
+    return CrashCause(kind, text, hint, error, subject, is_certain=kind in CERTAIN or is_found)
 
 
 def last_error(lines: Sequence[str]) -> str:
@@ -457,7 +498,11 @@ _OF_SETTINGS = re.compile(r"(?i)\benv|config|validat|ZodError")
 
 
 def _by_variables(output: str, app_facts: AppFacts) -> CrashCause | None:
-    names = requested_variables(output, app_facts.variables)[:VARIABLES_SHOWN]
+    names = requested_variables(output, app_facts.variables)
+    return _unset_cause(names[:VARIABLES_SHOWN], app_facts)
+
+
+def _unset_cause(names: Sequence[str], app_facts: AppFacts) -> CrashCause | None:
     if not names:
         return None
     what = (
@@ -465,7 +510,8 @@ def _by_variables(output: str, app_facts: AppFacts) -> CrashCause | None:
     )
     subject = ", ".join(names)
     hint = advise_on_variables(app_facts, subject)
-    return CrashCause("variable", f"it requires {what} not set: {subject}", hint, subject=subject)
+    text = f"it requires {what} not set: {subject}"
+    return CrashCause("variable", text, hint, subject=subject, is_certain=True)
 
 
 def _before_exit_message(lines: list[str]) -> list[str]:

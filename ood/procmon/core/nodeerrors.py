@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from ood.errors import Hint, LossyRemedy, Remedy
 from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
+from ood.model.remedies import unlock_remedy
 from ood.procmon.core.advice import (
     RESTART,
     Advise,
@@ -34,8 +35,8 @@ from ood.procmon.core.advice import (
     advise_on_variables,
     package_type_advisor,
 )
-from ood.procmon.core.servicekeys import advise_on_service_keys
-from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED, UNSET_VARIABLE
+from ood.procmon.core.servicekeys import advise_on_service_keys, login_advisor
+from ood.text.phrases import KNEX_LOCKED, NO_DATABASE_TLS, SELF_SIGNED, UNSET_VARIABLE
 
 MONGODB_REFUSES = (
     r"Invalid scheme, expected connection string|Mongo\w*Error\W.*(?:Invalid connection string"
@@ -61,6 +62,12 @@ _WITHOUT_OPTIONS = Remedy("remove the options", f"ood config -a {{app}} --unset 
 NO_TABLE = "no-tables"
 NO_COLUMN = "no-column"
 NO_SQLITE = "no-sqlite"
+MIGRATION_LOCK = "migration-lock"
+SERVICE_LOGIN = "service-login"
+CONNECTIONS = "connections"
+"""Kind of the errors that show by themselves that an app's connections have worked."""
+UNREACHABLE = frozenset({"refused", "no-host", "unreachable"})
+MAIL_REFUSES = r"Invalid login: [45]\d\d|(?<![^\s'\"])EAUTH\b"
 SQLITE_UNOPENED = "SQLITE_CANTOPEN|unable to open database file|Cannot open database because"
 
 
@@ -149,6 +156,38 @@ ERRORS: tuple[KnownError, ...] = (
         MONGODB_REFUSES,
         "its MongoDB URL is wrong",
         advise_on_mongodb_login,
+        anywhere=True,
+    ),
+    _error(
+        SERVICE_LOGIN,
+        MAIL_REFUSES,
+        "the mail server refuses the app's login",
+        login_advisor("SMTP|MAIL|SENDGRID|POSTMARK"),
+    ),
+    _error(
+        SERVICE_LOGIN,
+        r"\b(?:NOAUTH|WRONGPASS) ",
+        "Redis refuses the app's login",
+        login_advisor("REDIS|VALKEY"),
+    ),
+    _error(
+        CONNECTIONS,
+        r"\b53300 |[Tt]oo many (?:connections|clients)|max_user_connections",
+        "it has used up the connections that its database allows it",
+        "",
+    ),
+    _error(
+        CONNECTIONS,
+        r"PROTOCOL_(?:CONNECTION_LOST|ENQUEUE_AFTER_FATAL)|is in closed state"
+        r"|error and is not queryable",
+        "it has lost the connection to its database",
+        "",
+    ),
+    _error(
+        MIGRATION_LOCK,
+        KNEX_LOCKED,
+        "an interrupted migration has left its lock in the database",
+        unlock_remedy("{app}", "restart"),
         anywhere=True,
     ),
     _error(
@@ -279,8 +318,7 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "tables",
-        r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked|MigrationLocked"
-        r"|[Mm]igration table is already locked",
+        r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked",
         "its database tables are in an unexpected state: a migration may have been interrupted",
         "restore the database from a backup; if the app has no content yet, let it create a new "
         "one: stop the app, remove the file or empty the database, and start it again",
@@ -385,16 +423,17 @@ ERRORS: tuple[KnownError, ...] = (
         ),
     ),
     _error(
-        "too-many-files",
-        r"EMFILE|ENFILE",
-        "it had too many open files or connections",
-        Remedy("look for a leak; to see the limit", "ulimit -n"),
+        "unreachable",
+        r"connect E(?:TIMEDOUT|HOSTUNREACH|NETUNREACH) (\S+)",
+        "a service that it needs can't be reached",
+        "check that service, and any firewall in between",
     ),
+    _error("too-many-files", r"EMFILE|ENFILE", "it had too many open files or connections", ""),
     _error(
         "reset",
         r"ECONNRESET|EPIPE|ETIMEDOUT",
         "a connection broke, and the error was not handled",
-        "handle 'error' events of every socket, request and stream",
+        "",
     ),
     _error(
         "openssl",
@@ -412,12 +451,7 @@ ERRORS: tuple[KnownError, ...] = (
         advise_on_variables,
         anywhere=True,
     ),
-    _error(
-        "rejection",
-        r"ERR_UNHANDLED_REJECTION",
-        "a rejected promise was not handled",
-        "await it in a try block, or add a catch()",
-    ),
+    _error("rejection", r"ERR_UNHANDLED_REJECTION", "a rejected promise was not handled", ""),
     _error(
         "no-file",
         r"(?:^|\n)\S*node: (\S+): not found",

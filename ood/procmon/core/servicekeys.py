@@ -1,11 +1,11 @@
-"""Advice for an app whose libraries refuse to load without a key for an external service."""
+"""Advice for an app that lacks the right key or password for an external service."""
 
 from __future__ import annotations
 
 import re
 
 from ood.errors import Remedy
-from ood.procmon.core.advice import AppFacts, advise_on_unset_variables, variables_command
+from ood.procmon.core.advice import Advise, AppFacts, advise_on_unset_variables, variables_command
 
 _SERVICE_KEY = re.compile(
     r"(?!.*(?:WEBHOOK|JWT|SESSION))(?=.*(?:ID|KEY|SECRET)\Z)\w*?(?:CLIENT|CONSUMER|OAUTH|GOOGLE"
@@ -24,3 +24,15 @@ def advise_on_service_keys(facts: AppFacts, _: str) -> str | Remedy:
         "app without that feature",
         variables_command(names, "unused"),
     )
+
+
+def login_advisor(service: str) -> Advise:
+    """Return an advice function that sets a password; ``service`` matches its variable's name."""
+
+    def advise(facts: AppFacts, _: str) -> Remedy:
+        own = sorted(name for name in (*facts.variables, *facts.unset) if re.search(service, name))
+        parts = ("PASS|PWD?$", "KEY|SECRET|TOKEN", "UR[IL]|DSN")
+        names = (name for part in parts for name in own if re.search(part, name))
+        return Remedy("set the current login", variables_command([next(names, "NAME")]))
+
+    return advise

@@ -58,9 +58,11 @@ _REFUSED_LOGIN = re.compile(
     re.MULTILINE,
 )
 _REFUSED_PORT = re.compile(r"ECONNREFUSED \S+:(\d+)")
-_WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
-_CREATES = re.compile(r"EACCES[^'\n]*, mkdir '(/[^'\n]+)'")
-_DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
+_WRITES = re.compile(
+    r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|(?:copyfile|rename) '[^'\n]+' ->) '([^'\n]+)'"
+)
+_CREATES = re.compile(r"(?:EACCES[^'\n]*, mkdir|ENOENT[^'\n]*, scandir) '([^'\n]+)'")
+_DENIED = re.compile(r"(?:EACCES|EPERM): [^'\n]*'(?:[^'\n]+' -> ')?([^'\n]+)'")
 
 
 def collect_app_facts(
@@ -80,25 +82,21 @@ def collect_app_facts(
     :param running: whether it was alive, and ood ended it.
     :param logins: the values of its databases' placeholders.
     """
-    plain = read_manifest(app.cwd)
-    dependencies = [plain.get(key) for key in ("dependencies", "optionalDependencies")]
-    scripts = plain.get("scripts")
+    scripts = read_manifest(app.cwd).get("scripts")
     scripts = scripts if isinstance(scripts, dict) else {}
     programs = Path(app.cwd, OWN_PROGRAMS)
     unset = tuple(variable.name for variable in facts.variables.missing(app.env))
     unset = (*_unset_logins(app, facts), *unset)
     engine, variables = _missing_database(app, facts, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
-    ports = _database_ports(app, logins or {})
+    ports = database_ports(app, logins or {})
     missing = _missing_directory("\n".join(output), app, facts)
     return AppFacts(
         handed=app.handoff != "never",
         user=name_of(app.user, app.group),
         script=app.script or "",
         node_args=app.node_args,
-        packages=frozenset(
-            name for table in dependencies if isinstance(table, dict) for name in table
-        ),
+        packages=packages_of(app),
         scripts=frozenset(scripts),
         commands=tuple(name for name in TYPESCRIPT_RUNNERS if userfiles.is_file(programs / name)),
         windows_file=next(_windows_files(app, scripts), ""),
@@ -134,6 +132,12 @@ def collect_app_facts(
     )
 
 
+def packages_of(app: App) -> frozenset[str]:
+    """Return the dependencies in an app's package.json."""
+    tables = map(read_manifest(app.cwd).get, ("dependencies", "optionalDependencies"))
+    return frozenset(name for table in tables if isinstance(table, dict) for name in table)
+
+
 def _url_variables(app: App, facts: Facts) -> Iterator[str]:
     read = (each for engine in TITLES for each in facts.databases.access(engine).variables)
     names = [each.name for each in read if each.evidence]
@@ -141,7 +145,7 @@ def _url_variables(app: App, facts: Facts) -> Iterator[str]:
     return (name for name in names if _DATABASE_URL.search(name) and name not in app.env)
 
 
-def _database_ports(app: App, logins: Mapping[str, str]) -> dict[str, str]:
+def database_ports(app: App, logins: Mapping[str, str]) -> dict[str, str]:
     """Return the ports of the databases in an app's variables, by engine."""
     text = " ".join(app.env.values())
     placeholders = {*DATABASE.findall(text)} & {*logins, *find_placeholders(text)}
@@ -237,7 +241,7 @@ def _denied_path(output: str, app: App) -> str:
         return ""
     with suppress(OodError, OSError, ValueError), _as_app_user(app):
         path, uid = (
-            Path(os.path.realpath(denied[1])),
+            Path(os.path.realpath(Path(app.cwd, denied[1]))),
             find_account(app.user, app.group).identity.uid,
         )
         existing = [parent for parent in (path, *path.parents) if os.path.exists(parent)]
@@ -260,6 +264,7 @@ def _missing_directory(output: str, app: App, facts: Facts) -> str:
     else:
         return ""
     cwd = Path(app.cwd)
+    directory = os.path.normpath(cwd / directory)
     with _as_app_user(app):
         if os.path.lexists(directory):
             return ""
@@ -274,7 +279,8 @@ def _mkdir_command(app: App, directory: str) -> str:
         path = os.path.realpath(Path(app.cwd, directory))
         parent = existing_parent(path)
         if os.access(parent, os.W_OK, effective_ids=True):
-            return f"ood run {{app}} -- mkdir -p {shlex.quote(path)}"
+            shown = path if directory.startswith(("/", "-")) else directory
+            return f"ood run {{app}} -- mkdir -p {shlex.quote(shown)}"
         trees = (os.path.realpath(app.cwd), *SHARED_TEMPORARY)
         uid = find_account(app.user, app.group).identity.uid
         is_movable = any(os.stat(above).st_uid == uid for above in (parent, *parent.parents))

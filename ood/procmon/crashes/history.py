@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+import re
 from dataclasses import replace
 from pathlib import Path
 from shlex import quote
@@ -16,12 +16,11 @@ from ood.model.death import KILL_TIMEOUT, OOM_KILL, DeathList, DeathReport
 from ood.model.remedies import (
     RemedyChange,
     advice_text,
-    need_new_code,
     see_why,
     setting_remedy,
     with_retry,
 )
-from ood.procmon.core.causes import NO_PORT, UNEXPLAINED, CrashCause, ExitFacts, explain_exit
+from ood.procmon.core.causes import CrashCause, ExitFacts, explain_exit
 from ood.procmon.core.crashreport import describe_common_request
 from ood.procmon.core.ending import Ending
 from ood.procmon.crashes.record import WorkerDeath, signal_name
@@ -32,56 +31,18 @@ STARTUP_SECONDS = 5.0
 """A worker may listen first, and then connect to its database within this time."""
 DEATHS_KEPT = 20
 """Deaths to keep for ``ood why``."""
-_OF_SETTINGS = UNEXPLAINED | {NO_PORT, OOM_KILL, "bad-option", "heap", "usage", "json", "start"}
-"""Causes for which undoing a recent change is likelier to help than their own remedies."""
-_OF_CODE = frozenset({"exception", "exit", "ended", "rejection", "syntax"})
-"""The same for a new release."""
+_POSITION = re.compile(r" at /\S*/([^/:]+)(?::\d+)+$")
 
 
-def explain_death(
-    app: str,
-    death: WorkerDeath,
-    current: str = "",
-    way_back: Remedy | None = None,
-    changed: Collection[str] = (),
-) -> CrashCause:
-    """Diagnose a worker's death, for its report and for the error of a command alike.
+def explain_death(app: str, death: WorkerDeath, current: str = "") -> CrashCause:
+    """Diagnose a worker's death from its own evidence.
 
-    :param current: the app's release; a worker of another one belonged to a refused switch.
-    :param way_back: undoes a recent change of the app's release or settings.
-    :param changed: the keys of those settings.
+    :param current: the app's release; a worker of a later one belonged to a refused switch.
     """
-    is_refused = death.evidence.release > current
-    cause = _cause(app, death, "" if is_refused else death.evidence.cwd)
-    if is_refused:
-        retry = f"ood deploy {quote(app)}"
-        return replace(cause, hint=with_retry(cause.remedies, app, retry, ("restart",)))
-    if (
-        way_back is None
-        or death.evidence.release != current
-        or cause.kind in ("killed", "unseen", KILL_TIMEOUT)
-    ):
-        return cause
-    if _is_due_to_change(cause, death, way_back, changed):
-        return replace(cause, hint=(way_back, *cause.remedies))
-    return replace(cause, hint=(*cause.remedies, way_back))
-
-
-def _is_due_to_change(
-    cause: CrashCause, death: WorkerDeath, way_back: Remedy, changed: Collection[str]
-) -> bool:
-    """Whether only new code would help otherwise, or the error quotes a changed variable."""
-    words, settings = way_back.command.split(), death.evidence.settings
-    env = settings.env if settings else {}
-    named = cause.subject.rpartition(":")[2]
-    is_rollback = words[1] == "rollback"
-    names = [key.removeprefix("env.") for key in changed if not is_rollback]
-    return (
-        cause.kind in (_OF_CODE if is_rollback else _OF_SETTINGS)
-        or need_new_code(cause.remedies)
-        or any(named and named in env.get(name, "") for name in names)
-        or any(name in cause.subject.split(", ") for name in names)
-    )
+    if death.evidence.release <= current:
+        return _cause(app, death, death.evidence.cwd)
+    cause, retry = _cause(app, death, ""), f"ood deploy {quote(app)}"
+    return replace(cause, hint=with_retry(cause.remedies, app, retry, ("restart",)))
 
 
 def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
@@ -112,7 +73,9 @@ def _cause(app: str, death: WorkerDeath, cwd: str) -> CrashCause:
     cause, refusal = explain_exit(facts), death.refusal
     if refusal is None or not (DENIAL_MARKERS.search(cause.error) or death.code == NOT_STARTED):
         return cause
-    return CrashCause("confined", refusal.explanation, refusal.remedies, cause.error)
+    return CrashCause(
+        "confined", refusal.explanation, refusal.remedies, cause.error, is_certain=True
+    )
 
 
 def _applied(remedy: Remedy, app: str) -> Remedy:
@@ -165,6 +128,12 @@ class CrashHistory:
         )
         self._kept.append(report)
         return report
+
+    def had_error(self, error: str, release: str) -> bool:
+        """Whether a worker of a release has died of this exception, in a file of the same name."""
+        errors = (death.error for death in self._kept.newest_first() if death.release == release)
+        known = {_POSITION.sub(r" \1", each) for each in errors if each}
+        return _POSITION.sub(r" \1", error) in known
 
     def amend_remedies(self, since: str, current: str, change: RemedyChange) -> None:
         """Change the remedies for recent deaths in releases other than the ``current`` one."""

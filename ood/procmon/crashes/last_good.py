@@ -8,15 +8,17 @@ from shlex import join
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import to_rfc3339, wall_time
-from ood.errors import Remedy, remedies_of
+from ood.errors import Remedy
 from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.document import App
-from ood.model.remedies import need_new_code
 from ood.model.settings_history import Difference
+from ood.procmon.core.remedy_order import Change
 from ood.procmon.serving_settings import undo_remedy
 
 SUSPECT_SECONDS = 3600.0
 """How long deaths count against a change: a rarely used page may not be requested sooner."""
+WORKED_SECONDS = 60.0
+"""A worker that has served for so long has outlasted its drivers' attempts to connect."""
 
 
 class LastGoodSettings:
@@ -38,46 +40,51 @@ class LastGoodSettings:
         self._before: App | None = None
         self._suspect_until = 0.0
         self._changed_at = ""
-        self._has_died = False
+        self._has_died = self._has_worked = False
 
     def went_online(self, settings: App) -> None:
         if self._latest is None or self._differ(self._latest, settings):
             self._before = self._before if self._has_died else self._latest
-            self._latest, self._has_died = settings, False
+            self._latest, self._has_died, self._has_worked = settings, False, False
             self._suspect_until = self._clock.seconds() + SUSPECT_SECONDS
             self._changed_at = to_rfc3339(wall_time())
 
     def died(self, settings: App) -> None:
-        if self._latest is not None and not self._differ(self._latest, settings):
+        if self._is_latest(settings):
             self._has_died = self._clock.seconds() < self._suspect_until
 
-    def with_undo(self, remedies: tuple[Remedy, ...], began: str) -> tuple[Remedy, ...]:
-        """Add the undo of changed settings for a running app whose failure ``began`` after them."""
-        before, latest = self._before, self._latest
-        if not (before and latest and before.release == latest.release):
-            return remedies
-        if began < self._changed_at or (undo := self.way_back(latest)) is None:
-            return remedies
-        return remedies_of((undo, *remedies) if need_new_code(remedies) else (*remedies, undo))
+    def note_uptime(self, settings: App, seconds: float) -> None:
+        self._has_worked |= seconds >= WORKED_SECONDS and self._is_latest(settings)
 
-    def way_back(self, failed: App) -> Remedy | None:
-        """Return the remedy that undoes the recent change which has led to ``failed``."""
+    def has_worked(self, settings: App) -> bool:
+        return self._has_worked and self._is_latest(settings)
+
+    def _is_latest(self, settings: App) -> bool:
+        return self._latest is not None and not self._differ(self._latest, settings)
+
+    def change_before(self, began: str) -> Change | None:
+        """Return the last change of a running app, if its failure ``began`` after that."""
+        if self._before is None or self._latest is None or began < self._changed_at:
+            return None
+        return self.change_to(self._latest)
+
+    def change_to(self, failed: App) -> Change | None:
+        """Return the recent change that has led to ``failed``."""
         if self._latest is None:
-            return self._undo_remedy(failed, has_served=False)
+            return self._of_settings(failed, has_served=False)
         if self._differ(self._latest, failed):
             good = self._before if self._has_died else self._latest
         else:
             good = self._before if self._clock.seconds() < self._suspect_until else None
         if good is None:
             is_new = self._differ(self._latest, failed)
-            return self._undo_remedy(failed, has_served=False) if is_new else None
-        if (good.release or "") > (failed.release or ""):
-            return None
+            return self._of_settings(failed, has_served=False) if is_new else None
         if good.release != failed.release:
             command = join(("ood", "rollback", self._app, good.release or OWN_DIRECTORY))
-            return Remedy("the previous release ran well; to go back to it", command)
-        return self._undo_remedy(failed, has_served=True) if self._differ(good, failed) else None
+            undo = Remedy("the previous release ran well; to go back to it", command)
+            return Change(undo, release=good.release or "")
+        return self._of_settings(failed, has_served=True) if self._differ(good, failed) else None
 
-    def _undo_remedy(self, failed: App, *, has_served: bool) -> Remedy | None:
+    def _of_settings(self, failed: App, *, has_served: bool) -> Change | None:
         undo = self._undo(failed, has_served)
-        return None if undo is None else undo_remedy(self._app, undo)
+        return None if undo is None else Change(undo_remedy(self._app, undo), tuple(undo.keys))

@@ -255,7 +255,7 @@ class Capture {
    */
   onReport(owner, text) {
     const found = owner && this.findings.get(owner);
-    if (found && typeof text === 'string' && text.includes('    at '))
+    if (found && typeof text === 'string' && / {4}at |Error: E[A-Z]+: /.test(text))
       remember(found.reported, text);
   }
 

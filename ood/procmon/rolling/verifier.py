@@ -13,12 +13,12 @@ from twisted.internet.task import deferLater
 from ood.common.background import Background
 from ood.common.speed import scaled_wait_seconds
 from ood.detect.facts import Facts
-from ood.errors import Remedy
 from ood.model.deployment.verification import Verification, VerificationError
 from ood.model.document import App
 from ood.model.remedies import setting_remedy
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core.causes import explain_failed_check
+from ood.procmon.core.causes import OF_LOGINS, UNKNOWN_CAUSE, CrashCause, explain_failed_check
+from ood.procmon.core.remedy_order import Failure, order_remedies
 from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.verification.home_page import (
     RETRY_SECONDS,
@@ -171,16 +171,20 @@ class WorkerVerifier:
         seconds = self._app.context.clock.seconds() - began
         message = f"{name}: the new worker fails on {what} for {seconds:.0f} s"
         facts = collect_app_facts(self._target, log, Facts(), logins=self._app.context.logins(name))
-        remedies: list[Remedy] = []
         if (cause := explain_failed_check(name, log, facts)) is not None:
             message += f", because {cause.text}"
-            remedies += cause.remedies
         elif visit.status in (None, UNAVAILABLE):
             text = "if the new one needs longer to warm up"
-            remedies.append(setting_remedy(text, name, "listenTimeout", "5m"))
-        if self._target.release == self._app.settings.release:
-            remedies[:0] = filter(None, [self._app.last_good.way_back(self._target)])
-        remedies.append(SWITCH_ANYWAY)
+            cause = CrashCause("slow", hint=setting_remedy(text, name, "listenTimeout", "5m"))
+        is_same_code = self._target.release == self._app.settings.release
+        failure = Failure(
+            name,
+            cause or UNKNOWN_CAUSE,
+            outage=self._app.context.outages(name) if cause and cause.kind in OF_LOGINS else (),
+            change=self._app.last_good.change_to(self._target) if is_same_code else None,
+            env=self._target.env,
+        )
+        remedies = (*order_remedies(failure), SWITCH_ANYWAY)
         self._app.log(message)
         once = [line for line, _ in groupby(log)]  # each request may have logged the same error
         error = VerificationError(message, remedies, log_with_response(once, visit))

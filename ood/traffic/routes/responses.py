@@ -12,9 +12,12 @@ from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339, wall_time
 from ood.model.monitoring.diagnostics import RouteStats
+from ood.traffic.records import CLIENT_LEFT
 from ood.traffic.routes.counts import OTHER, ROWS_KEPT, Counts, Table, add_row, merged, trimmed
 from ood.traffic.routes.grouping import RouteTree
+from ood.traffic.routes.samples import RequestSample
 from ood.traffic.routes.segments import VALUE
+from ood.traffic.routes.streaks import FailureStreaks
 
 RECENT_SECONDS = 900.0
 """The longest window."""
@@ -80,6 +83,7 @@ class RecentResponses:
         self, tree: RouteTree, releases: dict[str, Table], paths: Iterable[int], now: float
     ) -> None:
         self.paths = dict.fromkeys(paths)
+        self.streaks = FailureStreaks()
         self._tree = tree
         self._slots: deque[_Slot] = deque()
         self._releases = {release: _Baseline(now, table) for release, table in releases.items()}
@@ -116,6 +120,15 @@ class RecentResponses:
             known, baseline = self._table(heir), self._releases[heir]
             rare = {route: row for route, row in table.items() if row.served and route not in known}
             baseline.older = trimmed(baseline.older | rare)
+
+    def follow_streak(self, now: float, release: str, route: str, sample: RequestSample) -> None:
+        if sample.status < 400:
+            self.streaks.add_success(now, release, route, sample.backend)
+        elif sample.status >= CLIENT_LEFT:
+            path = _path_id(sample.target)
+            self.streaks.add_failure(
+                now, release, route, sample.backend, path=path, has_worked=path in self.paths
+            )
 
     def note_served(self, path: str) -> None:
         _remember(self.paths, _path_id(path), None, PATHS_MAX)

@@ -30,6 +30,7 @@ from ood.traffic.routes.grouping import PathNode, RouteTree, route_name
 from ood.traffic.routes.responses import RecentResponses, ReleaseCounts
 from ood.traffic.routes.samples import LOCAL_REPLY, STORED, RequestSample
 from ood.traffic.routes.segments import TOKEN_LENGTH_MIN, VALUE, segments_of
+from ood.traffic.routes.streaks import Streak
 
 OWN_AGENT = "ood"
 """The User-Agent of health checks and ood's other requests."""
@@ -84,6 +85,7 @@ class AppRoutes:
             elif client and not crawler:
                 self._note_failure(client_id(client), sample, route, counts)
             self.responses.count(now, release, route, counts)
+            self.responses.follow_streak(now, release, route, sample)
 
     def _note_failure(self, client: int, sample: RequestSample, route: str, counts: Counts) -> None:
         if counts.errors:
@@ -219,6 +221,19 @@ class RouteStatistics:
     def of_release(self, app: str, release: str) -> Sequence[RouteStats]:
         """Return a release's latest responses on each route, however long ago they were."""
         return self.release_counts(app, release, None).routes
+
+    def has_served(self, app: str, route: str) -> bool:
+        """Whether a route has worked in an app's current release."""
+        streak, release = self.streaks(app).get(route), self.document.apps[app].release or ""
+        served = (stats.route for stats in self.of_release(app, release) if stats.served)
+        return bool(streak and streak.follows_success) or route in served
+
+    def streaks(self, app: str) -> Mapping[str, Streak]:
+        """Return the routes of an app's current release that a worker no longer serves at all."""
+        if app not in self.apps or not self.is_enabled(app):
+            return {}
+        routes, release = self.apps[app], self.document.apps[app].release or ""
+        return routes.responses.streaks.of_release(release, routes.tree.public)
 
     def baseline(self, app: str, release: str) -> ReleaseCounts:
         """Return each route's responses in the latest release, up to this one, that has any."""

@@ -123,7 +123,7 @@ class QuietSiteTests(WatchCase):
         self.assertEqual(self.verdict().rollback, "done")
 
     def test_verdict_stands_if_the_old_release_has_another_error(self):
-        self.deploy()
+        release = self.successResultOf(self.deploy()).release
         for message in ("TypeError: price is undefined", "TypeError: fetch failed"):
             self.errors = [
                 ErrorGroup(
@@ -132,7 +132,25 @@ class QuietSiteTests(WatchCase):
                     count=1,
                     first_seen="",
                     last_seen="2000",
+                    first_release=release,
                 )
             ]
             self.visit(500, 3)
         self.assertEqual(self.verdict().rollback, "done")
+
+    def deploy_with_old_error(self, routes):
+        self.deploy()
+        seen = {"first_seen": "", "last_seen": "2000", "first_release": self.good}
+        self.errors = [ErrorGroup(message="TypeError: no name", routes=routes, count=1, **seen)]
+        self.visit(500, 4)
+        self.assertNotEqual(self.app().release, self.good)
+
+    def test_error_that_the_previous_release_had_too_is_no_regression(self):
+        self.visit(500)
+        self.visit(200)
+        self.deploy_with_old_error(("GET /pricing",))
+        self.assertEqual([*self.watcher.troubles()], [])
+
+    def test_old_error_in_the_log_withholds_the_rollback_of_a_route_that_had_none(self):
+        self.deploy_with_old_error(())
+        self.assertIn("an earlier release had the same error", self.verdict().summary)

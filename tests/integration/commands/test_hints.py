@@ -362,7 +362,6 @@ process.exit(3);
         "{}: getent hosts",
         "to see whether another program",
         "check the watches",
-        "look for a leak",
     )
     def test_hints_show_what_they_promise(self) -> None:
         taken = self.service.api_port
@@ -371,7 +370,6 @@ process.exit(3);
             ("no-host", "getaddrinfo EAI_AGAIN localhost", "localhost"),
             ("address-in-use", f"address already in use :::{taken}", f"pid={self.service.pid},"),
             ("disk-full", "ENOSPC", r"max_user_watches = \d+"),
-            ("too-many-files", "EMFILE", r"^\d+$"),
         ):
             self.throwing(cause, error)
             self.assertRegex(self.follow(self.hint(cause, cause)), shown)

@@ -47,6 +47,7 @@ class RouteCapture:
     :ivar wants_exceptions: whether output and rejected promises have shown no place in the code.
     :ivar response: status and origin of a response, if exceptions have shown none either.
     :ivar calls: those of the latest request.
+    :ivar time: when it began, RFC 3339 in UTC; empty until the monitor has seen it.
     """
 
     began: float
@@ -55,6 +56,10 @@ class RouteCapture:
     groups: list[StoredGroup] = field(default_factory=list)
     response: tuple[int, CodeLocation | None] | None = None
     calls: Sequence[FailedCall] = ()
+    time: str = ""
+
+    def repeat(self, now: float) -> None:
+        self.began, self.samples, self.time = now, 0, ""
 
     def add(self, groups: Sequence[StoredGroup], *, with_exceptions: bool) -> None:
         """Note the errors of one request. They replace those of an earlier capture."""
@@ -85,7 +90,7 @@ class CaptureSchedule:
         for stats in sorted(wanted, key=lambda stats: -stats.errors)[:ROUTES_MAX]:
             capture = self.routes.setdefault(stats.route, RouteCapture(now))
             if now - capture.began >= REPEAT_SECONDS:
-                capture.began, capture.samples = now, 0
+                capture.repeat(now)
         running = {
             name: capture
             for name, capture in self.routes.items()

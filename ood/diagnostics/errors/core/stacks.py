@@ -14,7 +14,8 @@ from ood.text.encoding import without_colours
 from ood.text.truncation import truncate
 
 FRAME_MARK = "    at "
-"""Part of every stack trace; output without it needs no parsing."""
+SYSTEM_ERROR_MARK = "Error: E"
+"""Errors of asynchronous system calls have no frames. Output without a mark needs no parsing."""
 CAUSED_BY = "; caused by "
 LINE_LENGTH_MAX = 1000
 """Longer lines of a stack trace are cut."""
@@ -30,6 +31,7 @@ _HEADER = re.compile(
 )
 _CAUSE = re.compile(r"\s*(?:\[cause\]|cause|[Cc]aused by|parent|original): |\s+\[errors\]: ")
 _WITHOUT_FRAMES = re.compile(rf"(.{{0,100}}?)\[((?:{_TYPE}): .*)\](?: \{{)?")
+_SYSTEM_ERROR = re.compile(r"()(Error: E[A-Z]+: .*')")
 _FRAME = re.compile(r"\s{2,}(?:at |\.\.\. \d+ lines matching)")
 _POSITION = re.compile(r"\s+at (?:async )?(?:([^(]*) \()?(.+):(\d{1,9}):(\d{1,9})\)?(?: \{|,)?")
 _JSON_STRING = re.compile(r'"(?:[^"\\]|\\.)*"?')
@@ -90,7 +92,7 @@ def _plain_lines(text: str) -> Iterator[str]:
     for line in text.split("\n"):
         for part in _stack_in_json(line).split("\n"):
             plain = without_colours(truncate(part, LINE_LENGTH_MAX)).rstrip()
-            bare = _WITHOUT_FRAMES.fullmatch(plain)
+            bare = _WITHOUT_FRAMES.fullmatch(plain) or _SYSTEM_ERROR.fullmatch(plain)
             yield from (bare[1] + bare[2], f"{FRAME_MARK}<unknown>") if bare else (plain,)
 
 

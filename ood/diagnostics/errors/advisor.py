@@ -1,0 +1,127 @@
+"""Gathers what ood knows about a failing route, from which its remedies follow."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from ood.diagnostics.errors.core.captures import FailedCall
+from ood.diagnostics.errors.core.groups import StoredGroup
+from ood.diagnostics.outages.monitor import OutageMonitor, start_remedy
+from ood.diagnostics.outages.services import REFUSED_LOCALLY
+from ood.diagnostics.workers import serving_workers
+from ood.errors import Remedy
+from ood.interfaces import IStore
+from ood.model.remedies import setting_remedy
+from ood.procmon.core.causes import UNKNOWN_CAUSE, CrashCause, explain_survived_error
+from ood.procmon.core.nodeerrors import CONNECTIONS, SERVICE_LOGIN
+from ood.procmon.core.remedy_order import Change, Failure, order_remedies
+from ood.procmon.crashes.app_facts import collect_app_facts
+from ood.procmon.monitor import ProcessMonitor
+from ood.system.listeners import has_listener
+from ood.traffic.routes.statistics import RouteStatistics
+
+
+@dataclass(frozen=True)
+class RouteFailure:
+    """A route that fails.
+
+    :ivar began: RFC 3339 in UTC.
+    :ivar causes: of its errors.
+    :ivar calls: its failed calls to other hosts.
+    :ivar rollback: undoes the deployment with which it began.
+    """
+
+    route: str
+    began: str
+    causes: Sequence[CrashCause] = ()
+    calls: Sequence[FailedCall] = ()
+    rollback: Remedy | None = None
+
+
+@dataclass(frozen=True)
+class RouteAdvisor:
+    """Explains the errors of failing routes, and chooses their remedies."""
+
+    store: IStore
+    monitor: ProcessMonitor
+    routes: RouteStatistics
+    outages: OutageMonitor
+
+    def explain(self, app: str, error: StoredGroup) -> CrashCause:
+        """Return what an error says about its cause. This reads the app's files."""
+        worker, message = next(iter(serving_workers(self.monitor, app)), None), error.latest
+        if worker is None:
+            return UNKNOWN_CAUSE
+        settings, context = worker.settings, worker.app.context
+        if denial := worker.app.refusals.last_in(settings, [message]):
+            return CrashCause("confined", hint=denial.remedies, error=message, is_certain=True)
+        self.outages.services.watch_output(app, message)  # the app may not log it
+        if (refused := REFUSED_LOCALLY.search(message)) and has_listener(int(refused[1])):
+            return CrashCause(CONNECTIONS, "a service that it needs was down, and is back")
+        source, logins = context.facts(app, settings), context.logins(app)
+        facts = collect_app_facts(settings, [message], source, logins=logins)
+        line = f"{error.location.file}:{error.location.line}" if error.location else None
+        unset = source.variables.missing(settings.env)
+        on_line = tuple(variable.name for variable in unset if variable.evidence == line)
+        facts = replace(facts, is_serving=True, unset_on_line=on_line)
+        return explain_survived_error(app, message, facts, error.code, settings.cwd)
+
+    def remedies(self, app: str, failing: RouteFailure) -> tuple[Remedy, ...]:
+        streak = self.routes.streaks(app).get(failing.route)
+        causes = (*self._of_calls(app, failing.calls), *failing.causes)
+        cause = next((cause for cause in causes if cause != UNKNOWN_CAUSE), UNKNOWN_CAUSE)
+        has_stopped = streak is not None and self.routes.has_served(app, failing.route)
+        began = max(streak.since if streak else failing.began, self.outages.ended_at(app))
+        is_program = app in self.monitor.apps
+        failure = Failure(
+            app,
+            cause,
+            outage=self.outages.remedies(app),
+            change=None if streak and streak.follows_success else self._change(app, failing),
+            has_worked=is_program and (has_stopped or cause.kind == CONNECTIONS),
+            was_restarted=self.monitor.was_restarted(app, began),
+            env=self.store.document.apps[app].env,
+        )
+        return order_remedies(failure)
+
+    def without_errors(self, app: str, route: str) -> tuple[Remedy, ...]:
+        """Return the remedies for a route that has stopped responding; none for any other."""
+        streak = self.routes.streaks(app).get(route)
+        return self.remedies(app, RouteFailure(route, streak.since)) if streak else ()
+
+    def _change(self, app: str, failing: RouteFailure) -> Change | None:
+        """Return the deployment, rollback or change of settings with which a route broke."""
+        if failing.rollback is not None:
+            return Change(failing.rollback)
+        program = self.monitor.apps.get(app)
+        change = program.last_good.change_before(failing.began) if program else None
+        if program is None or change is None or change.keys:
+            return change
+        is_rollback = change.release > (program.settings.release or "")
+        before = self.routes.of_release(app, change.release) if is_rollback else ()
+        worked = (stats.route for stats in before if stats.served and not stats.errors)
+        return change if failing.route in worked else None
+
+    def _of_calls(self, app: str, calls: Sequence[FailedCall]) -> Iterator[CrashCause]:
+        apps = self.store.document.apps
+        for call in calls:
+            if call.status in (401, 403):
+                name = next((name for name in call.variables if name in apps[app].env), "NAME")
+                text = f"if its key for {call.host} has expired or lacks a permission, replace it"
+                remedy = setting_remedy(text, app, f"env.{name}", "VALUE")
+            elif call.status in (402, 429):
+                text = f"check the plan and the limits of the app's account at {call.host}"
+                remedy = Remedy(text)
+            elif stopped := self._stopped_app(call.host):
+                remedy = start_remedy(stopped)
+            else:
+                remedy = Remedy(f"repair the service at {call.host}, or wait for its provider")
+            yield CrashCause(SERVICE_LOGIN, hint=remedy)
+
+    def _stopped_app(self, host: str) -> str:
+        for name, app in self.store.document.apps.items():
+            local = (f"{address}:{app.port}" for address in ("127.0.0.1", "localhost", "[::1]"))
+            if not app.running and (host in local or host.partition(":")[0] in app.hosts(name)):
+                return name
+        return ""

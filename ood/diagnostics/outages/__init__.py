@@ -1,0 +1,1 @@
+"""Follows the databases, mail servers and other services that apps connect to."""

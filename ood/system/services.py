@@ -1,0 +1,62 @@
+"""The servers that the system's packages run, and that apps use without ood's knowledge."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from shlex import join
+from typing import NamedTuple
+
+from ood.common.ports import first_port_to_try
+from ood.model.data.engines import MARIADB, MONGODB, PORTS, POSTGRES, REDIS, TITLES
+
+SYSTEMD = Path("/run/systemd/system")
+UNITS = Path("/lib/systemd/system")
+ENABLED = Path("/etc/systemd/system/multi-user.target.wants")
+
+
+class SystemService(NamedTuple):
+    """A server from a package.
+
+    :ivar clients: the npm packages with which apps connect to it.
+    :ivar engine: its name among ood's databases, if ood can provide one.
+    """
+
+    title: str
+    unit: str
+    usual_port: int
+    clients: tuple[str, ...] = ()
+    engine: str = ""
+
+    @property
+    def port(self) -> int:
+        return first_port_to_try(self.usual_port)
+
+    def is_installed(self) -> bool:
+        return (UNITS / f"{self.unit}.service").exists()
+
+    def is_enabled(self) -> bool:
+        return SYSTEMD.is_dir() and (ENABLED / f"{self.unit}.service").exists()
+
+
+def _database(engine: str, unit: str, *clients: str) -> SystemService:
+    return SystemService(TITLES[engine], unit, PORTS[engine], clients, engine)
+
+
+_REDIS_CLIENTS = ("redis", "ioredis", "iovalkey", "bull", "bullmq")
+SERVICES = (
+    _database(REDIS, "redis-server", *_REDIS_CLIENTS),
+    _database(REDIS, "valkey-server", *_REDIS_CLIENTS),
+    _database(POSTGRES, "postgresql", "pg", "postgres"),
+    _database(MARIADB, "mariadb", "mysql", "mysql2", "mariadb"),
+    _database(MONGODB, "mongod", "mongodb", "mongoose"),
+    SystemService("Memcached", "memcached", 11211, ("memcached", "memjs")),
+    SystemService("RabbitMQ", "rabbitmq-server", 5672, ("amqplib",)),
+    SystemService("Elasticsearch", "elasticsearch", 9200, ("@elastic/elasticsearch",)),
+    SystemService("Postfix", "postfix", 25),
+)
+
+
+def unit_command(verb: str, unit: str) -> str:
+    """Return the command that starts or restarts a service of the system."""
+    words = ("systemctl", verb, unit) if SYSTEMD.is_dir() else ("service", unit, verb)
+    return join(("sudo", *words))

@@ -1,0 +1,90 @@
+"""Tells a route that has stopped working from one that fails only for some input."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from ood.common.clock import to_rfc3339, wall_time
+
+FAILURES_MIN = 5
+"""Failures in a row that make a streak; a route that fails half the time rarely has so many."""
+RUNS_MAX = 300
+"""Pairs of a route and a worker that are followed for an app: 60 KB."""
+KEPT_SECONDS = 900.0
+"""Time for which a replaced worker's streak outlasts successes, so that a relapse continues it."""
+
+
+class Streak(NamedTuple):
+    """The failures of a route in the workers that no longer serve it at all.
+
+    :ivar since: the first one, RFC 3339 in UTC.
+    :ivar latest: the last one, on the statistics' clock.
+    :ivar follows_success: whether one of these workers has served the route before.
+    """
+
+    since: str
+    latest: float
+    follows_success: bool
+
+
+@dataclass(slots=True)
+class _Run:
+    """One worker's responses on one route; ``paths`` have failed since its last success."""
+
+    release: str
+    latest: float = 0.0
+    served_at: float | None = None
+    since: str = ""
+    paths: tuple[int, ...] = ()
+
+
+class FailureStreaks:
+    """Follows one app's failures in a row, by route and worker."""
+
+    def __init__(self) -> None:
+        self._runs: dict[tuple[str, int], _Run] = {}
+
+    def add_success(self, now: float, release: str, route: str, worker: int) -> None:
+        run = self._run(release, route, worker)
+        run.served_at, run.paths = now, ()
+
+    def add_failure(
+        self, now: float, release: str, route: str, worker: int, *, path: int, has_worked: bool
+    ) -> None:
+        """Count a failure. A path that has never worked counts only once."""
+        run = self._run(release, route, worker)
+        run.since, run.latest = run.since if run.paths else to_rfc3339(wall_time()), now
+        if len(run.paths) < FAILURES_MIN and (has_worked or path not in run.paths):
+            run.paths += (path,)
+
+    def _run(self, release: str, route: str, worker: int) -> _Run:
+        known = self._runs.pop((route, worker), None)
+        run = self._runs[route, worker] = known or _Run(release)
+        if len(self._runs) > RUNS_MAX:
+            del self._runs[next(iter(self._runs))]
+        return run
+
+    def of_release(self, release: str, rename: Callable[[str], str]) -> dict[str, Streak]:
+        """Return a release's streaks, by the current names of their routes."""
+        if all(len(run.paths) < FAILURES_MIN for run in self._runs.values()):
+            return {}
+        by_route: dict[str, list[_Run]] = {}
+        for (route, _), run in self._runs.items():
+            if run.release == release:
+                by_route.setdefault(rename(route), []).append(run)
+        return {route: streak for route, runs in by_route.items() if (streak := _joined(runs))}
+
+
+def _joined(runs: list[_Run]) -> Streak | None:
+    served_at = max(run.served_at or 0.0 for run in runs)
+    full = (run for run in runs if len(run.paths) >= FAILURES_MIN)
+    failing = [run for run in full if served_at - run.latest < KEPT_SECONDS]
+    if not failing:
+        return None
+    return Streak(
+        min(run.since for run in failing),
+        max(run.latest for run in failing),
+        any(run.served_at is not None for run in failing),
+    )
