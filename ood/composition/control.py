@@ -142,6 +142,7 @@ class ControlSubsystem:
                 ),
                 secrets=state.masker.secrets,
                 problems=records.problems.listed_for,
+                condition=records.problems.condition,
                 building=state.intrusions.during_build,
                 watch_tables=LossDetector(
                     base.home.apps, runtime.databases, base.clock, deferToThread

@@ -39,6 +39,9 @@ from ood.model.deployment.build_variables import PendingRebuild
 from ood.model.deployment.pushes import PushSecret
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document, Settings
+from ood.model.monitoring.conditions import (
+    AppCondition,
+)
 from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
 from ood.model.remedies import Advise, RemedyChange
@@ -87,6 +90,7 @@ class Dependencies:
     :ivar findings: each returns security findings about an app, from memory.
     :ivar secrets: returns the strings to mask in an app's output.
     :ivar problems: returns the problems that affect an app.
+    :ivar condition: returns what an app's visitors get.
     :ivar facts: returns the result of an app's source analysis.
     :ivar watch_tables: ``watch_tables(name, app, exact)`` counts an app's rows, to detect losses.
     :ivar interruptions: records deployments while they run.
@@ -135,6 +139,7 @@ class Dependencies:
     findings: Sequence[Callable[[str], Iterable[SecurityFinding]]]
     secrets: Callable[[str], set[str]]
     problems: Callable[[str], tuple[Problem, ...]]
+    condition: Callable[[str], AppCondition]
     facts: Callable[[str, App], Awaitable[Facts]]
     watch_tables: Callable[[str, App, bool], Awaitable[LossWatch]]
     failures: FailureRecords

@@ -19,7 +19,7 @@ from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
-from ood.model.monitoring.findings import Finding
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.status import WorkerStatus
 from ood.model.values.node_versions import SYSTEM, NodeChoice
 
@@ -157,11 +157,11 @@ class Machines:
         if self.cluster is not None:
             await self.cluster.purge(name)
 
-    def trouble(self, name: str) -> Sequence[str]:
+    def trouble(self, name: str) -> Sequence[Finding]:
         """Return the reasons why an app doesn't run as configured on this machine."""
         if self.cluster is not None:
             return self.cluster.trouble(name)
-        return (self.fault,) if self.fault else ()
+        return (app_fault(self.fault, code="cluster_unusable"),) if self.fault else ()
 
     def others(self) -> Sequence[str]:
         """Return the other machines that respond."""
@@ -175,7 +175,7 @@ class Machines:
         """Whether all machines run the same ood, and so can read every setting."""
         return self.cluster is None or self.cluster.has_one_version()
 
-    def unreached(self, name: str) -> Sequence[str | Finding]:
+    def unreached(self, name: str) -> Sequence[Finding]:
         """Return the machines that a command didn't reach."""
         return () if self.cluster is None else self.cluster.missed(name)
 

@@ -10,6 +10,9 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.http.rules import AI_CRAWLERS
+from ood.model.monitoring.conditions import (
+    PARTLY_FAILING,
+)
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence
 from ood.model.monitoring.problems import FLOOD, Trouble
 from ood.text.durations import rough_duration
@@ -68,6 +71,7 @@ class FloodMonitor:
                 cause=". ".join(sentences) + ".",
                 remedies=(*self._remedies(app, flood), Remedy("", f"ood traffic {quote(app)}")),
                 apps=(app,),
+                condition=PARTLY_FAILING,
                 behind=(app,),
                 after_seconds=LASTING_SECONDS,
             )

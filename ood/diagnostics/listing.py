@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from ood.errors import LossyRemedy, Remedy, remedies_of
 from ood.model.monitoring.diagnostics import DIAGNOSED_BY, FAILED_REQUESTS, MAIL, Diagnosis
 from ood.model.monitoring.findings import ADVICE
-from ood.model.monitoring.problems import Problem, Trouble, without_numbers
+from ood.model.monitoring.problems import Problem, Trouble
 from ood.model.remarks import UNREADY
 from ood.model.remedies import is_pointer
 
@@ -65,7 +65,7 @@ def as_advice(
             severity=ADVICE,
             subject=app,
             apps=(app,),
-            topic=diagnosis.route or without_numbers(clause).partition("#")[0],
+            topic=diagnosis.route,
             cause=clause if clause[:2].isupper() else clause[0].lower() + clause[1:],
             remedies=(Remedy("", f"ood why {quote(app)}"),),
         )

@@ -6,7 +6,10 @@ import msgspec
 
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
-from ood.model.monitoring.findings import Finding, app_fault
+from ood.model.monitoring.conditions import (
+    AppCondition,
+)
+from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
 from ood.model.monitoring.released_fields import Advice, Remark, released_fields
 from ood.model.security.findings import SecurityFinding
@@ -279,6 +282,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar cache: the use of its cache, if it has one.
     :ivar findings: known critical vulnerabilities, and intrusion alerts.
     :ivar problems: the problems that affect it.
+    :ivar condition: what its visitors get; null for a job, or if it is out of service on purpose.
     :ivar remarks: the findings behind ``trouble`` and ``advice``, with their remedies. A command's
         response also has the results of its own checks.
     """
@@ -323,13 +327,13 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     replaced: ReplacementResult | None = None
     findings: tuple[SecurityFinding, ...] = ()
     problems: tuple[Problem, ...] = ()
+    condition: AppCondition | None = None
     coded_trouble: tuple[Remark, ...] = ()
     remarks: tuple[Finding, ...] = ()
 
-    def with_findings(self, *findings: str | Finding) -> AppStatus:
-        """Return this status with more findings; a string is a problem without a remedy."""
-        added = tuple(app_fault(each) if isinstance(each, str) else each for each in findings)
-        fields = {**released_fields(added), "remarks": added}
+    def with_findings(self, *findings: Finding) -> AppStatus:
+        """Return this status with more findings."""
+        fields = {**released_fields(findings), "remarks": findings}
         return msgspec.structs.replace(
             self, **{name: getattr(self, name) + more for name, more in fields.items()}
         )

@@ -8,7 +8,7 @@ from shlex import quote
 from ood.certs.report import ACCEPT_TERMS, NO_TERMS, TERMS_NOT_ACCEPTED
 from ood.errors import Remedy
 from ood.model.monitoring.findings import ADVICE, Finding, app_advice
-from ood.model.monitoring.problems import Trouble, without_numbers
+from ood.model.monitoring.problems import Trouble
 from ood.model.remarks import FAILED_SETTINGS, restart_remedy
 from ood.model.status import AppStatus
 
@@ -24,7 +24,8 @@ def advice_about(status: AppStatus) -> Iterator[Trouble]:
             kind=finding.kind,
             severity=ADVICE,
             subject=status.name,
-            topic=without_numbers(finding.cause),
+            code=finding.code,
+            topic=finding.identity,
             apps=(status.name,),
             cause=finding.cause,
             evidence=finding.evidence,
@@ -59,9 +60,13 @@ def _findings(status: AppStatus) -> Iterator[Finding]:
         yield app_advice("a restart is pending", remedy, kind="pending_restart")
     for found in status.findings:
         if not found.urgent:
-            yield app_advice(found.cause, Remedy("", found.command), kind=found.kind)
+            yield app_advice(
+                found.cause, Remedy("", found.command), kind=found.kind, subject=found.subject
+            )
     for worker in status.workers:
         is_young = worker.state == "online" and worker.uptime_ms < LOOP_MILLISECONDS
         if is_young and worker.restarts >= LOOP_DEATHS:
             text = f"worker {worker.instance} has crashed {worker.restarts} times"
-            yield app_advice(text, Remedy("", f"ood why {quoted}"), kind="crash")
+            yield app_advice(
+                text, Remedy("", f"ood why {quoted}"), kind="crash", subject=str(worker.instance)
+            )

@@ -18,6 +18,12 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import PROXY, TASK_NOUNS, WORKER
 from ood.model.death import KILL_TIMEOUT, DeathReport
+from ood.model.monitoring.conditions import (
+    DOWN,
+    PARTLY_FAILING,
+    SERVING,
+    AppCondition,
+)
 from ood.model.monitoring.findings import PROBLEM, app_fault
 from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import (
@@ -25,10 +31,10 @@ from ood.model.monitoring.problems import (
     NO_UPSTREAM_LEFT,
     Trouble,
     TroubleRelation,
-    faults_by_topic,
+    merge_faults,
     with_full_stop,
 )
-from ood.model.remarks import LOSS
+from ood.model.remarks import FAILED_SETTINGS, LOSS, UPSTREAM_DOWN
 from ood.model.remedies import upstream_remedies
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
@@ -128,8 +134,10 @@ class AppStatusSource:
         if not status.running:
             return
         yield from self._upstreams(status)
-        yield from _faults(status, self._elsewhere(name) if status.trouble else ())
         crashes = [*_crashes(status, partial(self._deaths, name, ""))]
+        is_down = any(crash.condition == DOWN for crash in crashes)
+        for fault in _faults(status, self._elsewhere(name) if status.trouble else ()):
+            yield replace(fault, is_reported_elsewhere=is_down and fault.code == FAILED_SETTINGS)
         for task in status.tasks:
             deaths = partial(self._deaths, name, f"{task.kind}.{task.name}")
             crashes += task_troubles(status, task, deaths) if task.running else ()
@@ -155,10 +163,9 @@ class AppStatusSource:
         unanswered = set()
         for server in status.upstreams:
             address = server.address
-            if beginning := dead.get(address):
+            if fault := dead.get(address):
                 self._answers.setdefault(name, {})[address] = server.requests
-                texts = (text for text in status.trouble if text.startswith(beginning))
-                cause = with_full_stop(f"{name}: {next(texts, beginning)}")
+                cause = with_full_stop(f"{name}: {fault}")
                 codes = []
                 if "online" not in states:
                     cause += " No other server is left, so the app is down."
@@ -198,7 +205,11 @@ def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
             key=lambda trouble: (trouble.relation is not TroubleRelation.CAUSE, trouble.apps)
         )
         apps = tuple(sorted({app for trouble in group for app in trouble.apps}))
-        yield replace(group[0], apps=apps, cause=group[0].cause + _shared_by(apps))
+        if down := tuple(app for one in group if one.condition == DOWN for app in one.apps):
+            apps = down  # the others have another upstream server
+        yield replace(
+            group[0], apps=apps, cause=group[0].cause + _shared_by(apps) * (len(apps) > 1)
+        )
 
 
 def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
@@ -227,9 +238,12 @@ def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
 
 
 def _dead_upstreams(status: AppStatus) -> dict[str, str]:
-    """Return the beginning of the status's sentence about each dead upstream, by address."""
+    """Return the status's sentence about each dead upstream, by address."""
+    causes = {each.subject: each.cause for each in status.remarks if each.code == UPSTREAM_DOWN}
     return {
-        upstream.address: f"upstream {upstream.address} gets no requests"
+        upstream.address: causes.get(
+            upstream.address, f"upstream {upstream.address} gets no requests"
+        )
         for upstream in status.upstreams
         if upstream.state == "errored"
     }
@@ -243,31 +257,33 @@ def _upstream(name: str, address: str, cause: str, codes: Collection[str]) -> Tr
         cause=cause,
         remedies=upstream_remedies(name, address),
         relation=TroubleRelation.CAUSE if NO_UPSTREAM_LEFT in codes else TroubleRelation.NONE,
+        condition=DOWN if NO_UPSTREAM_LEFT in codes else SERVING,
         codes=tuple(codes),
     )
 
 
 def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
-    upstreams = tuple(_dead_upstreams(status).values())
     faults = [
         fault
         for fault in status.remarks
         if fault.severity == PROBLEM
         and fault.kind != LOSS
         and str(fault) not in elsewhere
-        and not fault.cause.startswith(upstreams)
+        and fault.code != UPSTREAM_DOWN
     ]
-    for topic, fault in faults_by_topic(faults):
+    for fault in merge_faults(faults):
         is_down = status.state == "errored" and not (status.workers or status.upstreams)
         yield Trouble(
             kind="app",
-            topic=topic,
+            code=fault.code,
+            topic=fault.identity,
             subject=status.name,
             apps=(status.name,),
             cause=with_full_stop(f"{status.name}: {fault.cause}"),
             evidence=fault.evidence,
             remedies=fault.remedies or (Remedy("", f"ood status {quote(status.name)}"),),
             relation=TroubleRelation.CAUSE if is_down else TroubleRelation.NONE,
+            condition=DOWN if is_down and not status.job else SERVING,
         )
 
 
@@ -304,6 +320,7 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
     name, last_run = status.name, status.job.last_run if status.job else None
     down = [] if status.job else [worker for worker in status.workers if _is_down(worker, status)]
     kill = None
+    condition: AppCondition = SERVING
     if last_run is not None and last_run.outcome == "failed":
         text, reason, seconds = f"The last run of {name} failed", last_run.reason, 0.0
     elif down:
@@ -313,11 +330,12 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
             if some
             else f"{name} is down"
         )
-        reason = down[0].reason
+        reason, condition = down[0].reason, PARTLY_FAILING if some else DOWN
         seconds = 0.0 if any(worker.state in GIVEN_UP for worker in down) else RESTARTING_SECONDS
     elif any(worker.restarts for worker in status.workers) and is_crash_loop(
         list(deaths()), wall_time()
     ):
+        condition = PARTLY_FAILING
         text, reason, seconds = (
             f"The workers of {name} keep crashing",
             next(iter(deaths())).reason,
@@ -344,6 +362,7 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
         cause=with_full_stop(f"{text}: {reason}" if reason else text),
         evidence=evidence,
         remedies=remedies,
+        condition=condition,
         after_seconds=seconds,
         is_listed_early=fails_to_start,
         has_expired=kill is not None and wall_time() - _time_of(kill) >= KILL_REPORTED,
@@ -363,13 +382,14 @@ def task_troubles(
         wanted=1,
         workers=task.workers,
         job=task.job,
-        remarks=tuple(map(app_fault, task.trouble)),
+        remarks=tuple(app_fault(text, code="run_delayed") for text in task.trouble),
     )
     for trouble in islice(chain(_crashes(own, deaths), _faults(own, ())), 1):
         yield replace(
             trouble,
             kind="task",
             topic="",
+            condition=SERVING,
             apps=(app.name,),
             remedies=trouble.remedies if trouble.kind == "crash" else (),
             relation=TroubleRelation.NONE,

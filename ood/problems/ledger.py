@@ -7,40 +7,60 @@ its symptoms, and so that a problem that comes and goes is announced as one.
 from __future__ import annotations
 
 import hashlib
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from enum import Enum, auto
+from typing import get_args
 
-import msgspec
 from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339
+from ood.model.monitoring.conditions import (
+    DOWN,
+    PARTLY_FAILING,
+    SERVING,
+    AppCondition,
+    is_worse,
+)
+from ood.model.monitoring.diagnostics import FAILED_REQUESTS
 from ood.model.monitoring.findings import ADVICE
 from ood.model.monitoring.problems import (
-    BEGAN,
-    ENDED,
-    LASTS,
+    CRASH,
     Problem,
     Trouble,
     TroubleRelation,
-    without_numbers,
 )
+from ood.model.remarks import UNREADY
+from ood.problems.impact import Impact, app_conditions, impact_of
+from ood.problems.migration import add_impacts, claim_worded_id
+from ood.problems.record import LedgerEntry, LedgerRecord
+from ood.problems.trend import Trend
 
 SETTLE_SECONDS = 10.0
 """Age at which a problem is announced; what is over sooner needs nobody."""
 SYMPTOM_SETTLE_SECONDS = 30.0
 """The same for a symptom: long enough for every source to have looked for its cause."""
+OUTAGE_SETTLE_SECONDS = 20.0
+"""The same for an app that is down by its errors, which have taken a minute to show that."""
+COVERED_SECONDS = {DOWN: 30.0, PARTLY_FAILING: 300.0}
+"""Time that it takes to notice a condition. A cause's alert stands for those noticed within it."""
+UPGRADE_SECONDS = 120.0
+"""Time in which the symptoms are found again that an earlier version had put behind a cause."""
+SUPERSEDE_SECONDS = 60.0
+"""A symptom that begins this long after another is a fault of its own, and is shown instead."""
 AFTERMATH_SECONDS = 90.0
 """A cause explains symptoms for this long after its end: workers restart, and errors age."""
 CALM_SECONDS = (30.0, 600.0, 3600.0, 6 * 3600.0)
 """Time without a problem before its end is announced, by the number of times it has returned."""
+STILL_DOWN_SECONDS = AFTERMATH_SECONDS + SYMPTOM_SETTLE_SECONDS + SETTLE_SECONDS
+"""The same while one of its apps is down: by then that has recovered, or has its own alert."""
 RETURN_WITHIN = timedelta(hours=6)
 """A problem that begins within this time after its announced end has returned."""
 START_SECONDS = 60.0
 """No end is announced this soon after ood's start, when workers haven't had time to fail."""
 REMIND_AFTER = timedelta(days=1)
-CRASH = "crash"
-"""The gravest kind of symptom."""
 ENDED_KEPT = 50
 """Number of past problems to keep: more than a screenful."""
 ID_DIGITS = 8
@@ -55,40 +75,15 @@ class ClockReading:
     time: datetime
 
 
-class LedgerEntry(msgspec.Struct, kw_only=True):
-    """An open or recently resolved problem, with the state of its notifications.
+class News(Enum):
+    """A reason to announce a problem."""
 
-    :ivar source: the name of the source that reported it last.
-    :ivar told: when it was last announced.
-    :ivar told_cause: its cause then, by which people recognize it when it is over.
-    :ivar told_as_warning: whether no app failed because of it then.
-    :ivar told_kind: its kind then.
-    :ivar returns: how often it has come back.
-    :ivar topic: the topic of its trouble.
-    """
-
-    problem: Problem
-    source: str
-    relation: TroubleRelation
-    told: datetime | None = None
-    told_cause: str = ""
-    told_as_warning: bool = False
-    told_kind: str = ""
-    returns: int = 0
-    topic: str = ""
-
-
-class LedgerRecord(msgspec.Struct, kw_only=True):
-    """The stored state of monitoring: current problems, past ones, and silences.
-
-    :ivar past: announced problems that are over, oldest first; ``told`` is the time of that news.
-    :ivar silences: the end of each silence, by problem id. They also apply to a problem that
-        returns.
-    """
-
-    entries: dict[str, LedgerEntry] = {}
-    past: list[LedgerEntry] = []
-    silences: dict[str, datetime] = {}
+    BEGAN = auto()
+    WENT_DOWN = auto()
+    WORSENED = auto()
+    CAME_UP = auto()
+    LASTS = auto()
+    ENDED = auto()
 
 
 SourceReports = Mapping[str, Sequence[Trouble] | None]
@@ -107,6 +102,7 @@ class ProblemLedger:
     :param is_closed: whether a problem's apps are out of service, so that its end is no success.
     :ivar changed: set when ``record`` has changed in more than its wording.
     :ivar advice: the advice in the last reports, which is neither stored nor announced.
+    :ivar conditions: of the apps that aren't simply serving, even if no listed problem says so.
     """
 
     def __init__(
@@ -117,17 +113,24 @@ class ProblemLedger:
         at_rest: Callable[[str], bool],
         is_closed: Callable[[Problem], bool],
     ) -> None:
+        self._is_upgrade = not record.has_impacts and bool(record.entries)
+        if not record.has_impacts:
+            add_impacts(record)
         self.record = record
+        self.conditions: dict[str, AppCondition] = {}
         self.changed = False
         self.advice: tuple[Problem, ...] = ()
         self._start = start
         self._machine = machine
         self._at_rest, self._is_closed = at_rest, is_closed
         self._seen: dict[tuple[str, str, str], ClockReading] = {}
-        self._early: dict[str, Problem] = {}
+        self._early: dict[str, Trouble] = {}
         self._entered: dict[str, float] = {}
         self._turned: dict[str, float] = {}  # when each entry last began or ended
-        self._explained: dict[str, float] = {}  # until when, by app
+        self._explained: dict[tuple[str, AppCondition], float] = {}  # until when
+        self._graded: dict[tuple[object, AppCondition], float] = {}  # since when, by trouble
+        self._trends: dict[str, Trend] = {}
+        self._maybe_down: set[str] = set()
 
     def unresolved(self) -> list[Problem]:
         problems = [entry.problem for entry in self.record.entries.values()]
@@ -139,7 +142,7 @@ class ProblemLedger:
 
     def early(self) -> list[Problem]:
         """Return the problems that views show already, but that may be over in a moment."""
-        return [*map(self._shown, self._early.values())]
+        return [self._shown(self._listed(id_, trouble)) for id_, trouble in self._early.items()]
 
     def explains(self, app: str, *, besides: str = "") -> bool:
         """Return whether a problem, or one that has only just ended, says why an app fails.
@@ -166,18 +169,40 @@ class ProblemLedger:
 
     def silence(self, id_: str, until: datetime | None) -> Problem | None:
         """Set or remove a silence; return the problem, or None if there is none."""
-        entry = self.record.entries.get(id_) or self._last(id_)
-        problem = self._early.get(id_, entry.problem if entry else None)
-        if problem is None:
+        entry = self.record.latest(id_)
+        if early := self._early.get(id_):
+            problem = self._listed(id_, early)
+        elif entry:
+            problem = entry.problem
+        else:
             return None
-        self.record.silences.pop(id_, None)
+        self._unsilence(id_)
         if until is not None:
+            impact, told = self._impact(id_), entry.told_impact if entry and not early else Impact()
             self.record.silences[id_] = until
+            self.record.silenced_impacts[id_] = (
+                told.with_signs_of(impact) if problem.ended else impact.with_signs_of(told)
+            )
         self.changed = True
         return self._shown(problem)
 
-    def update(self, reports: SourceReports, now: ClockReading) -> list[tuple[str, Problem]]:
-        """Compare the sources' reports with the list; return the news, as outcome and problem."""
+    def _unsilence(self, id_: str) -> None:
+        self.record.silences.pop(id_, None)
+        self.record.silenced_impacts.pop(id_, None)
+
+    def _impact(self, id_: str) -> Impact:
+        if id_ in self._early:
+            return impact_of([self._early[id_]])
+        entry = self.record.latest(id_)
+        return entry.impact if entry else Impact()
+
+    def _is_silenced(self, id_: str) -> bool:
+        """Whether a silence applies; it doesn't while the problem is worse than it was then."""
+        accepted = self.record.silenced_impacts.get(id_, Impact())
+        return id_ in self.record.silences and not self._impact(id_).exceeds(accepted)
+
+    def update(self, reports: SourceReports, now: ClockReading) -> list[tuple[News, Problem]]:
+        """Compare the sources' reports with the list; return the news."""
         admitted = list(self._admitted(reports))
         expired = {_key(trouble) for _, trouble in admitted if trouble.has_expired}
         troubles = [(source, trouble) for source, trouble in admitted if not trouble.has_expired]
@@ -185,45 +210,47 @@ class ProblemLedger:
             key: self._seen.get(key, now) for key in (_key(trouble) for _, trouble in troubles)
         }
         ripe = [(source, trouble) for source, trouble in troubles if self._is_ripe(trouble, now)]
-        self.advice = tuple(
-            self._listed(self._hash(ADVICE, *_key(trouble)), trouble)
-            for _, trouble in ripe
-            if trouble.severity == ADVICE and not trouble.is_reported_elsewhere
-        )
+        self.advice = tuple(self._advice(trouble for _, trouble in ripe))
         ripe = [(source, trouble) for source, trouble in ripe if trouble.severity != ADVICE]
-        self._explain((trouble for _, trouble in ripe), reports, now)
-        present: set[str] = set()
-        for source, trouble in ripe:
-            id_ = self._id(trouble)
-            if id_ not in present and not self._is_folded(trouble, id_):
-                present.add(id_)
-                self._enter(id_, source, trouble, now)
+        early = [trouble for _, trouble in troubles if trouble.is_listed_early]
+        lasting = [*(trouble for _, trouble in ripe), *self._unreported(reports)]
+        self.conditions = app_conditions((*lasting, *early))
+        suspected = app_conditions((*lasting, *(trouble for _, trouble in troubles)))
+        self._maybe_down = {app for app in suspected if suspected[app] == DOWN}
+        self._explain(lasting, now)
+        present = self._enter_all(ripe, now)
         for id_, entry in list(self.record.entries.items()):
             if id_ not in present and reports.get(entry.source, ()) is not None:
                 key = entry.problem.kind, entry.problem.subject, entry.topic
                 self._leave(entry, now, expired=key in expired)
-        early = ((self._id(trouble), trouble) for _, trouble in troubles if trouble.is_listed_early)
         self._early = {
-            id_: self._listed(id_, trouble)
-            for id_, trouble in early
+            id_: trouble
+            for id_, trouble in zip(map(self._id, early), early, strict=True)
             if not (self._is_unresolved(id_) or self._is_folded(trouble, id_))
         }
         for id_ in [id_ for id_, until in self.record.silences.items() if until <= now.time]:
-            del self.record.silences[id_]
+            self._unsilence(id_)
         return list(self._news(now))
+
+    def _advice(self, troubles: Iterable[Trouble]) -> Iterator[Problem]:
+        counts: Counter[object] = Counter()
+        for trouble in troubles:
+            if trouble.severity == ADVICE and not trouble.is_reported_elsewhere:
+                counts[key := _key(trouble)] += 1
+                yield self._listed(self._hash(ADVICE, *key, str(counts[key])), trouble)
+
+    def _unreported(self, reports: SourceReports) -> Iterator[Trouble]:
+        """Yield the open problems of the sources that can't tell now."""
+        for entry in self.record.entries.values():
+            if reports.get(entry.source, ()) is None and not entry.problem.ended:
+                yield replace(entry.problem.as_trouble(entry.relation), topic=entry.topic)
 
     def _id(self, trouble: Trouble) -> str:
         kind = "" if trouble.relation is TroubleRelation.SYMPTOM else trouble.kind
-        plain = self._hash(kind, trouble.subject)
-        entry = self.record.entries.get(plain)
-        # Earlier versions had one problem for all topics. The first of them continues it.
-        continues = entry is not None and (
-            entry.topic == trouble.topic
-            or (not entry.topic and trouble.topic in without_numbers(entry.problem.cause))
-        )
-        if continues or not trouble.topic:
-            return plain
-        return self._hash(kind, trouble.subject, trouble.topic)
+        id_ = self._hash(kind, trouble.subject, *filter(None, [trouble.topic]))
+        if trouble.severity != ADVICE:
+            self.changed |= claim_worded_id(self.record, id_, trouble)
+        return self.record.aliases.get(id_, id_)
 
     def _hash(self, *parts: str) -> str:
         key = "\0".join((self._machine, *parts))
@@ -255,19 +282,38 @@ class ProblemLedger:
         goes_on = entry is not None and entry.told_kind == trouble.kind == CRASH
         return age >= trouble.after_seconds or goes_on or self._is_unresolved(id_)
 
-    def _explain(
-        self, troubles: Iterable[Trouble], reports: SourceReports, now: ClockReading
-    ) -> None:
-        """Note the apps whose symptoms have a known cause."""
-        apps = [trouble.apps for trouble in troubles if trouble.relation is TroubleRelation.CAUSE]
-        apps += [
-            entry.problem.apps
-            for entry in self.record.entries.values()
-            if entry.relation is TroubleRelation.CAUSE and reports.get(entry.source, ()) is None
-        ]
-        self._explained = {app: end for app, end in self._explained.items() if end > now.seconds}
-        for names in apps:
-            self._explained.update(dict.fromkeys(names, now.seconds + AFTERMATH_SECONDS))
+    def _explain(self, troubles: Iterable[Trouble], now: ClockReading) -> None:
+        """Note the apps whose symptoms have a known cause, and up to which condition."""
+        self._explained = {key: end for key, end in self._explained.items() if end > now.seconds}
+        for trouble in troubles:
+            for app in trouble.apps if trouble.relation is TroubleRelation.CAUSE else ():
+                covered = self._cover(trouble, app, now)
+                self._explained[app, covered] = now.seconds + AFTERMATH_SECONDS
+
+    def _cover(self, cause: Trouble, app: str, now: ClockReading) -> AppCondition:
+        """Update and return the worst condition of an app that a cause's alert stands for."""
+        if cause.is_reported_elsewhere or cause.condition == DOWN:
+            return DOWN
+        id_, condition = self._id(cause), self.conditions.get(app, SERVING)
+        entry = self.record.entries.get(id_)
+        if entry is None:
+            return SERVING if id_ in self.record.silences else condition
+        if is_worse(condition, entry.covers.get(app, SERVING)):
+            is_fresh = (
+                entry.told is None
+                or entry.impact.exceeds(entry.told_impact)
+                or abs(now.time - entry.told).total_seconds() <= COVERED_SECONDS[condition]
+            )
+            is_inherited = self._is_upgrade and now.seconds - self._start.seconds < UPGRADE_SECONDS
+            if is_inherited or (is_fresh and not self._is_silenced(id_)):
+                entry.covers[app], self.changed = condition, True
+        return entry.covers.get(app, SERVING)
+
+    def _has_cause(self, app: str, condition: AppCondition = SERVING) -> bool:
+        return any(
+            (app, covered) in self._explained and not is_worse(condition, covered)
+            for covered in get_args(AppCondition)
+        )
 
     def _is_folded(self, trouble: Trouble, id_: str) -> bool:
         """Whether a symptom is hidden behind its known cause; never if already announced."""
@@ -277,12 +323,12 @@ class ProblemLedger:
         if trouble.is_reported_elsewhere:
             return True
         if trouble.relation is not TroubleRelation.SYMPTOM:
-            return bool(trouble.behind) and all(app in self._explained for app in trouble.behind)
-        behind = (self.explains(app, besides=trouble.kind) for app in trouble.behind)
-        return trouble.subject in self._explained or any(behind)
-
-    def _last(self, id_: str) -> LedgerEntry | None:
-        return next((past for past in reversed(self.record.past) if past.problem.id == id_), None)
+            return bool(trouble.behind) and all(map(self._has_cause, trouble.behind))
+        return self._has_cause(trouble.subject, trouble.condition) or any(
+            self.explains(app, besides=trouble.kind)
+            for app in trouble.behind
+            if trouble.condition != DOWN or app in self._maybe_down
+        )
 
     def _listed(self, id_: str, trouble: Trouble) -> Problem:
         entry, seen = self.record.entries.get(id_), self._seen[_key(trouble)]
@@ -293,6 +339,7 @@ class ProblemLedger:
             severity=trouble.severity,
             subject=trouble.subject,
             apps=trouble.apps,
+            condition=trouble.condition,
             since=entry.problem.since if entry else trouble.since or to_rfc3339(seen.time),
             cause=trouble.cause,
             evidence=trouble.evidence,
@@ -301,12 +348,38 @@ class ProblemLedger:
             codes=trouble.codes,
         )
 
-    def _enter(self, id_: str, source: str, trouble: Trouble, now: ClockReading) -> None:
-        entry, problem = self.record.entries.get(id_), self._listed(id_, trouble)
+    def _enter_all(self, ripe: Sequence[tuple[str, Trouble]], now: ClockReading) -> set[str]:
+        """List the troubles that nothing else stands for; return their problems' ids."""
+        grades = ((_key(trouble), trouble.condition) for _, trouble in ripe)
+        self._graded = {grade: self._graded.get(grade, now.seconds) for grade in grades}
+        groups: dict[str, list[tuple[str, Trouble]]] = {}
+        for source, trouble in ripe:
+            if not self._is_folded(trouble, id_ := self._id(trouble)):
+                groups.setdefault(id_, []).append((source, trouble))
+        for id_, group in groups.items():
+            troubles = [trouble for _, trouble in group]
+            source, shown = next(one for one in group if not self._is_superseded(one[1], troubles))
+            if shown.kind == UNREADY:  # it stands for the errors that it causes
+                hidden = app_conditions(one for _, one in ripe if one.is_reported_elsewhere)
+                troubles.append(replace(shown, condition=hidden.get(shown.subject, SERVING)))
+            self._enter(id_, source, shown, impact_of(troubles), now)
+        return set(groups)
+
+    def _is_superseded(self, trouble: Trouble, group: Iterable[Trouble]) -> bool:
+        later = self._graded[_key(trouble), trouble.condition] + SUPERSEDE_SECONDS
+        return any(
+            impact_of([other]).exceeds(impact_of([trouble]))
+            for other in group
+            if self._graded[_key(other), other.condition] >= later
+        )
+
+    def _enter(
+        self, id_: str, source: str, trouble: Trouble, impact: Impact, now: ClockReading
+    ) -> None:
+        entry = self.record.entries.get(id_)
+        problem = replace(self._listed(id_, trouble), condition=impact.condition)
         if entry is None:
-            last = self._last(id_)
-            if last and last.problem.kind != trouble.kind:  # another symptom of the same app
-                self.record.silences.pop(id_, None)
+            last = self.record.latest(id_)
             recent = last and last.told and now.time - last.told < RETURN_WITHIN
             returns = last.returns + 1 if last and recent else 0
             entry = LedgerEntry(problem=problem, source=source, relation=trouble.relation)
@@ -317,7 +390,8 @@ class ProblemLedger:
         elif entry.problem.ended:
             self._turn(id_, now)
         entry.problem, entry.source, entry.relation = problem, source, trouble.relation
-        entry.topic = trouble.topic
+        self.changed |= impact != entry.impact
+        entry.topic, entry.impact = trouble.topic, impact
 
     def _leave(self, entry: LedgerEntry, now: ClockReading, *, expired: bool) -> None:
         if entry.problem.ended is None:
@@ -332,51 +406,82 @@ class ProblemLedger:
         del self.record.entries[id_]
         self._entered.pop(id_, None)
         self._turned.pop(id_, None)
+        self._trends.pop(id_, None)
         self.changed = True
 
-    def _news(self, now: ClockReading) -> Iterator[tuple[str, Problem]]:
+    def _news(self, now: ClockReading) -> Iterator[tuple[News, Problem]]:
         for id_, entry in list(self.record.entries.items()):
-            outcome = self._due(entry, now)
-            if not outcome:
+            news = self._end_due(entry, now) if entry.problem.ended else self._due(entry, now)
+            if news is None:
                 continue
-            if outcome == ENDED and entry.told is None:
+            if news is News.ENDED and entry.told is None:
                 self._remove(id_)
                 continue
             entry.told, self.changed = now.time, True
-            if outcome != ENDED:
-                entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
-                entry.told_as_warning = entry.relation is TroubleRelation.NONE
-            else:
+            if news is News.ENDED:
                 entry.problem = self._as_ended(entry)
                 self._remove(id_)
                 self.record.past = [*self.record.past, entry][-ENDED_KEPT:]
-            yield outcome, self._shown(entry.problem)
+            else:
+                entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
+                entry.told_impact = entry.impact.with_signs_of(entry.told_impact)
+                entry.returns += news is News.CAME_UP
+                del self._trends[id_]
+            yield news, self._shown(entry.problem)
 
-    def _due(self, entry: LedgerEntry, now: ClockReading) -> str:
-        """Return the outcome to announce now, if any."""
-        id_ = entry.problem.id
-        if entry.problem.ended:
-            age = now.seconds - self._turned.get(id_, self._start.seconds)
-            calm = CALM_SECONDS[min(entry.returns, len(CALM_SECONDS) - 1) if entry.told else 0]
-            started = now.seconds - self._start.seconds >= START_SECONDS
-            return ENDED if started and age >= calm else ""
-        if id_ in self.record.silences:
-            return ""
-        if entry.told is None:
+    def _end_due(self, entry: LedgerEntry, now: ClockReading) -> News | None:
+        age = now.seconds - self._turned.get(entry.problem.id, self._start.seconds)
+        is_down = entry.told and not self._maybe_down.isdisjoint(entry.problem.apps)
+        if is_down and age < STILL_DOWN_SECONDS:
+            return None
+        return News.ENDED if self._is_calm(entry, age, now) else None
+
+    def _is_calm(self, entry: LedgerEntry, seconds: float, now: ClockReading) -> bool:
+        """Whether an improvement has lasted long enough to be announced.
+
+        The end of an outage is never withheld for hours, because that would hide the next one.
+        """
+        steps = CALM_SECONDS[:2] if entry.told_impact.condition == DOWN else CALM_SECONDS
+        calm = steps[min(entry.returns, len(steps) - 1) if entry.told else 0]
+        return seconds >= calm and now.seconds - self._start.seconds >= START_SECONDS
+
+    def _due(self, entry: LedgerEntry, now: ClockReading) -> News | None:
+        """Return what to announce now about an open problem."""
+        id_, trend = entry.problem.id, self._follow(entry, now)
+        was_down = entry.told_impact.condition == DOWN
+        if self._is_calm(entry, trend.better_seconds, now):
+            if was_down and entry.relation is TroubleRelation.SYMPTOM:
+                return None if entry.problem.subject in self._maybe_down else News.CAME_UP
+            entry.told_impact, self.changed = entry.impact.with_signs_of(entry.told_impact), True
+        if self._is_silenced(id_):
+            return None
+        if entry.told is None and id_ not in self.record.silences:
             age = now.seconds - self._entered.get(id_, self._start.seconds)
-            symptom = entry.relation is TroubleRelation.SYMPTOM
-            return BEGAN if age >= (SYMPTOM_SETTLE_SECONDS if symptom else SETTLE_SECONDS) else ""
-        if self._is_worse(entry, now):
-            return BEGAN
-        return LASTS if abs(now.time - entry.told) >= REMIND_AFTER else ""
+            return News.BEGAN if age >= _settle_seconds(entry) else None
+        if trend.worse_seconds is not None:
+            news = News.WORSENED if was_down or entry.impact.condition != DOWN else News.WENT_DOWN
+            return news if trend.worse_seconds >= _settle_seconds(entry) else None
+        return News.LASTS if entry.told and abs(now.time - entry.told) >= REMIND_AFTER else None
 
-    def _is_worse(self, entry: LedgerEntry, now: ClockReading) -> bool:
-        """Whether a warning has come true, or an app that still ran is down now."""
-        if entry.problem.kind == CRASH and entry.told_kind not in ("", CRASH):
-            seen = self._seen.get((CRASH, entry.problem.subject, ""), now)
-            return now.seconds - seen.seconds >= SYMPTOM_SETTLE_SECONDS
-        return entry.told_as_warning and entry.relation is TroubleRelation.CAUSE
+    def _follow(self, entry: LedgerEntry, now: ClockReading) -> Trend:
+        id_, app, impact = entry.problem.id, entry.problem.subject, entry.impact
+        trend = self._trends.setdefault(id_, Trend())
+        entry.told_impact = trend.without_past_signs(now.seconds, impact, entry.told_impact)
+        is_excused = self._is_silenced(id_) or (
+            entry.relation is TroubleRelation.SYMPTOM
+            and (self._at_rest(app) or self._has_cause(app, impact.condition))
+        )
+        trend.follow(now.seconds, impact, entry.told_impact, is_excused=is_excused)
+        return trend
 
     def _shown(self, problem: Problem) -> Problem:
-        until = self.record.silences.get(problem.id)
-        return problem if until is None else replace(problem, silenced_until=to_rfc3339(until))
+        if not self._is_silenced(problem.id):
+            return problem
+        return replace(problem, silenced_until=to_rfc3339(self.record.silences[problem.id]))
+
+
+def _settle_seconds(entry: LedgerEntry) -> float:
+    if entry.relation is not TroubleRelation.SYMPTOM:
+        return SETTLE_SECONDS
+    is_outage = entry.problem.kind in FAILED_REQUESTS and entry.impact.condition == DOWN
+    return OUTAGE_SETTLE_SECONDS if is_outage else SYMPTOM_SETTLE_SECONDS

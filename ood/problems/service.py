@@ -25,6 +25,11 @@ from ood.common.speed import monitoring_clock
 from ood.errors import NotFoundError, Remedy, mask_credentials, remedies_of
 from ood.events.bus import EventBus
 from ood.interfaces.problems import IProblems
+from ood.model.monitoring.conditions import (
+    DOWN,
+    SERVING,
+    AppCondition,
+)
 from ood.model.monitoring.problems import (
     BEGAN,
     ENDED,
@@ -36,8 +41,9 @@ from ood.model.monitoring.problems import (
     TroubleRelation,
 )
 from ood.model.remedies import Reconsider
-from ood.problems.ledger import ClockReading, LedgerRecord, ProblemLedger
-from ood.problems.wording import display_name, resolution_text
+from ood.problems.ledger import ClockReading, News, ProblemLedger
+from ood.problems.record import LedgerRecord
+from ood.problems.wording import display_name, resolution_text, still_down_text
 
 LOOK_SECONDS = 5.0
 """Interval between polls of the sources: a small part of the two minutes to an announcement."""
@@ -46,7 +52,15 @@ BLIND_SECONDS = 30.0
 CAUSE_LENGTH_MAX = 1000
 """Characters of a cause, which may quote what an app has written."""
 
-_PREFIXES = {BEGAN: "", LASTS: "Still unresolved: "}
+_ANNOUNCEMENTS = {
+    News.BEGAN: (BEGAN, ""),
+    News.WENT_DOWN: (BEGAN, "Now down: "),
+    News.WORSENED: (BEGAN, "Getting worse: "),
+    News.CAME_UP: (LASTS, "No longer down, but still unresolved: "),
+    News.LASTS: (LASTS, "Still unresolved: "),
+    News.ENDED: (ENDED, ""),
+}
+"""The outcome of each event, and the beginning of its text."""
 
 
 @implementer(IProblems)
@@ -138,6 +152,10 @@ class ProblemService(MultiService):
         """Return the problems that affected an app at the last poll."""
         return tuple(self._by_app.get(name, ()))
 
+    def condition(self, name: str) -> AppCondition:
+        """Return what an app's visitors got at the last poll."""
+        return self._ledger.conditions.get(name, SERVING)
+
     def explains(self, name: str, *, besides: str = "") -> bool:
         """Return whether a problem, of another kind than ``besides``, says why an app fails."""
         return self._ledger.explains(name, besides=besides)
@@ -159,10 +177,11 @@ class ProblemService(MultiService):
         reports = {name: self._ask(name, failures) for name in self._sources}
         news = self._ledger.update({**reports, "": failures}, self._moment())
         self._index()
-        for outcome, problem in news:
+        for reason, problem in news:
+            outcome, prefix = _ANNOUNCEMENTS[reason]
             self._events.publish(
                 "problem",
-                self._ending(problem) if outcome == ENDED else _PREFIXES[outcome] + problem.text,
+                self._ending(problem) if outcome == ENDED else prefix + problem.text,
                 problem.apps[0] if len(problem.apps) == 1 else "",
                 outcome=outcome,
                 problem=msgspec.to_builtins(msgspec.structs.replace(problem, evidence=())),
@@ -174,6 +193,9 @@ class ProblemService(MultiService):
 
     def _ending(self, problem: Problem) -> str:
         """Announce the end of a problem, with the reason if its apps are out of service."""
+        if down := [app for app in problem.apps if self.condition(app) == DOWN]:
+            reasons = (one.cause for one in self.listed_for(down[0]) if one.condition == DOWN)
+            return still_down_text(problem, down, next(reasons, ""))
         if not self._is_closed(problem):
             return resolution_text(problem)
         app, *others = problem.apps

@@ -22,7 +22,7 @@ from ood.model.monitoring.problems import (
     Problem,
     Trouble,
     TroubleRelation,
-    faults_by_topic,
+    merge_faults,
     with_full_stop,
 )
 from ood.model.status import CertificateStatus
@@ -59,10 +59,11 @@ def data_troubles(
 ) -> Iterator[Trouble]:
     """Report apps whose data is half replaced, even stopped ones."""
     for name in filter(faults, apps):
-        for topic, fault in faults_by_topic(faults(name)):
+        for fault in merge_faults(faults(name)):
             yield Trouble(
                 kind="data",
-                topic=topic,
+                code=fault.code,
+                topic=fault.identity,
                 subject=name,
                 apps=(name,),
                 cause=with_full_stop(f"{name}: {fault.cause}"),
@@ -128,12 +129,13 @@ def service_troubles(faults: Sequence[Finding]) -> Iterator[Trouble]:
 
     :param faults: what every app's status repeats, such as proxy processes that keep exiting.
     """
-    for topic, fault in faults_by_topic(faults):
+    for fault in merge_faults(faults):
         cause = with_full_stop(f"All apps: {fault.cause}")
         yield Trouble(
             kind="service",
             subject="ood",
-            topic=topic,
+            code=fault.code,
+            topic=fault.identity,
             cause=cause,
             remedies=fault.remedies or (Remedy("to find the cause", "ood doctor"),),
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from datetime import datetime
 
 from ood.model.monitoring.problems import Problem
@@ -26,6 +27,21 @@ def display_name(stored: str) -> str:
     return re.sub(r"\w+", lambda word: _TERMS.get(word[0], word[0]), stored)
 
 
+def _subject(problem: Problem) -> str:
+    name = display_name(problem.subject) if problem.kind in _OWN_SUBJECTS else problem.subject
+    return _SUBJECTS.get(problem.kind, "{}").format(name)
+
+
+def still_down_text(problem: Problem, apps: Sequence[str], reason: str) -> str:
+    """Return the notification for a problem that has ended while some of its apps are down."""
+    sentences = (
+        f"Still down: {', '.join(apps)}, although one problem with {_subject(problem)} is over.",
+        reason,
+        f"The earlier alert was: {problem.cause}",
+    )
+    return " ".join(filter(None, sentences))
+
+
 def resolution_text(problem: Problem, caveat: str = "") -> str:
     """Return the notification for a resolved problem; its first sentence is the subject.
 
@@ -33,8 +49,7 @@ def resolution_text(problem: Problem, caveat: str = "") -> str:
     removed.
     """
     assert problem.ended is not None
-    name = display_name(problem.subject) if problem.kind in _OWN_SUBJECTS else problem.subject
-    subject = _SUBJECTS.get(problem.kind, "{}").format(name)
+    subject = _subject(problem)
     since, ended = (
         datetime.fromisoformat(time.replace("Z", "+00:00"))
         for time in (problem.since, problem.ended)

@@ -22,6 +22,7 @@ from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document, app_urls
+from ood.model.monitoring.findings import app_fault
 from ood.model.monitoring.notify import RESTART_AFTER_OUTAGE
 from ood.model.status import AppStatus
 from ood.procmon.baseapp import RUNTIME_KEYS, BaseApp
@@ -299,7 +300,8 @@ class NodeApp(BaseApp):
         status = self.tasks.added_to_status(app_status(self.launcher, slots, self.work))
         if self.fallback.is_active and any(slot.worker for slot in slots):
             status = msgspec.structs.replace(status, pending_restart=True)
-        problems = () if self._watch is None else tuple(self._watch.problems)
+        unwatched = () if self._watch is None else self._watch.problems
+        problems = (app_fault(text, code="watch_fails") for text in unwatched)
         if self.settings.running and not self.task:
             status = status.with_findings(*self.context.serving.findings(self.name))
         return msgspec.structs.replace(status, urls=self._urls()).with_findings(*problems)

@@ -112,7 +112,10 @@ class UpstreamApp(_AppWithoutProgram):
         if not reports:
             return self._status("launching")
         status = self._status(reports[0].state, upstreams=_summed(reports))
-        return status.with_findings(*reports[0].trouble)
+        faults = reports[0].remarks  # a proxy process isn't trusted to suggest commands
+        return status.with_findings(
+            *(app_fault(one.cause, code=one.code, subject=one.subject) for one in faults)
+        )
 
 
 def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:

@@ -16,7 +16,7 @@ SHOP = AppStatus(name="shop", state="online", running=True, wanted=1, port=0, us
 class CodeTests(SynchronousTestCase):
     def test_code_decides_whatever_the_wording(self) -> None:
         status = SHOP.with_findings(
-            "it is not ready to sleep", app_fault("broken", kind=remarks.NOT_READY)
+            app_fault("it is not ready to sleep"), app_fault("broken", kind=remarks.NOT_READY)
         )
         app = msgspec.to_builtins(status)
         self.assertEqual(app["trouble"], ("it is not ready to sleep", "broken"))

@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import NotFoundError, Remedy
 from ood.events.bus import Event, EventBus
 from ood.model.data.backups import AppBackup, BackupStatus
-from ood.model.monitoring.findings import app_fault
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.problems import state_sources
 from ood.problems.probe import PeriodicProbe
@@ -41,7 +41,7 @@ def symptom(kind: str, **more: Any) -> Trouble:
         cause=kind,
         apps=("shop",),
         relation=TroubleRelation.SYMPTOM,
-        **more,
+        **{"condition": "partly_failing", **more},
     )
 
 
@@ -133,32 +133,25 @@ class SeverityTests(ListCase):
         self.assertEqual((self.listed(), self.problems.unresolved()), (["crash"], ()))
 
 
-class TopicTests(ListCase):
-    def faults(self, *texts: str) -> None:
-        self.have(2 * MINUTE, *state_sources.service_troubles([*map(app_fault, texts)]))
+class IdentityTests(ListCase):
+    def faults(self, *faults: Finding) -> None:
+        self.have(2 * MINUTE, *state_sources.service_troubles(faults))
 
     def test_new_fault_is_announced_while_the_end_of_another_is_withheld(self) -> None:
         for _ in range(2):
-            self.faults("shop can't reach its database: timeout")
+            self.faults(app_fault("shop can't reach its database", code="unreachable"))
             self.faults()
-        self.faults("backups don't include blog")
+        self.faults(app_fault("backups don't include blog", code="omitted"))
         self.assertIn("backups don't include blog", self.events[-1].text)
         self.assertEqual(self.told()[2:], ["service began", "service began"])
 
-    def test_names_distinguish_faults_but_reasons_and_counts_do_not(self) -> None:
-        self.faults("shop-1 lost 2 workers in 1.5s: timeout")
-        self.faults("shop-1 lost 13 workers in 20s: refused")
+    def test_subjects_distinguish_faults_but_their_wording_does_not(self) -> None:
+        taken = app_fault("port 80 is taken", code="port", subject="80")
+        self.faults(taken)
+        self.faults(replace(taken, cause="nginx has port 80"))
         self.assertEqual(self.told(), ["service began"])
-        self.faults("shop-1 lost 2 workers in 3s", "shop-2 lost 2 workers in 3s")
+        self.faults(taken, app_fault("port 443 is taken", code="port", subject="443"))
         self.assertEqual(self.told(), ["service began"] * 2)
-
-    def test_problem_of_an_earlier_version_continues(self) -> None:
-        [trouble] = state_sources.service_troubles([app_fault("port 80 is taken")])
-        self.have(MINUTE, replace(trouble, topic=""))
-        self.restart()
-        self.faults("a proxy process keeps exiting", "port 80 is taken")
-        self.assertEqual(self.told(), ["service began"] * 2)
-        self.assertIn("proxy process", self.events[-1].text)
 
     def test_cause_that_another_member_reports_hides_its_symptoms_here(self) -> None:
         self.have(5 * MINUTE, replace(DATABASE, is_reported_elsewhere=True), symptom("errors"))
@@ -279,7 +272,8 @@ class FoldingTests(ListCase):
         full = replace(FORECAST, cause="/ is full.", relation=TroubleRelation.CAUSE)
         for trouble in (FORECAST, full, FORECAST, full):
             self.have(2 * MINUTE, trouble)
-        self.assertEqual([event.text for event in self.events], ["/ will be full.", "/ is full."])
+        texts = [event.text for event in self.events]
+        self.assertEqual(texts, ["/ will be full.", "Getting worse: / is full."])
 
     def test_errors_that_turn_into_a_crash_are_told_again_once(self) -> None:
         self.have(MINUTE, symptom("errors"))

@@ -82,7 +82,7 @@ class MachineTests(SynchronousTestCase):
             for name in "abc"
         ]
         cluster = {"machines": machines}
-        return [trouble.subject for trouble in find_unreachable_machines(cluster)]
+        return [trouble.subject for trouble in find_unreachable_machines(cluster, {})]
 
     def test_only_one_machine_reports_a_missing_one(self) -> None:
         self.assertEqual((self.subjects("b", "bc"), self.subjects("c", "bc")), (["a"], []))

@@ -117,6 +117,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         findings=(),
         secrets=lambda _: set(),
         problems=lambda _: (),
+        condition=lambda _: "serving",
         facts=lambda *_: succeed(Facts()),
         watch_tables=lambda *_: succeed(LossWatch()),
         failures=FailureRecords(home / "failures.json", store, lambda _, text: text),

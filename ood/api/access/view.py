@@ -26,7 +26,9 @@ VERBATIM = frozenset(
     | {"route", "diagnoses", "errors", "profile", "cpuprofile"}
 )
 """Keys with an app's own output, code or settings."""
-FIXED_WORDS = frozenset({"code", "kind", "type", "state", "outcome", "via", "stream", "name"})
+FIXED_WORDS = frozenset(
+    {"code", "kind", "type", "state", "outcome", "via", "stream", "name", "condition"}
+)
 """Keys whose word, such as ``worker``, is an app's name only by coincidence."""
 READABLE = frozenset(
     {"running", "release", "ref", "onPush", "port", "confine", "previewBranches", "previewPassword"}

@@ -58,6 +58,7 @@ if TYPE_CHECKING:
         replaced: NotRequired[Replaced | None]
         findings: NotRequired[list[Finding]]
         problems: NotRequired[list[Problem]]
+        condition: NotRequired[str | None]
         codedTrouble: NotRequired[list[Remark]]
         remarks: NotRequired[list[AppFinding]]
         machines: NotRequired[list[AppStatusMachine]]
@@ -197,6 +198,7 @@ if TYPE_CHECKING:
         isStep: NotRequired[bool]
         id: str
         apps: list[str]
+        condition: NotRequired[str]
         since: str
         command: str
         ended: str | None

@@ -19,7 +19,7 @@ from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.describe import (
     app_details,
     job_sentence,
-    one_line_status,
+    observed_status,
     state_lines,
     worker_lines,
 )
@@ -60,7 +60,7 @@ def show_app_details(
     output: Output, app: responses.AppStatus, storage: responses.AppStorage | None = None
 ) -> None:
     """Print an app's details, disk usage and workers."""
-    output.sentence(one_line_status(app))
+    output.sentence(observed_status(app))
     usage = storage_details(storage, wall_time(), app.get("standby")) if storage else ()
     for label, text in (*app_details(app), *usage):
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)

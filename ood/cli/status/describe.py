@@ -15,6 +15,7 @@ from ood.cli.console.text import (
     format_time,
     pluralize,
 )
+from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING
 from ood.model.remarks import (
     HELD,
     NOT_SERVING,
@@ -156,6 +157,22 @@ def one_line_status(app: responses.AppStatus) -> str:
     return f"{name} is {shown_state(app)}, {workers}{where}"
 
 
+def failing_condition(app: responses.AppStatus) -> str:
+    """Return "down" or "partly failing"; empty if an app is neither."""
+    return {DOWN: "down", PARTLY_FAILING: "partly failing"}.get(app.get("condition") or "", "")
+
+
+def observed_status(app: responses.AppStatus) -> str:
+    """Return :func:`one_line_status`, with what visitors get if the state would hide that.
+
+    It isn't for the result of a command, which monitoring has yet to see.
+    """
+    condition = failing_condition(app)
+    if condition and app["state"] in {"online", "asleep", "stopped", UNKNOWN}:
+        app = {**app, "state": condition}
+    return one_line_status(app)
+
+
 def shown_state(app: responses.AppStatus) -> str:
     """Return an app's state; one that isn't ready is only "running"."""
     is_unready = app["state"] == "online" and trouble_with(app, *NOT_SERVING)
@@ -234,8 +251,10 @@ def task_sentence(app: responses.AppStatus, task: responses.TaskStatus) -> str:
 
 
 def state_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
-    """Yield the states that a table has no room for: workers' reasons, and running apps' tasks."""
+    """Yield what a table has no room for: conditions, workers' reasons, and the state of tasks."""
     for app in apps:
+        if condition := failing_condition(app):
+            yield f"{app['name']} is {condition}."
         yield from (f"{app['name']}: {line}" for line in worker_lines(app))
         for task in tasks_of(app) if app["running"] else ():
             yield f"{app['name']}, {task['kind']} {task['name']}: {task_sentence(app, task)}"

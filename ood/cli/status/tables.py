@@ -11,6 +11,7 @@ from ood.cli.console.output import Output
 from ood.cli.console.text import binary_size, format_duration, format_milliseconds
 from ood.cli.status.describe import DURATIONS, UNKNOWN, machine_summary, state_lines
 from ood.cli.status.problems import is_reported
+from ood.model.monitoring.conditions import DOWN
 
 COLUMNS = (
     "name",
@@ -186,7 +187,12 @@ def cluster_table(
         cells = [_each(app, names) for app in apps]
     headers = ["name", "state", *columns, *SUMS]
     rows = [
-        [app["name"], app["state"], *there, *_sums(app)]
+        [
+            app["name"],
+            DOWN if app.get("condition") == DOWN and app["state"] == UNKNOWN else app["state"],
+            *there,
+            *_sums(app),
+        ]
         for app, there in zip(apps, cells, strict=True)
     ]
     return headers, rows, {*names, *SUMS, "workers"}

@@ -10,7 +10,7 @@ from rich.text import Text
 from ood.cli.console.terminal import make_table
 from ood.cli.console.text import escape_controls
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import app_details, one_line_status, worker_lines
+from ood.cli.status.describe import app_details, observed_status, worker_lines
 from ood.cli.status.live import LiveApps
 from ood.cli.status.screen import NoTerminalError, Screen
 from ood.cli.status.tables import (
@@ -69,7 +69,7 @@ def draw_status(apps: LiveApps, width: int, height: int) -> RenderableType:
     if len(found) == 1:
         [one] = found
         head += [
-            one_line_status(one),
+            observed_status(one),
             *(f"  {label:<10} {text}" for label, text in app_details(one)),
         ]
         headers, rows = worker_rows(one)

@@ -35,6 +35,7 @@ from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.addresses import ADDRESSES, FLOATING, AddressFault, FloatingAddress
 from ood.model.cluster.members import Machine
+from ood.model.monitoring.findings import Finding, member_fault
 
 MACHINES = f"{ADDRESSES}from/"
 """Key prefix for per-machine data."""
@@ -240,13 +241,16 @@ class FloatingAddresses(BackgroundService):
         }
         return MachineAddresses(sorted(addresses_here), problems)
 
-    def problems(self) -> Iterator[str]:
+    def problems(self) -> Iterator[Finding]:
         """Yield the reasons why this machine can't take over addresses."""
         problem = self._keepalived.problem
         if problem is not None:
-            yield f"this server can't take a floating IP: {problem}"
+            yield member_fault(
+                f"this server can't take a floating IP: {problem}", code="keepalived"
+            )
         for address, error in self._problems.items():
-            yield f"{address} can't be assigned to this server: {error}"
+            cause = f"{address} can't be assigned to this server: {error}"
+            yield member_fault(cause, code="address_unassignable", subject=address)
 
     # -- shared by all machines
 

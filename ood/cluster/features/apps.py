@@ -426,14 +426,15 @@ class ClusterApps(BackgroundService):
 
     # -- status
 
-    def trouble(self, name: str) -> Sequence[str]:
+    def trouble(self, name: str) -> Sequence[Finding]:
         app = self._store.document.apps.get(name)
         if app is None or not self.runs_here(app):
             return ()
         problem = self._local.problems.get(name) or self._local.packages.errors.get(name)
-        return tuple(filter(None, (problem, self._local.obstacle(name, app))))
+        causes = {"member_not_ready": problem, "other_platform": self._local.obstacle(name, app)}
+        return [app_fault(cause, code=code) for code, cause in causes.items() if cause]
 
-    def missed(self, name: str) -> Sequence[str | Finding]:
+    def missed(self, name: str) -> Sequence[Finding]:
         """Return a remark about the last command, or else name the machines that it missed."""
         remark = self._remarks.pop(name, None)
         if remark is not None:

@@ -19,6 +19,7 @@ from ood.cluster.versions import choose_coordinator, runs_ood_0_1
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
 from ood.errors import OodError, StoreError, UnavailableError
+from ood.model.monitoring.findings import Finding, member_fault
 
 RESTART, PURGE, CLEAR_CACHE = "restart", "purge", "clear_cache"
 """The commands, besides the names of signals."""
@@ -151,6 +152,7 @@ class CommandQueue(BackgroundService):
         finally:
             self._busy.discard(command)
 
-    def _problems(self) -> Iterator[str]:
+    def _problems(self) -> Iterator[Finding]:
         for command, reason in self._failed.items():
-            yield f"can't {command} on {command.machine}: {reason}"
+            cause = f"can't {command} on {command.machine}: {reason}"
+            yield member_fault(cause, code="queued_command", subject=command.key)

@@ -486,7 +486,7 @@ class SharedDatabases(BackgroundService):
                     cause=f"{key[0]} can't reach its {title} database on {machine}: {why}",
                     remedies=() if machine in self._members.machines else (restore,),
                 )
-                yield fault if self._alerts_here(app, machine) else Consequence(str(fault), key[:1])
+                yield fault if self._alerts_here(app, machine) else Consequence(fault, key[:1])
 
     def _alerts_here(self, app: Any, machine: str) -> bool:
         """Whether an app's unreachable database on ``machine`` needs an alert from this member."""

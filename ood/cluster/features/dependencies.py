@@ -103,11 +103,11 @@ class Consequence:
     :ivar apps: the apps whose errors and crashes it explains.
     """
 
-    text: str
+    fault: Finding
     apps: tuple[str, ...] = ()
 
     def __str__(self) -> str:
-        return self.text
+        return str(self.fault)
 
 
 async def _up_to_date() -> None:
@@ -129,7 +129,7 @@ class ClusterContext:
     members: IMembers
     shared: ISwappingStore
     routes: MemberRoutes
-    problem_sources: list[Callable[[], Iterable[str | Finding | Consequence]]] = field(
+    problem_sources: list[Callable[[], Iterable[Finding | Consequence]]] = field(
         default_factory=list
     )
     catch_up: Callable[[], Awaitable[None]] = _up_to_date

@@ -161,7 +161,7 @@ class PropagationChecker(BackgroundService):
             if not subject or unread.apps[subject].get("running"):
                 return f"its version of ood can't read {unread.describe(subject)}; upgrade it"
         app = self._store.document.apps.get(name or "")
-        return "; ".join(self._trouble(name)) if name and app and app.running else ""
+        return "; ".join(map(str, self._trouble(name))) if name and app and app.running else ""
 
     async def _reason_of_0_1(self, machine: Machine, app: str | None, seconds: float) -> str:
         """Compare the documents: ood 0.1 shows its own only as part of a backup."""

@@ -57,7 +57,7 @@ from ood.errors import StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT
 from ood.model.cluster.recovery import RecoveryPlan
 from ood.model.document import Document
-from ood.model.monitoring.findings import Finding
+from ood.model.monitoring.findings import Finding, member_fault
 from ood.store.config_file import FileStore
 
 FEATURES = (
@@ -225,12 +225,12 @@ class ClusterSubsystem(Service):
     def _has_app(self, name: str) -> bool:
         return name in self.store.document.apps or name in self.store.unread.apps
 
-    def _problems(self) -> Iterator[str | Finding]:
+    def _problems(self) -> Iterator[Finding]:
         yield from self._standing.problems()
         if self._etcd is not None and self._etcd.problem:
-            yield f"etcd is not running: {self._etcd.problem}"
+            yield member_fault(f"etcd is not running: {self._etcd.problem}", code="etcd_down")
         if self._space.problem:
-            yield self._space.problem
+            yield member_fault(self._space.problem, code="etcd_full")
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]

@@ -20,6 +20,9 @@ from ood.model.access.auth_servers import auth_server_findings
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
+from ood.model.monitoring.conditions import (
+    DOWN,
+)
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import NOT_READY, about_component
 from ood.model.schema import changed_settings
@@ -57,7 +60,13 @@ class AppStatuses:
         update = self._deps.update_status(name)
         rebuild = self._deps.pending_rebuild(name)
         is_package = (app.source or "").startswith("npm:")
-        unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
+        condition = self._deps.condition(name)
+        is_in_service = app.running and app.maintenance is None and status.job is None
+        unsaved = (
+            (app_fault(UNSAVED, code="unsaved"),)
+            if self._store.unsaved and not status.running
+            else ()
+        )
         return msgspec.structs.replace(
             status,
             certificate=certificate,
@@ -78,6 +87,7 @@ class AppStatuses:
             else "",
             findings=tuple(finding for source in self._deps.findings for finding in source(name)),
             problems=self._deps.problems(name),
+            condition=condition if is_in_service or condition == DOWN else None,
         ).with_findings(
             *unsaved,
             *_missing_parent_warning(self._store.document, name),
@@ -86,7 +96,11 @@ class AppStatuses:
             *self._machines.trouble(name),
             *self._deps.trouble(name),
             *self._deps.snapshots.trouble(name),
-            *([f"it runs on {node}"] if node is not None and node.lacking else []),
+            *(
+                [app_fault(f"it runs on {node}", code="node_lacking")]
+                if node is not None and node.lacking
+                else []
+            ),
             *schedule_findings(name, app, update),
             *([rebuild.advice] if rebuild else []),
             *self._deps.key_advice(name),
@@ -156,12 +170,13 @@ def _masked(death: DeathReport, secrets: set[str]) -> DeathReport:
     return msgspec.structs.replace(death, error=error, log=tuple(log))
 
 
-def _missing_parent_warning(document: Document, name: str) -> Iterator[str]:
+def _missing_parent_warning(document: Document, name: str) -> Iterator[Finding]:
     parent = document.missing_parent(name)
     if parent and document.apps[name].serves_http:
-        yield (
+        yield app_fault(
             f"it refuses visitors because it is a component of {parent}, which doesn't exist; "
-            "restore or create that app, or unset partOf"
+            "restore or create that app, or unset partOf",
+            code="parent_missing",
         )
 
 

@@ -21,7 +21,7 @@ from ood.control.settings.checks import (
 from ood.errors import ConflictError
 from ood.model.apps.site_port import ObservedPorts
 from ood.model.document import Document
-from ood.model.monitoring.findings import Finding
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.schema import scaled_instances
 from ood.model.status import AppStatus
 
@@ -70,7 +70,8 @@ class WorkerCommands:
             await self._store.update(change)
             if self._store.document.app(name).running:
                 await self._machines.settled(name)
-        return self._statuses.after_command(name).with_findings(*warnings, *advice)
+        faults = (app_fault(text, code="command_warning") for text in warnings)
+        return self._statuses.after_command(name).with_findings(*faults, *advice)
 
     @deferred
     async def send_signal(self, name: str, signal: str) -> AppStatus:

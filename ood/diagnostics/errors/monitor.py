@@ -29,12 +29,17 @@ from ood.diagnostics.listing import are_due_to_unreadiness
 from ood.errors import Remedy
 from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import Release
+from ood.model.monitoring.conditions import (
+    PARTLY_FAILING,
+)
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup, RouteStats
 from ood.model.monitoring.problems import (
     MIGRATED,
+    QUIET_SECONDS,
     Problem,
     Trouble,
     TroubleRelation,
+    awaiting_success,
     expiry,
     with_full_stop,
 )
@@ -153,6 +158,7 @@ class ErrorMonitor(BackgroundService):
                     remedies=(Remedy("", f"ood why {quote(name)}"),),
                     apps=(name,),
                     relation=TroubleRelation.SYMPTOM,
+                    condition=PARTLY_FAILING,
                     codes=routes,
                     has_expired=self._release(name) is None,
                 )
@@ -267,6 +273,10 @@ class ErrorMonitor(BackgroundService):
         ]
         if routes:
             state.cause = f"On {name}, {self._describe(name, state, routes)}"
+            quiet = self._clock.seconds() - max(state.failing[one].failed_at for one in routes)
+            if quiet >= QUIET_SECONDS:
+                failed_at = wall_time() - timedelta(seconds=quiet)
+                state.cause += f" {awaiting_success(failed_at, routes)}"
 
     def _find_causes(self, name: str, state: _AppState) -> None:
         """Examine the errors that are new or recent, which reads the app's files."""

@@ -21,6 +21,10 @@ from ood.diagnostics.releases.core.findings import Finding
 from ood.diagnostics.releases.traffic import TrafficQuery
 from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies, WatchRecord, WatchState
 from ood.errors import OodError, Remedy
+from ood.model.monitoring.conditions import (
+    PARTLY_FAILING,
+    SERVING,
+)
 from ood.model.monitoring.diagnostics import Diagnosis
 from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 
@@ -227,6 +231,7 @@ class ReleaseMonitor(BackgroundService):
                 continue
             age = self._deps.clock.seconds() - self._reported_at[name]
             is_pending = finding.rollback == "running" and age < ROLLBACK_SECONDS
+            is_failing = applies and self._relation(finding, age) is TroubleRelation.SYMPTOM
             yield Trouble(
                 kind=KIND,
                 subject=finding.app,
@@ -237,6 +242,8 @@ class ReleaseMonitor(BackgroundService):
                 ),
                 apps=tuple(dict.fromkeys((finding.app, name))),
                 relation=TroubleRelation.CAUSE if is_pending else self._relation(finding, age),
+                condition=PARTLY_FAILING if is_failing else SERVING,
+                codes=(finding.regression.after.route,),
                 is_reported_elsewhere=is_pending or not applies,
             )
 

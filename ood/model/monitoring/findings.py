@@ -45,12 +45,22 @@ class Finding(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         """Return the cause and the remedies in one line."""
         return with_remedies(self.cause, self.remedies)
 
+    @property
+    def identity(self) -> str:
+        """Tells it from other findings about the same app or server, however it is worded."""
+        return f"{self.code} {self.subject}"
+
 
 def app_fault(
     cause: str, *remedies: Remedy, kind: str = "app", code: str = "", subject: str = ""
 ) -> Finding:
     """Return a problem for an app's status; ``cause`` is a clause to follow the app's name."""
     return Finding(kind=kind, code=code, subject=subject, cause=cause, remedies=remedies)
+
+
+def member_fault(cause: str, *, code: str, subject: str = "") -> Finding:
+    """Return a problem of a cluster member; ``cause`` is a clause to follow its name."""
+    return Finding(kind="cluster", code=code, subject=subject, cause=cause)
 
 
 def app_advice(

@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator
+from datetime import datetime
 from enum import Enum
 
 import msgspec
 
+from ood.errors import Remedy
+from ood.model.monitoring.conditions import (
+    SERVING,
+    AppCondition,
+)
 from ood.model.monitoring.findings import Finding
 
 BEGAN, LASTS, ENDED = "began", "lasts", "ended"
@@ -18,6 +23,11 @@ SILENCE_SECONDS_MAX = 30 * 86_400
 GROWN = " Recently grown: "
 """Begins the last sentence about a disk, whose paths are hidden from limited callers."""
 
+QUIET_SECONDS = 60.0
+"""Time without a failed request after which a problem says what ood is waiting for."""
+
+CRASH = "crash"
+"""Kind of the problem that workers die or don't start."""
 FLOOD = "flood"
 """Kind of the problem that an app gets more requests than it can handle."""
 HOME_PAGE_DOWN = "home_page_down"
@@ -58,13 +68,16 @@ class Trouble(Finding, frozen=True, kw_only=True):
     :ivar cause: whole sentences for people that name the subject; may change while it lasts.
         Advice about apps is a clause without their names, so that equal advice makes one line.
     :ivar apps: the apps that it affects.
+    :ivar condition: what their visitors get, if this trouble shows that. A full disk or a stopped
+        database doesn't: the apps may work nevertheless.
     :ivar behind: the apps that it passes requests on to; their other problems explain a symptom.
         Any other trouble is explained while each of these apps has a known cause.
     :ivar after_seconds: how long it must last without a break to be a problem.
     :ivar is_listed_early: whether it is listed, though never announced, before that.
     :ivar since: its start, RFC 3339 in UTC, if the source knows it.
-    :ivar codes: circumstances that the source needs to know again, also after a restart.
-    :ivar topic: distinguishes faults of the same kind and subject; see :func:`group_by_topic`.
+    :ivar codes: circumstances that the source needs to know again, also after a restart. A new
+        one in a symptom, such as another failing route, sends another alert.
+    :ivar topic: distinguishes faults of the same kind and subject: a code or a name, never a text.
     :ivar is_reported_elsewhere: whether another problem, perhaps another member's, covers it. It
         is then not listed, but still explains its apps' symptoms if it is a cause.
     :ivar has_expired: whether its evidence is too old, although ood has seen no success. This
@@ -73,6 +86,7 @@ class Trouble(Finding, frozen=True, kw_only=True):
 
     subject: str
     apps: tuple[str, ...] = ()
+    condition: AppCondition = SERVING
     behind: tuple[str, ...] = ()
     after_seconds: float = 0.0
     is_listed_early: bool = False
@@ -94,35 +108,31 @@ def expiry(kind: str, subject: str, topic: str = "") -> Trouble:
     return Trouble(kind=kind, subject=subject, topic=topic, cause="", has_expired=True)
 
 
-def without_numbers(text: str) -> str:
-    """Replace the counts and measurements in a message, but not the digits in names."""
-    return re.sub(r"(?<![^\s(])[0-9]+(?:[.,][0-9]+)?(?:m?s|[mhd%])?(?![\w-]|\.\w)", "#", text)
-
-
-def group_by_topic(texts: Iterable[str]) -> dict[str, str]:
-    """Join the messages that describe the same fault; return them by topic.
-
-    Messages have the form ``fault: reason; remedy``. A fault stays the same while its reason, its
-    remedy and its numbers change.
-    """
-    groups: dict[str, list[str]] = {}
-    for text in texts:
-        groups.setdefault(without_numbers(re.split(r"[:;] ", text)[0]), []).append(text)
-    return {topic: "; ".join(group) for topic, group in groups.items()}
-
-
-def faults_by_topic(faults: Sequence[Finding]) -> Iterator[tuple[str, Finding]]:
-    """Join the findings that describe the same fault; yield each result after its topic."""
-    for topic, cause in group_by_topic(fault.cause for fault in faults).items():
-        group = [fault for fault in faults if fault.cause in cause]
-        evidence = tuple(line for fault in group for line in fault.evidence)
-        remedies = tuple(remedy for fault in group for remedy in fault.remedies)
-        yield topic, Finding(kind=group[0].kind, cause=cause, evidence=evidence, remedies=remedies)
+def merge_faults(faults: Iterable[Finding]) -> Iterator[Finding]:
+    """Join the findings that have the same code and subject."""
+    groups: dict[str, list[Finding]] = {}
+    for fault in faults:
+        groups.setdefault(fault.identity, []).append(fault)
+    for group in groups.values():
+        yield msgspec.structs.replace(
+            group[0],
+            cause="; ".join(fault.cause for fault in group),
+            evidence=tuple(line for fault in group for line in fault.evidence),
+            remedies=tuple(remedy for fault in group for remedy in fault.remedies),
+        )
 
 
 def with_full_stop(text: str) -> str:
     """Return ``text`` with a full stop."""
     return text if text.endswith((".", "?", "!")) else f"{text}."
+
+
+def awaiting_success(failed_at: datetime, routes: Iterable[str]) -> str:
+    """Return the sentence that says why a problem lasts although nothing fails any more."""
+    return (
+        f"The last failure was at {failed_at:%H:%M} UTC on {failed_at:%b} {failed_at.day}, and ood "
+        f"is waiting to see {', '.join(routes) or 'requests'} succeed."
+    )
 
 
 ProblemSource = Callable[[], Iterable[Trouble] | None]
@@ -137,6 +147,7 @@ class Problem(Finding, frozen=True, kw_only=True, rename="camel"):
     :ivar severity: as in an app's ``remarks``, like ``code``, ``evidence`` and ``remedies``.
     :ivar subject: the app, server, disk or other thing that it is about.
     :ivar apps: the apps that it affects.
+    :ivar condition: what it shows their visitors to get; ``serving`` if it shows no failure.
     :ivar since: its start, RFC 3339 in UTC.
     :ivar cause: whole sentences for people; advice about apps is a clause to follow their names.
     :ivar command: the first command among the remedies; may be empty.
@@ -151,6 +162,7 @@ class Problem(Finding, frozen=True, kw_only=True, rename="camel"):
     id: str
     subject: str
     apps: tuple[str, ...] = ()
+    condition: AppCondition = SERVING
     since: str
     command: str = ""
     ended: str | None = None
@@ -165,6 +177,20 @@ class Problem(Finding, frozen=True, kw_only=True, rename="camel"):
         if self.codes is not None:
             return self.codes
         return tuple(code for code, text in _LEGACY_SENTENCES.items() if text in self.cause)
+
+    def as_trouble(self, relation: TroubleRelation) -> Trouble:
+        """Return the report that continues this problem."""
+        return Trouble(
+            kind=self.kind,
+            code=self.code,
+            subject=self.subject,
+            cause=self.cause,
+            remedies=self.remedies or (Remedy("", self.command),),
+            apps=self.apps,
+            condition=self.condition,
+            relation=relation,
+            codes=self.all_codes,
+        )
 
     @property
     def text(self) -> str:

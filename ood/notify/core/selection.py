@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 import msgspec
 
+from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.notify import (
     ALL,
     ATTENTION,
@@ -132,6 +133,8 @@ class DuplicateDetector:
                 self._latest[topic, event.app] = is_good, now
             return False
         topic, outcome = PROBLEM_TOPICS.get(problem.kind, ""), event.data["outcome"]
+        if outcome == BEGAN and problem.condition == DOWN:  # a worker's death doesn't say that
+            return False
         told = filter(None, (self._latest.get((topic, app)) for app in (*problem.apps, "")))
         return any(
             outcome == ENDED if is_good else outcome == BEGAN and now - then < DUPLICATE_SECONDS

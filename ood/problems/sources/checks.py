@@ -11,7 +11,6 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background, collect_in_slices
 from ood.common.clock import Condition
-from ood.errors import Remedy
 from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation
 
 K = TypeVar("K")
@@ -40,15 +39,7 @@ def previous_troubles(
     A monitoring check repeats these until it has results of its own, as after a restart.
     """
     return {
-        problem.subject: Trouble(
-            kind=kind,
-            subject=problem.subject,
-            cause=problem.cause,
-            remedies=problem.remedies or (Remedy("", problem.command),),
-            apps=problem.apps,
-            relation=relation,
-            codes=problem.all_codes,
-        )
+        problem.subject: problem.as_trouble(relation)
         for problem in problems
         if problem.kind == kind
     }

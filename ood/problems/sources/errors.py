@@ -3,24 +3,40 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from dataclasses import dataclass, field
+from datetime import datetime
 from functools import partial
 from shlex import quote
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.clock import wall_time
 from ood.control.verification.history import HomePageHistory
 from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
+from ood.model.monitoring.conditions import (
+    DOWN,
+    PARTLY_FAILING,
+    AppCondition,
+)
 from ood.model.monitoring.diagnostics import RouteStats
-from ood.model.monitoring.problems import HOME_PAGE_DOWN, Trouble, TroubleRelation, expiry
+from ood.model.monitoring.problems import (
+    HOME_PAGE_DOWN,
+    QUIET_SECONDS,
+    Trouble,
+    TroubleRelation,
+    awaiting_success,
+    expiry,
+)
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import PeriodicProbe
 from ood.problems.service import ProblemService
 from ood.problems.sources.checks import ConcurrentChecks, previous_troubles
+from ood.problems.sources.core.extent import LastingRoutes, OutageDetector
 from ood.problems.sources.core.failures import (
     SERVED_MIN,
     SHARE_MIN,
@@ -92,11 +108,16 @@ class _Suspect:
     :ivar deaths: the number of requests that have ended their worker.
     :ivar death: a sentence about the latest of them; empty if there is none.
     :ivar hanging: the latest path for which visitors gave up waiting; empty if there is none.
-    :ivar route: the route that has failed most, which is among the problem's codes; may be empty.
+    :ivar route: the route that has failed most; may be empty.
     :ivar route_works: whether that has succeeded since; None without one.
+    :ivar latest: the responses since the last look.
+    :ivar failed_at: the time of the last failure on the monitoring clock, and on the wall clock.
+    :ivar has_home: false if the home page is refused, as by an API.
     """
 
     failures: FailureDetector
+    outage: OutageDetector = field(default_factory=OutageDetector)
+    routes: LastingRoutes = field(default_factory=LastingRoutes)
     others: set[tuple[str, str]] = field(default_factory=set)
     relieved: bool = False
     is_listed: bool = False
@@ -105,6 +126,29 @@ class _Suspect:
     hanging: str = ""
     route: str = ""
     route_works: bool | None = None
+    latest: ResponseCounts = field(default_factory=ResponseCounts)
+    failed_at: tuple[float, datetime] | None = None
+    has_home: bool = True
+
+    @classmethod
+    def resumed(cls, now: float, old: Trouble) -> _Suspect:
+        """Continue a problem from before ood's restart."""
+        routes = [code for code in old.codes if code != HOME_PAGE_DOWN]
+        home_fails, is_down = HOME_PAGE_DOWN in old.codes, old.condition == DOWN
+        return cls(
+            FailureDetector(now, failing=True, home_fails=home_fails),
+            OutageDetector(is_down=is_down),
+            LastingRoutes(routes),
+            route=next(iter(routes), ""),
+            has_home=home_fails or not is_down,
+        )
+
+    @property
+    def codes(self) -> tuple[str, ...]:
+        """What fails: the home page, the route with the most failures, and the other routes."""
+        routes = sorted(self.routes.names, key=lambda route: (route != self.route, route))
+        home_fails = self.failures.home_fails and not self.outage.is_undecided
+        return (HOME_PAGE_DOWN, *routes) if home_fails else tuple(routes)
 
     def failures_in(self, stats: RouteStats) -> int:
         return stats.errors + (stats.abandoned if self.hanging else 0)
@@ -150,15 +194,12 @@ class HttpErrorProbe(PeriodicProbe):
         self._acquaint_at: dict[str, float] = {}
         self._held = previous_troubles(problems.unresolved(), KIND, TroubleRelation.SYMPTOM)
         self._suspects = {
-            name: _Suspect(
-                FailureDetector(self._now(), failing=True, home_fails=HOME_PAGE_DOWN in old.codes),
-                route=next((code for code in old.codes if code != HOME_PAGE_DOWN), ""),
-            )
-            for name, old in self._held.items()
+            name: _Suspect.resumed(self._now(), old) for name, old in self._held.items()
         }
 
     async def _survey(self) -> list[Trouble]:
         now, earlier = self._now(), self._suspects
+        failing = {name for name, suspect in earlier.items() if suspect.failures.failing}
         self._count(now)
         names = [name for name, at in self._acquaint_at.items() if at <= now]
         names += (
@@ -176,6 +217,10 @@ class HttpErrorProbe(PeriodicProbe):
                 suspect.deaths = 0
             elif suspect is not None and works is not None:
                 suspect.failures.add_home(now, works=works, has_worked=has_worked)
+        for name, suspect in self._suspects.items():
+            self._follow_extent(now, name, suspect)
+            if suspect.failures.failing and name not in failing:
+                suspect.routes.begin()
         expired = (name for name, suspect in earlier.items() if suspect.failures.has_expired)
         return [*self._troubles(), *(expiry(KIND, name) for name in expired)]
 
@@ -212,6 +257,8 @@ class HttpErrorProbe(PeriodicProbe):
                 suspect.failures.doubt()
             self._follow_route(name, suspect, new)
             suspect.failures.add(now, new, route_works=suspect.route_works)
+            suspect.latest = new
+            suspect.failed_at = (now, wall_time()) if failed else suspect.failed_at
             suspect.deaths += deaths
             suspect.death = death or suspect.death
             suspect.hanging = found.page if hung else suspect.hanging
@@ -249,6 +296,38 @@ class HttpErrorProbe(PeriodicProbe):
             elif not suspect.route_works:
                 suspect.route_works = any(stats.served for stats in lately)
 
+    def _follow_extent(self, now: float, name: str, suspect: _Suspect) -> None:
+        """Find out which routes keep failing, and whether the app is down."""
+        latest = [
+            stats for stats in self._routes.recent(name, LOOK_SECONDS) if stats.route != OTHER
+        ]
+        failing = {
+            stats.route
+            for stats in latest
+            if suspect.failures_in(stats) >= max(SHARE_MIN * stats.requests, 1)
+        }
+        working = (
+            stats.route
+            for stats in self._routes.recent(name, QUIET_SECONDS)
+            if stats.served and not suspect.failures_in(stats)
+        )
+        suspect.routes.add(now, failing if suspect.latest.failed else (), working)
+        if suspect.has_home and (self._home_pages.has_worked(name) or "GET /" in suspect.codes):
+            main_fails = suspect.failures.home_fails
+        elif suspect.latest.failed:
+            main_fails = suspect.outage.is_down or self._have_worked(name, suspect.routes.recent)
+        else:
+            main_fails = suspect.outage.main_fails and not suspect.latest.served
+        was_down = suspect.outage.is_down
+        suspect.outage.add(now, suspect.latest, main_fails=main_fails)
+        if was_down and not suspect.outage.is_down:
+            suspect.routes.forget_later()
+
+    def _have_worked(self, name: str, routes: Container[str]) -> bool:
+        app = self._store.document.apps.get(name)
+        known = self._routes.of_release(name, app.release or "") if app else ()
+        return any(stats.served for stats in known if stats.route in routes)
+
     def _follow_pages(self, now: float, traffic: AppRequestStats) -> tuple[RepeatedFailures, int]:
         """Judge the paths since the last look; also return how many failures are doubtful.
 
@@ -283,6 +362,8 @@ class HttpErrorProbe(PeriodicProbe):
         if ended == {("crash", name)} and suspect.deaths >= DEATHS_MIN:
             suspect.failures.confirm()  # the workers may only live because visitors stay away
             ended = set()
+        if ended:
+            suspect.routes.forget_later()
         suspect.relieved = bool(ended) and not suspect.is_listed
         suspect.others = others
 
@@ -297,8 +378,8 @@ class HttpErrorProbe(PeriodicProbe):
         app = self._store.document.apps.get(name)
         if app is None or not app.serves_http:
             return None
+        suspect = self._suspects.get(name)
         if app.is_program:
-            suspect = self._suspects.get(name)
             failing = suspect is not None and suspect.failures.failing
             workers = self._requester.workers(name, failing=failing)
             if not workers:
@@ -310,6 +391,8 @@ class HttpErrorProbe(PeriodicProbe):
                 self._discount(name, status)
             status = effective_status(statuses)
         self._home_pages.record(name, status)
+        if suspect is not None and status != LIMITED:
+            suspect.has_home = status is None or not 400 <= status < 500
         return None if status == LIMITED else status is not None and status < 500
 
     def _discount(self, name: str, status: int | None) -> None:
@@ -320,6 +403,13 @@ class HttpErrorProbe(PeriodicProbe):
                 *map(sum, zip(self._counted[name], own, strict=True))
             )
 
+    def _waiting(self, suspect: _Suspect) -> str:
+        """Return the part of a cause that says that nothing has failed lately, if so."""
+        if suspect.failed_at is None or self._now() - suspect.failed_at[0] < QUIET_SECONDS:
+            return ""
+        routes = [suspect.route] if suspect.route and not suspect.route_works else []
+        return f" {awaiting_success(suspect.failed_at[1], routes)}"
+
     def _troubles(self) -> Iterator[Trouble]:
         for name, suspect in self._suspects.items():
             app = self._store.document.apps.get(name)
@@ -327,14 +417,19 @@ class HttpErrorProbe(PeriodicProbe):
                 continue
             if ("crash", name) in suspect.others and not suspect.is_listed:
                 continue  # a crash is the same problem, and should end in its own words
-            served, _, failed, _ = suspect.failures.counted
+            is_down = suspect.outage.is_down
+            condition: AppCondition = DOWN if is_down else PARTLY_FAILING
+            served, _, failed, _ = (suspect.outage if is_down else suspect.failures).counted
             home_fails, behind = suspect.failures.home_fails, _behind(name, app)
             old = self._held.get(name)
             if not failed and old is not None and (HOME_PAGE_DOWN in old.codes) == home_fails:
-                yield old
+                yield replace(old, condition=condition)
                 continue
             which = f"{failed} of {served + failed} requests" if served else "every request"
-            cause = f"{name} answers {which} with an error (status 5xx)."
+            waiting = "" if home_fails else self._waiting(suspect)
+            cause = (
+                f"{name} {'answered' if waiting else 'answers'} {which} with an error (status 5xx)."
+            )
             cause = cause if failed else f"{name} is running but not serving its visitors."
             routes = "" if suspect.death else self._failing_routes(name)
             if suspect.death:
@@ -344,16 +439,19 @@ class HttpErrorProbe(PeriodicProbe):
                 cause = f"{name} fails on {which}. Visitors give up waiting for {page}."
             elif failed and not served and suspect.failures.home_works and not routes:
                 cause += MAYBE_A_BOT
-            cause += HOME_FAILS if home_fails else ""
+            cause += HOME_FAILS if home_fails else waiting
             cause += f" Also check the log of {join_names(behind)}." if behind else ""
             if suspect.hanging or not (failed or routes):
                 routes = f"{self._explain_hang(name, suspect.hanging)} {routes}".strip()
             cause += f" {routes}" if routes else ""
+            if routes and (more := [one for one in suspect.routes.names if one not in routes]):
+                cause += f" There were also errors on {join_names(sorted(more))}."
             trouble = Trouble(
                 kind=KIND,
                 subject=name,
                 cause=cause,
-                codes=tuple(filter(None, (HOME_PAGE_DOWN if home_fails else "", suspect.route))),
+                condition=condition,
+                codes=suspect.codes,
                 remedies=(
                     Remedy("", f"ood {'why' if suspect.death or routes else 'log'} {quote(name)}"),
                 ),

@@ -14,6 +14,9 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
+from ood.model.monitoring.conditions import (
+    PARTLY_FAILING,
+)
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.remedies import Advise
 from ood.net.health_probes import HEALTHY, describe_status, without_query
@@ -94,6 +97,7 @@ def _trouble(name: str, path: str, failed: list[int | None], workers: int) -> Tr
         cause=f"{name} is running but not healthy: GET {without_query(path)} {answer}{some}.",
         remedies=tuple(remedies),
         apps=(name,),
+        condition=PARTLY_FAILING,
         after_seconds=LASTING_SECONDS,
         relation=TroubleRelation.SYMPTOM,
     )

@@ -16,6 +16,10 @@ from ood.control.controller import Controller
 from ood.control.outcome import HOME_PAGE_BROKEN
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
+from ood.model.monitoring.conditions import (
+    PARTLY_FAILING,
+    SERVING,
+)
 from ood.model.monitoring.diagnostics import FAILED_REQUESTS
 from ood.model.monitoring.findings import PROBLEM, Finding, app_fault
 from ood.model.monitoring.problems import (
@@ -24,7 +28,6 @@ from ood.model.monitoring.problems import (
     Trouble,
     TroubleRelation,
     with_full_stop,
-    without_numbers,
 )
 from ood.model.remarks import (
     HOME_PAGE_FAILS,
@@ -92,7 +95,7 @@ class ReadinessProbe(PeriodicProbe):
         logged = to_rfc3339(noticed - timedelta(seconds=2 * LOOKS_PER_ROUND * LOOK_SECONDS))
         kind = NOT_READY if problem.kind == UNREADY else problem.kind
         cause = problem.cause.partition(": ")[2].removesuffix(".")
-        finding = app_fault(cause, *problem.remedies, kind=kind)
+        finding = app_fault(cause, *problem.remedies, kind=kind, code=problem.code)
         self._readiness.restore_verdict(problem.subject, finding, logged)
 
     def __call__(self) -> tuple[Trouble, ...]:
@@ -115,14 +118,16 @@ class ReadinessProbe(PeriodicProbe):
         is_known = self._has_cause(name) or (kind == UNREADY and self._was_announced(name, finding))
         return Trouble(
             kind=kind,
+            code=finding.code,
             severity=finding.severity,
             subject=name,
-            topic="" if finding.severity == PROBLEM else without_numbers(cause),
+            topic="" if finding.severity == PROBLEM else finding.identity,
             apps=tuple(filter(None, (name, parent))),
             cause=cause,
             evidence=tuple(map(masked, finding.evidence)),
             remedies=tuple(replace(each, text=masked(each.text)) for each in finding.remedies),
             relation=_RELATIONS.get(kind, TroubleRelation.NONE),
+            condition=PARTLY_FAILING if kind in _RELATIONS and not is_login else SERVING,
             after_seconds=LOGIN_SECONDS if is_login else 0.0,
             is_listed_early=is_login,
             is_reported_elsewhere=self._is_server_down(name) if is_login else is_known,

@@ -9,6 +9,9 @@ from shlex import quote
 
 from ood.errors import LossyRemedy, Remedy
 from ood.interfaces import IStore
+from ood.model.monitoring.conditions import (
+    PARTLY_FAILING,
+)
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.values.networks import CLOUDFLARE, is_in_networks
 from ood.problems.service import ProblemService
@@ -103,4 +106,5 @@ def _trouble(name: str, proxy: str, trusted: Sequence[str]) -> Trouble:
         "requests on as plain HTTP, so ood redirects them to HTTPS again.",
         remedies=remedies,
         apps=(name,),
+        condition=PARTLY_FAILING,
     )

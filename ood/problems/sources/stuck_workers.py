@@ -9,6 +9,11 @@ from collections.abc import Callable, Iterable
 from shlex import quote
 
 from ood.errors import Remedy
+from ood.model.monitoring.conditions import (
+    DOWN,
+    PARTLY_FAILING,
+    SERVING,
+)
 from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 from ood.problems.sources.core.words import join_names
 from ood.problems.sources.requester import is_blocked
@@ -60,6 +65,7 @@ def _trouble(app: NodeApp, is_computing: Callable[[str], bool]) -> Trouble | Non
         cause=f"{which or f'Workers {numbers} of {app.name} are stuck'}: {symptom}.",
         remedies=(Remedy("", f"ood restart {quote(app.name)}"),),
         apps=(app.name,),
+        condition=DOWN if blocked == online else PARTLY_FAILING if blocked else SERVING,
         after_seconds=seconds if app.settings.serves_http else BACKGROUND_SECONDS,
         relation=TroubleRelation.CAUSE,
     )

@@ -20,6 +20,7 @@ from ood.interfaces import IApp
 from ood.model.death import DeathList
 from ood.model.deployment.verification import Verification
 from ood.model.document import App
+from ood.model.monitoring.findings import app_fault
 from ood.model.status import RECENT_RUNS_MAX, AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
@@ -321,7 +322,12 @@ class JobApp(BaseApp, WorkerOwner):
                 recent_runs=self._record.record.recent,
             ),
         ).with_findings(
-            *filter(None, (self._skipped, awaited and f"a run is waiting for {awaited}"))
+            *([app_fault(self._skipped, code="run_skipped")] if self._skipped else ()),
+            *(
+                [app_fault(f"a run is waiting for {awaited}", code="run_waiting")]
+                if awaited
+                else ()
+            ),
         )
 
     def _state(self) -> str:

@@ -19,7 +19,9 @@ from ood.errors import Remedy, UnavailableError, WorkerError
 from ood.interfaces import Backend, BackendConnection, IBackends, OnRefused
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.monitoring.health import HealthState
+from ood.model.remarks import UPSTREAM_DOWN
 from ood.model.status import AppStatus
 from ood.proxy.core import balance
 from ood.proxy.external.backend import ExternalBackend, UpstreamDependencies
@@ -162,19 +164,21 @@ class LoadBalancer:
             self._settling.release()
 
     def _error(self) -> WorkerError:
-        message = "; ".join(self.problems()) or "it has no upstreams"
+        message = "; ".join(map(str, self.problems())) or "it has no upstreams"
         return WorkerError(
             f"{self.name}: {message}", Remedy("see", f"ood status {quote(self.name)}")
         )
 
-    def problems(self) -> tuple[str, ...]:
+    def problems(self) -> tuple[Finding, ...]:
         found = []
         for server in self._servers.values():
             where = server.server.address
             if server.state == "errored":
-                found.append(f"upstream {where} gets no requests: {server.health.reason}")
+                cause = f"upstream {where} gets no requests: {server.health.reason}"
+                found.append(app_fault(cause, code=UPSTREAM_DOWN, subject=where))
             elif server.loops:
-                found.append(f"upstream {where} leads back to {self.name}")
+                cause = f"upstream {where} leads back to {self.name}"
+                found.append(app_fault(cause, code="upstream_loops", subject=where))
         return tuple(found)
 
     def status(self) -> AppStatus:
@@ -186,9 +190,8 @@ class LoadBalancer:
             wanted=0,
             port=self.app.port,
             user="",
-            trouble=self.problems(),
             upstreams=tuple(server.status() for server in self._servers.values()),
-        )
+        ).with_findings(*self.problems())
 
 
 class ExternalApps(Service):

@@ -10,7 +10,8 @@ from ood.cluster.features.dependencies import ClusterContext
 from ood.cluster.features.split_uploads import digest_uploads
 from ood.cluster.features.standby_files import mark_current
 from ood.cluster.features.standbys import Standbys
-from ood.cluster.features.view.quorum import quorum_trouble
+from ood.cluster.features.view.problemlist import find_stranded_apps, find_unreachable_machines
+from ood.cluster.features.view.quorum import apps_of_absent_members, quorum_trouble, still_absent
 from ood.cluster.membership.probe import ProbeVerdict
 from ood.cluster.membership.standing import MemberState
 from ood.errors import ConflictError
@@ -18,6 +19,7 @@ from ood.model.cluster.members import Machine
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.document import App, Document
 from ood.system.accounts import find_account
+from tests.problems.test_list import MINUTE, ListCase
 
 PLACES = {"everywhere": (), "here": ("a",), "there": ("b",), "replicated": ("a",)}
 
@@ -49,6 +51,37 @@ class QuorumTests(SynchronousTestCase):
     def test_old_member_is_told_to_join_the_recovered_cluster(self):
         (remedy,) = self.trouble(b=ProbeVerdict.STRANGER).remedies
         self.assertIn("ood cluster join", remedy.command)
+
+
+class LostMemberTests(ListCase):
+    def test_app_of_a_lost_member_is_down_through_quorum_loss_and_recovery(self):
+        machines = {name: Machine(name=name, address="") for name in "abc"}
+        members = SimpleNamespace(me="a", machines=machines, answering={"a", "c"})
+        cluster = ClusterContext(members, None, None)
+        apps = {name: App(running=True, machines=places) for name, places in PLACES.items()}
+        deps = SimpleNamespace(
+            store=SimpleNamespace(document=Document(apps=apps)),
+            databases=SimpleNamespace(remote=lambda _: (), stored=lambda _: ()),
+        )
+        seen = [
+            {"name": n, "address": "", "version": "", "here": n == "a", "answers": n != "b"}
+            for n in machines
+        ]
+        down = apps_of_absent_members(cluster, deps)
+        self.have(5, *find_unreachable_machines({"machines": seen}, down))
+        self.assertIn("so there is down", self.problems.listed_for("there")[0].cause)
+        self.assertEqual(self.problems.condition("everywhere"), "serving")
+        self.wait(MINUTE)
+
+        known = self.problems.unresolved
+        self.have(5 * MINUTE, quorum_trouble(cluster, deps), *still_absent(cluster, known()))
+        self.assertEqual(self.told(), ["machine began"] * 2)
+
+        members.machines, members.answering = {"a": machines["a"]}, {"a"}
+        stopped = dict.fromkeys(("there", "retired"), App(running=False, machines=("b",)))
+        self.have(5 * MINUTE, *find_stranded_apps(members, stopped, known()))
+        self.assertEqual([problem.apps for problem in known()], [("there",)])
+        self.assertNotIn("Resolved", str([event.text for event in self.events]))
 
 
 class StaleCopyTests(SynchronousTestCase):

@@ -10,15 +10,17 @@ from twisted.internet.defer import CancelledError, fail
 from ood.cluster.features.dependencies import ClusterContext, Consequence, FeatureDependencies
 from ood.cluster.features.view import problems
 from ood.model.cluster.members import ClusterStatus, MachineStatus
+from ood.model.monitoring.findings import Finding, member_fault
 from tests.support.seen import SeenCase
 
 TEXT = "this machine can't take a floating address: keepalived ends"
+FAULT = member_fault(TEXT, code="keepalived")
 
 
 class ProblemTests(SeenCase):
     def setUp(self) -> None:
         super().setUp()
-        self.found: list[str | Consequence] = []
+        self.found: list[Finding | Consequence] = []
         two = self.two
         parts = SimpleNamespace(
             clock=two.clock, events=two.events, service=two.service, problems=two.problems
@@ -34,7 +36,7 @@ class ProblemTests(SeenCase):
 
     def test_persistent_problem_shows_on_other_machines_until_it_clears(self) -> None:
         """A persistent problem shows on other machines and in events until it clears."""
-        self.found.append(TEXT)
+        self.found.append(FAULT)
         self.assertEqual([self.told(), self.told(), self.told()], [[], [TEXT], [TEXT]])
         self.found.clear()
         self.assertEqual(self.told(), [])
@@ -44,7 +46,7 @@ class ProblemTests(SeenCase):
 
     def test_cluster_status_includes_the_problems_of_each_machine(self) -> None:
         """The cluster status polls each machine and includes its problems."""
-        self.found.append(TEXT)
+        self.found.append(FAULT)
         self.told()
         self.told()
         self.three.hangs = True
@@ -63,7 +65,8 @@ class ProblemTests(SeenCase):
 
     def test_each_fault_is_a_problem_unless_it_follows_from_a_lost_member(self) -> None:
         self.two.problems.startService()
-        self.found += [TEXT, "etcd is full", Consequence("shop can't reach server3", ("shop",))]
+        lost = Consequence(member_fault("shop can't reach server3", code="unreachable"), ("shop",))
+        self.found += [FAULT, member_fault("etcd is full", code="etcd_full"), lost]
         self.told()
         self.assertEqual(len(self.told()), 3)
         causes = {problem.cause for problem in self.two.problems.refresh().problems}

@@ -55,7 +55,10 @@ const showRuns = lazy('./job-runs.js', 'showRuns');
 function headline(app) {
   const ofState = HEADLINES[app.state] ?? [app.state, 'idle'];
   const { length } = problemsOf(app.name);
-  if (!app.running || ofState[1] === 'bad') return ofState;
+  if (ofState[1] === 'bad') return ofState;
+  if (app.condition === 'down') return ['Down', 'bad'];
+  if (app.condition === 'partly_failing') return ['Partly failing', 'bad'];
+  if (!app.running) return ofState;
   if (app.maintenance) return ['In maintenance', 'warn'];
   return length ? [count(length, 'problem'), 'bad'] : ofState;
 }

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator
 
 from ood.cluster.features.lifecycle.former_cluster import FormerCluster, read_former_cluster
 from ood.cluster.features.standby_files import current_at, read_records
+from ood.cluster.features.stranded_apps import stranded_troubles
 from ood.common.clock import wall_time
 from ood.common.home import StateDirectory
 from ood.errors import ConflictError, LossyRemedy
@@ -13,6 +14,9 @@ from ood.interfaces import IStore
 from ood.model.apps.types import PROXY
 from ood.model.cluster.recovery import JOIN, RECOVER, LocalCopy, RecoveryPlan, describe_age
 from ood.model.document import Document
+from ood.model.monitoring.conditions import (
+    DOWN,
+)
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 
@@ -56,7 +60,9 @@ class Survivor:
         return plan_recovery(self._home, self._store.document, read_former_cluster(self._home))
 
     def troubles(self) -> Iterator[Trouble]:
-        return (_unchosen(copy) for copy in self.plan().copies if copy.running)
+        plan = self.plan()
+        yield from (_unchosen(copy) for copy in plan.copies if copy.running)
+        yield from stranded_troubles(plan.lost)
 
     def check_startable(self, app: str) -> None:
         for trouble in (_unchosen(copy) for copy in self.plan().copies if copy.app == app):
@@ -75,4 +81,5 @@ def _unchosen(copy: LocalCopy) -> Trouble:
             LossyRemedy("if another server has recovered, use its copy instead", JOIN),
         ),
         relation=TroubleRelation.CAUSE,
+        condition=DOWN,
     )

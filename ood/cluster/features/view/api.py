@@ -34,7 +34,7 @@ from ood.cluster.features.view.problemlist import (
     find_stranded_apps,
     find_unreachable_machines,
 )
-from ood.cluster.features.view.quorum import quorum_trouble
+from ood.cluster.features.view.quorum import apps_of_absent_members, quorum_trouble, still_absent
 from ood.cluster.membership.identity import MACHINE_FILE
 from ood.cluster.membership.standing import MemberState
 from ood.common.background import collect_in_slices
@@ -230,16 +230,21 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     def unreachable() -> Iterator[Trouble]:
         if not cluster.shared.quorum:
             yield quorum_trouble(cluster, deps)
+            yield from still_absent(cluster, deps.problems.unresolved())
             return
         is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
         records = cluster.standbys
         standbys = [*map(records.describe, records.by_app.values())] if records else []
-        yield from find_unreachable_machines(others.summary(), standbys, is_member=is_member)
+        down = apps_of_absent_members(cluster, deps)
+        yield from find_unreachable_machines(others.summary(), down, standbys, is_member=is_member)
         yield from explain_unreachable_apps(cluster.members, deps.store.document.apps)
 
     deps.problems.add("the machines", unreachable)
     deps.problems.add(
-        "the apps' machines", lambda: find_stranded_apps(cluster.members, deps.store.document.apps)
+        "the apps' machines",
+        lambda: find_stranded_apps(
+            cluster.members, deps.store.document.apps, deps.problems.unresolved()
+        ),
     )
 
     async def read_states() -> list[Plain]:

@@ -5,6 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from ood.model.monitoring.conditions import (
+    DOWN,
+    PARTLY_FAILING,
+)
 from ood.model.remarks import HELD, advice_code, reason_code
 from ood.model.status import RECENT_RUNS_MAX
 from ood.procmon.status import WORST_FIRST
@@ -45,6 +49,7 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         **{key: sum(report[key] for report in entries) for key in SUMS},
         **{key: _highest(report[key] for report in entries) for key in HIGHEST},
         **{key: _unique(report[key] for report in entries) for key in LISTS},
+        "condition": _condition(entries) if entries else here.get("condition") and DOWN,
         "running": any(report["running"] for report in entries),
         "pendingRestart": any(report["pendingRestart"] for report in entries),
         "trouble": _problems(reports),
@@ -62,6 +67,12 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         "tasks": _tasks(reports),
         "machines": sorted([*machines, *unknown], key=lambda one: str(one["name"])),
     }
+
+
+def _condition(entries: Iterable[Plain]) -> str | None:
+    """Return the condition on all machines; if they differ, some visitors get errors."""
+    found: set[str] = {report["condition"] for report in entries if report.get("condition")}
+    return PARTLY_FAILING if len(found) > 1 else next(iter(found), None)
 
 
 def _processes(reports: Mapping[str, Plain]) -> Plain:

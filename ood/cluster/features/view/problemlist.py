@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
-from shlex import join
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
 
 from ood.api.operations.problems import SILENCE
 from ood.api.responses import WebRequest
+from ood.cluster.features.stranded_apps import stranded_troubles
 from ood.cluster.features.view.fanout import FanoutClient
 from ood.cluster.features.view.merge import Plain
 from ood.cluster.versions import VERSION_0_1, choose_coordinator
@@ -18,20 +18,30 @@ from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.document import App
-from ood.model.monitoring.problems import Trouble, TroubleRelation
+from ood.model.monitoring.conditions import DOWN, SERVING
+from ood.model.monitoring.problems import Problem, Trouble, TroubleRelation
 
 AWAY_SECONDS = 45.0
 """A machine is away for less than this when ood restarts or is upgraded."""
 
 
+def down_clause(apps: Sequence[str]) -> str:
+    return f"{', '.join(apps)} {'are' if apps[1:] else 'is'} down"
+
+
 def find_unreachable_machines(
-    cluster: Plain, standbys: Collection[StandbyStatus] = (), *, is_member: bool = True
+    cluster: Plain,
+    down: Mapping[str, Sequence[str]],
+    standbys: Collection[StandbyStatus] = (),
+    *,
+    is_member: bool = True,
 ) -> Iterator[Trouble]:
     """Yield a problem for each unreachable machine, in a cluster with a quorum.
 
     Only the first responsive machine with a recent ood reports the others, to avoid duplicates.
 
     :param cluster: as :meth:`FanoutClient.summary` returns it.
+    :param down: the apps that are down because of each machine.
     :param is_member: false if this machine already reports that it waits, or was removed.
     """
     machines = cluster["machines"]
@@ -40,14 +50,14 @@ def find_unreachable_machines(
         for found in machines
         if found["answers"] and not found["version"].startswith(VERSION_0_1)
     )
-    causes = {}
-    if next((machine["here"] for machine in able), False):
-        causes = {
-            machine["name"]: f"Server {machine['name']} ({machine['address']}) doesn't respond."
-            for machine in machines
-            if not machine["answers"]
-        }
-    for subject, cause in causes.items():
+    is_reporter = next((machine["here"] for machine in able), False)
+    for machine in machines:
+        subject = machine["name"]
+        apps = tuple(down.get(subject, ()))
+        if machine["answers"] or not (is_reporter or apps):
+            continue
+        effect = f", so {down_clause(apps)}" if apps else ""
+        cause = f"Server {subject} ({machine['address']}) doesn't respond{effect}."
         exposed = (
             f"{status.app} runs on {status.leader}, and its standby is not in sync."
             for status in standbys
@@ -59,7 +69,11 @@ def find_unreachable_machines(
             cause=" ".join((cause, *exposed)),
             remedies=(Remedy(f"start or reconnect {subject}"), Remedy("see", "ood cluster")),
             after_seconds=AWAY_SECONDS,
-            is_reported_elsewhere=not is_member,
+            apps=apps,
+            condition=DOWN if apps else SERVING,
+            relation=TroubleRelation.CAUSE if apps else TroubleRelation.NONE,
+            is_listed_early=bool(apps),
+            is_reported_elsewhere=not (is_member and is_reporter),
         )
 
 
@@ -80,23 +94,23 @@ def explain_unreachable_apps(members: IMembers, apps: Mapping[str, App]) -> Iter
         )
 
 
-def find_stranded_apps(members: IMembers, apps: Mapping[str, App]) -> Iterator[Trouble]:
-    """Report apps that should run, but only on machines that are no longer in the cluster."""
-    if choose_coordinator(members) != members.me:
-        return
-    known = members.machines.keys()
-    stranded: dict[str, list[str]] = {}
-    for name, app in apps.items():
-        if app.running and app.machines and known.isdisjoint(app.machines):
-            stranded.setdefault(min(app.machines), []).append(name)
-    for machine, names in stranded.items():
-        yield Trouble(
-            kind="machine",
-            subject=f"the apps of {machine}",
-            apps=tuple(names),
-            cause=f"No server runs {', '.join(names)}: {machine} is no longer in the cluster.",
-            remedies=(Remedy("", join(("ood", "restore", *names, "--machine", machine))),),
-        )
+def find_stranded_apps(
+    members: IMembers, apps: Mapping[str, App], known: Iterable[Problem]
+) -> Iterator[Trouble]:
+    """Report apps that should run, but only on machines that are no longer in the cluster.
+
+    :param known: the open problems. A recovery stops the apps that it can't run, which stay down.
+    """
+    were_down = {app for problem in known if problem.kind == "machine" for app in problem.apps}
+    is_reporter = choose_coordinator(members) == members.me
+    return stranded_troubles(
+        {
+            name: min(app.machines)
+            for name, app in apps.items()
+            if app.machines and members.machines.keys().isdisjoint(app.machines)
+            if (is_reporter if app.running else name in were_down)
+        }
+    )
 
 
 class ClusterProblems:

@@ -14,7 +14,7 @@ from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
 from ood.errors import Remedy
 from ood.model.monitoring.findings import Finding
-from ood.model.monitoring.problems import Trouble, TroubleRelation, group_by_topic, with_full_stop
+from ood.model.monitoring.problems import Trouble, TroubleRelation, merge_faults, with_full_stop
 
 PROBLEMS = "troubles/"
 CHECK_SECONDS = 5.0
@@ -48,18 +48,16 @@ class ProblemReporter(BackgroundService):
 
     def _troubles(self) -> Iterator[Trouble]:
         me = self._cluster.members.me
-        for topic, text in group_by_topic(sorted({*self._reported, *self._consequences})).items():
-            consequence = self._consequences.get(text)
-            findings = [found for line, found in self._findings.items() if line in text]
-            cause = "; ".join(found.cause for found in findings) or text
-            remedies = tuple(remedy for found in findings for remedy in found.remedies)
+        lasting = (self._findings[text] for text in sorted({*self._reported, *self._consequences}))
+        for fault in merge_faults(lasting):
             yield Trouble(
                 kind="cluster",
+                code=fault.code,
                 subject=me,
-                topic=topic,
-                cause=with_full_stop(f"{me}: {cause}"),
-                remedies=remedies or (Remedy("", "journalctl -u ood"),),
-                is_reported_elsewhere=consequence is not None,
+                topic=fault.identity,
+                cause=with_full_stop(f"{me}: {fault.cause}"),
+                remedies=fault.remedies or (Remedy("", "journalctl -u ood"),),
+                is_reported_elsewhere=str(fault) in self._consequences,
             )
         if apps := {app for found in self._consequences.values() for app in found.apps}:
             yield Trouble(
@@ -80,9 +78,11 @@ class ProblemReporter(BackgroundService):
         before = self._seen
         faults = [fault for source in self._cluster.problem_sources for fault in source()]
         self._consequences = {
-            fault.text: fault for fault in faults if isinstance(fault, Consequence)
+            str(fault): fault for fault in faults if isinstance(fault, Consequence)
         }
-        self._findings = {str(fault): fault for fault in faults if isinstance(fault, Finding)}
+        self._findings = {
+            str(each): each.fault if isinstance(each, Consequence) else each for each in faults
+        }
         self._seen = frozenset(map(str, faults))
         lasting = before & self._seen
         self._publish(lasting.difference(self._consequences))

@@ -130,7 +130,7 @@ class FailureDetector:
         ):
             self._periods.popleft()
         if self.failing and is_bad:
-            self.counted = _total([self.counted, responses])
+            self.counted = total_of([self.counted, responses])
         elif self.failing and self._is_proven(now):
             self._end_if_calm(now, route_works=route_works)
         elif is_bad:
@@ -151,7 +151,7 @@ class FailureDetector:
         elif since is None:
             self._home_fails_since = now
         elif now - since >= LASTING_SECONDS:
-            self.failing, self.counted = True, _total([period for _, period in self._periods])
+            self.failing, self.counted = True, total_of([period for _, period in self._periods])
 
     def _follow_repair(self, now: float, since: float, *, works: bool) -> None:
         """End the problem when a home page that has failed ``since`` keeps working."""
@@ -166,6 +166,12 @@ class FailureDetector:
             needed = WINDOW_SECONDS if self._has_relapsed else CALM_SECONDS
             if now - max(self._home_works_since, self._failed_at) >= needed:
                 self.forget()
+            elif now - self._home_works_since >= needed + CALM_SECONDS:  # other pages still fail
+                self._home_fails_since = self._home_works_since = None
+                self._has_relapsed, self._was_home_spared = False, True
+                self.counted = total_of(
+                    [one for time, one in self._periods if now - time <= needed]
+                )
 
     def prolong(self, now: float) -> None:
         """Note that what has failed still does, although it wouldn't begin a problem now."""
@@ -174,7 +180,7 @@ class FailureDetector:
     def confirm(self) -> None:
         """Mark the app as failing now, unless visitors have been served since the errors."""
         if not self.failing and self._periods and self._served_since < SERVED_MIN:
-            self.failing, self.counted = True, _total([period for _, period in self._periods])
+            self.failing, self.counted = True, total_of([period for _, period in self._periods])
 
     def forget(self) -> None:
         self.failing, self.counted, self._home_fails_since = False, ResponseCounts(), None
@@ -201,15 +207,15 @@ class FailureDetector:
         times, periods = zip(*self._periods, strict=True)
         for start, time in enumerate(times):
             if times[-1] - time >= LASTING_SECONDS and _errors_persist(periods[start:]):
-                self.failing, self.counted = True, _total(periods[start:])
+                self.failing, self.counted = True, total_of(periods[start:])
                 return
 
 
 def _errors_persist(periods: Sequence[ResponseCounts]) -> bool:
-    total = _total(periods)
+    total = total_of(periods)
     if total.refused > max(total.served, total.failed):
         periods = [period._replace(failed=period.repeated) for period in periods]
-        total = _total(periods)
+        total = total_of(periods)
     bad = sum(period.has_error_share(SHARE_MIN) for period in periods)
     telling = sum(bool(period.served or period.failed) for period in periods)
     least = PERIODS_AMONG_SUCCESSES_MIN if total.served else PERIODS_MIN
@@ -220,5 +226,5 @@ def _errors_persist(periods: Sequence[ResponseCounts]) -> bool:
     )
 
 
-def _total(periods: Sequence[ResponseCounts]) -> ResponseCounts:
+def total_of(periods: Sequence[ResponseCounts]) -> ResponseCounts:
     return ResponseCounts(*map(sum, zip(*periods, strict=True)))

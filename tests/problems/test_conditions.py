@@ -1,0 +1,197 @@
+"""Alerts follow what visitors get, whatever else is open or silenced."""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import json
+import socket
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+from twisted.trial.unittest import SynchronousTestCase
+
+import ood
+from ood.model.monitoring.findings import app_fault
+from ood.notify.core.selection import DuplicateDetector
+from ood.problems.sources.core.extent import LastingRoutes, OutageDetector
+from ood.problems.sources.core.failures import ResponseCounts
+from ood.problems.state_sources import service_troubles
+from tests.problems.test_list import DATABASE, DAY, FORECAST, HOUR, MINUTE, ListCase, symptom
+
+BUG = symptom("errors", codes=("GET /avatar",))
+OUTAGE = symptom("errors", codes=("home_page_down", "GET /"), condition="down")
+CRASH = symptom("crash", condition="down")
+
+
+class ConditionCase(ListCase):
+    def heads(self) -> list[str]:
+        return [event.text.partition(":")[0] for event in self.events]
+
+    def silence(self) -> None:
+        self.problems.silence(self.problems.unresolved()[0].id, DAY)
+
+    def is_silenced(self) -> bool:
+        return all(problem.silenced_until for problem in self.problems.unresolved())
+
+
+class WorseningTests(ConditionCase):
+    def test_each_outage_breaks_the_silence_of_an_old_bug_while_it_lasts(self) -> None:
+        self.have(MINUTE, BUG)
+        self.silence()
+        self.restart()
+        for _ in range(3):
+            self.have(25, OUTAGE)
+            self.assertEqual((self.heads()[-1], self.is_silenced()), ("Now down", False))
+            self.have(11 * MINUTE, BUG)
+            self.assertRegex(self.heads()[-1], "^No longer down")
+            self.assertTrue(self.is_silenced())
+        self.assertEqual(len(self.events), 7)
+
+    def test_silenced_outage_stays_silent(self) -> None:
+        self.have(MINUTE, OUTAGE)
+        self.silence()
+        self.have(HOUR, replace(OUTAGE, codes=("GET /cart",)))
+        self.assertEqual((self.heads(), self.is_silenced()), (["errors"], True))
+
+    def test_another_failing_route_is_told_each_time_that_it_breaks(self) -> None:
+        for _ in range(2):
+            self.have(15 * MINUTE, BUG)
+            self.have(15 * MINUTE, replace(BUG, codes=("GET /cart", *BUG.codes)))
+        self.assertEqual(self.heads(), ["errors", "Getting worse", "Getting worse"])
+
+    def test_outage_is_shown_instead_of_an_old_symptom_from_an_earlier_source(self) -> None:
+        self.have(5 * MINUTE, symptom("regression"))
+        self.have(MINUTE, symptom("regression"), OUTAGE)
+        self.assertEqual(self.events[-1].text, "Now down: errors")
+
+    def test_crash_loop_beside_an_old_bug_is_told_but_a_single_death_is_not(self) -> None:
+        for _ in range(3):
+            self.have(5 * MINUTE, BUG)
+            self.have(5, CRASH, BUG)
+        self.assertEqual(self.heads(), ["errors"])
+        for _ in range(4):
+            self.have(5, BUG)
+            self.have(10, CRASH, BUG)
+        self.assertEqual(self.heads(), ["errors", "Now down"])
+
+    def test_problem_of_the_server_neither_makes_nor_hides_an_outage(self) -> None:
+        self.have(5 * MINUTE, DATABASE, FORECAST)
+        self.assertEqual(self.problems.condition("shop"), "serving")
+        self.have(35, DATABASE, FORECAST, CRASH)
+        self.assertEqual(self.told()[2:], ["crash began"])
+        self.assertEqual([*map(self.problems.condition, DATABASE.apps)], ["down", "serving"])
+
+    def test_outage_that_comes_with_its_cause_has_one_alert_even_after_a_restart(self) -> None:
+        self.have(20, DATABASE)
+        self.have(5 * MINUTE, DATABASE, OUTAGE)
+        self.restart()
+        self.wait(5 * MINUTE)
+        self.assertEqual(self.told(), ["database began"])
+        self.assertEqual(self.problems.condition("shop"), "down")
+
+    def test_old_bug_of_a_component_does_not_hide_an_outage(self) -> None:
+        bug = replace(symptom("route"), subject="api", apps=("api",))
+        self.have(MINUTE, bug)
+        self.have(MINUTE, bug, replace(OUTAGE, behind=("api",)))
+        self.assertEqual(self.told(), ["route began", "errors began"])
+
+    def test_silenced_warning_is_told_when_it_comes_true(self) -> None:
+        self.have(MINUTE, FORECAST)
+        self.silence()
+        self.have(MINUTE, replace(FORECAST, relation=DATABASE.relation))
+        self.assertEqual(self.heads()[1:], ["Getting worse"])
+
+    def test_webhook_hears_of_an_outage_soon_after_a_death(self) -> None:
+        self.have(MINUTE, CRASH)
+        duplicates, [alert] = DuplicateDetector(), self.events
+        duplicates.take(replace(alert, kind="death", data={}), 0)
+        self.assertFalse(duplicates.take(alert, 200))
+
+
+class EndingTests(ConditionCase):
+    def test_end_of_a_cause_says_that_the_app_is_still_down(self) -> None:
+        self.have(2 * MINUTE, DATABASE, OUTAGE)
+        self.have(3 * MINUTE, OUTAGE)
+        self.assertEqual(self.heads()[1:], ["errors", "Still down"])
+
+    def test_resolution_waits_for_an_app_that_is_slow_to_recover(self) -> None:
+        self.have(2 * MINUTE, DATABASE, OUTAGE)
+        self.have(MINUTE, OUTAGE)
+        self.assertEqual(self.heads()[1:], [])
+        self.have(5)
+        self.assertEqual(self.heads()[1:], ["Resolved"])
+
+
+class UpgradeTests(ConditionCase):
+    def upgrade(self, key: tuple[str, ...], relation: str, **problem: Any) -> str:
+        """Start with an earlier version's record of a silenced problem; return its id."""
+        id_ = hashlib.sha256("\0".join((socket.gethostname(), *key)).encode()).hexdigest()[:8]
+        time = "2025-12-31T23:00:00Z"
+        problem = {"id": id_, "kind": key[0], "subject": key[1], "since": time, **problem}
+        entry = {"problem": problem, "source": "the test", "relation": relation, "told": time}
+        record = {"entries": {id_: entry}, "silences": {id_: "2026-01-09T00:00:00Z"}}
+        self.path.write_text(json.dumps(record))
+        self.restart()
+        return id_
+
+    def test_problem_that_was_known_by_its_text_keeps_its_id_and_silence(self) -> None:
+        key = "service", "ood", "# proxies exited"
+        id_ = self.upgrade(key, "none", cause="All apps: 2 proxies exited: killed.")
+        for text in ("3 proxies exited: crashed", "reworded"):
+            self.have(5 * MINUTE, *service_troubles([app_fault(text, code="exited")]))
+            self.restart()
+        self.assertEqual([problem.id for problem in self.problems.unresolved()], [id_])
+        self.assertEqual((self.told(), self.is_silenced()), ([], True))
+
+    def test_silence_of_a_bug_continues_but_hides_no_outage(self) -> None:
+        cause = "GET /avatar fails. Also failing: GET /a.png."
+        self.upgrade(("", "shop"), "symptom", kind="errors", cause=cause, codes=BUG.codes)
+        self.have(5 * MINUTE, replace(BUG, codes=(*BUG.codes, "GET /a.png")))
+        self.assertEqual((self.told(), self.is_silenced()), ([], True))
+        self.have(MINUTE, OUTAGE)
+        self.assertEqual(self.heads(), ["Now down"])
+
+    def test_known_outage_is_not_told_again(self) -> None:
+        self.upgrade(("", "shop"), "symptom", kind="crash", cause="shop is down: it exited.")
+        self.have(5 * MINUTE, CRASH)
+        self.upgrade(("database", "PostgreSQL"), "cause", cause="Stopped.", apps=DATABASE.apps)
+        self.have(MINUTE, DATABASE)
+        self.have(5 * MINUTE, DATABASE, OUTAGE)
+        self.assertEqual((self.told(), self.is_silenced()), ([], True))
+
+
+class ExtentTests(SynchronousTestCase):
+    def is_down(self, responses: ResponseCounts, *, main_fails: bool = True) -> bool:
+        outage = OutageDetector()
+        for now in range(0, 50, 10):
+            self.assertFalse(outage.is_down)
+            outage.add(now, responses, main_fails=main_fails)
+        return outage.is_down
+
+    def test_app_is_down_if_its_home_page_and_most_requests_fail(self) -> None:
+        self.assertTrue(self.is_down(ResponseCounts()))
+        self.assertTrue(self.is_down(ResponseCounts(served=2, failed=9)))
+        self.assertFalse(self.is_down(ResponseCounts(served=90, failed=9)))
+        self.assertFalse(self.is_down(ResponseCounts(failed=9), main_fails=False))
+
+    def test_route_counts_once_its_errors_are_more_than_a_burst(self) -> None:
+        routes = LastingRoutes()
+        for now in range(0, 50, 10):
+            routes.add(now, ["GET /cart", *["GET /burst"] * (now < 30)], [])
+        self.assertEqual(routes.names, {"GET /cart"})
+
+
+class CodeTests(SynchronousTestCase):
+    def test_every_finding_about_an_app_names_its_code(self) -> None:
+        makers = ("app_fault", "app_advice")
+        nameless = [
+            f"{path}:{node.lineno}"
+            for path in Path(ood.__file__).parent.rglob("*.py")
+            if any(map((text := path.read_text()).__contains__, makers))
+            for node in ast.walk(ast.parse(text))
+            if isinstance(node, ast.Call) and getattr(node.func, "id", "") in makers
+            if {"code", "kind"}.isdisjoint(keyword.arg for keyword in node.keywords)
+        ]
+        self.assertEqual(nameless, [])
