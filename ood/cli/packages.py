@@ -8,7 +8,6 @@ import shutil
 import subprocess
 from collections.abc import Sequence
 from dataclasses import dataclass
-from pathlib import Path
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.threads import deferToThread
@@ -17,11 +16,10 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.ssh import SshTunnel
 from ood.cli.console.output import Output
 from ood.cli.session import Invocation
-from ood.common.apt import QUIET, Run, apt_install
+from ood.common.apt import QUIET, Run, apt_install, disable_unwanted_services
 from ood.common.programs import run_detached, run_program
 from ood.errors import OodError
 
-SYSTEMD = Path("/run/systemd/system")
 OUTLASTS_SSH = 'output=$("$@" 2>&1); status=$?; printf "%s\\n" "$output" >&2; exit $status'
 """Script that holds a command's output, so that a broken connection doesn't end the command."""
 CAN_INSTALL = '[ "$(id -u)" = 0 ] && command -v apt-get'
@@ -33,15 +31,13 @@ class DebianPackage:
     """A Debian package that ood installs on demand.
 
     :ivar program: the program that ood needs; empty if the service locates it itself.
-    :ivar service: the service that the package starts and that ood doesn't want; may be empty.
     """
 
     name: str
     program: str = ""
-    service: str = ""
 
 
-ETCD = DebianPackage("etcd-server", "etcd", "etcd")
+ETCD = DebianPackage("etcd-server", "etcd")
 KEEPALIVED = DebianPackage("keepalived", "keepalived")
 """Its service only starts if it is configured."""
 
@@ -114,11 +110,7 @@ def _install(package: DebianPackage, run: Run, prefix: str) -> None:
     """
     program = package.program
     apt_install([package.name], run, lambda: not program or bool(shutil.which(program)), prefix)
-    if package.service and SYSTEMD.is_dir():
-        run(("systemctl", "disable", "--now", package.service))
-    elif package.service:
-        run(("service", package.service, "stop"))
-        run(("update-rc.d", package.service, "disable"))
+    disable_unwanted_services([package.name], run, prefix)
 
 
 def _run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:

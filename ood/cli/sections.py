@@ -50,7 +50,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "report": ("status.report", "Write an HTML report for an app's developer"),
         "traffic": ("status.traffic", "Show an app's requests by route, client and crawler"),
         "profile": ("status.profile", "Record where an app spends its CPU time"),
-        "dismiss": ("security.incidents", "Dismiss intrusion alerts"),
+        "dismiss": ("security.incidents", "Dismiss alerts or steps"),
         "monit": ("status.monit", "Monitor workers and logs live"),
         "audit": ("security.audit", "Scan packages for known vulnerabilities"),
         "doctor": ("doctor.command", "Check the server's setup and suggest fixes"),

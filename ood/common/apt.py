@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 import time
 from collections.abc import Callable, Sequence
+from pathlib import Path
 from subprocess import CompletedProcess
 
 from ood.errors import OodError, Remedy
@@ -23,6 +24,13 @@ REPAIRS = (
     ("--fix-broken", ("apt-get", "install", "--fix-broken", *UNATTENDED)),
 )
 """apt's advice after an installation that was cut off, and the command that follows it."""
+UNWANTED_SERVICES = {
+    "etcd-server": "etcd",
+    "redis-server": "redis-server",
+    "valkey-server": "valkey-server",
+}
+"""Servers without a password that these packages start. ood only needs their programs."""
+SYSTEMD = Path("/run/systemd/system")
 
 Run = Callable[[Sequence[str]], CompletedProcess[str]]
 """Runs a command as root to its end, with the variables in :data:`QUIET`."""
@@ -69,3 +77,13 @@ def apt_install(
         commands = (*(repair for advice, repair in REPAIRS if advice in done.stderr), by_hand)
         hint = " && ".join(f"{prefix} {shlex.join(command)}" for command in commands)
         raise PackageError(f"can't install {', '.join(names)}: {reason}", Remedy("run", hint))
+
+
+def disable_unwanted_services(names: Sequence[str], run: Run, prefix: str = "sudo") -> None:
+    """Stop the servers of packages that ood has just installed for its own use, for good."""
+    for service in filter(None, map(UNWANTED_SERVICES.get, names)):
+        if SYSTEMD.is_dir() and run(("systemctl", "disable", "--now", service)).returncode:
+            raise PackageError(
+                f"can't stop the package's own service {service}, which has no password",
+                Remedy("run this, then try again", f"{prefix} systemctl disable --now {service}"),
+            )

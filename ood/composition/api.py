@@ -112,6 +112,7 @@ def make_api(
             controller.machines,
             subsystems.state.intrusions,
             subsystems.records.losses,
+            controller.readiness.steps,
             SecretRotation(
                 store,
                 controller,

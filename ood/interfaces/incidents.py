@@ -23,6 +23,9 @@ class IIncidentCommands(Interface):
     def dismiss_losses(name: str) -> None:
         """Accept what commands have taken from an app as a side effect."""
 
+    def dismiss_step(name: str, step: str) -> Deferred[None]:
+        """Hide a step or warning of an app's plan for good."""
+
     def rotate_secrets(name: str, keep: Collection[str]) -> Deferred[RotationResult]:
         """Replace the secrets that ood has made for an app and its components.
 

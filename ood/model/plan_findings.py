@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from zlib import crc32
 
 from msgspec import structs
 
 from ood.errors import Remedy
 from ood.model.monitoring.findings import ADVICE, Finding
+
+TABLE = "table"
+ANY_TABLE = f"{TABLE}:*"
+"""In ``done_by``: any table but those of migrations and sessions."""
+MISSING_DATABASE = "missing_database"
 
 
 class PlanFinding(Finding, frozen=True, kw_only=True, rename="camel"):
@@ -15,11 +21,17 @@ class PlanFinding(Finding, frozen=True, kw_only=True, rename="camel"):
 
     :ivar warning: whether ignoring it may cost data or security.
     :ivar done_by: it is done once the app has one of these: a setting such as ``env.TOKEN``,
-        ``database:ENGINE``, or ``table:PATTERN``. Otherwise it lasts until a plan lacks it.
+        ``database:ENGINE``, or ``table:NAME``. Otherwise it lasts until a plan lacks it.
     """
 
     warning: bool = False
     done_by: tuple[str, ...] = ()
+
+    @property
+    def id(self) -> str:
+        """A short name that stays the same in an app's later plans."""
+        key = f"{self.kind} {self.subject}".encode(errors="replace")
+        return f"{crc32(key):08x}"
 
 
 def plan_advice(

@@ -30,6 +30,7 @@ def advice_about(status: AppStatus) -> Iterator[Trouble]:
             cause=finding.cause,
             evidence=finding.evidence,
             remedies=finding.remedies,
+            is_step=finding.is_step,
         )
 
 

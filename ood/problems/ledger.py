@@ -344,6 +344,7 @@ class ProblemLedger:
             cause=trouble.cause,
             evidence=trouble.evidence,
             remedies=trouble.remedies,
+            is_step=trouble.is_step,
             command=trouble.command,
             codes=trouble.codes,
         )

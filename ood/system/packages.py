@@ -5,14 +5,21 @@ from __future__ import annotations
 import os
 import shlex
 import shutil
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from subprocess import CompletedProcess
 
 from twisted.internet.defer import DeferredLock
 from twisted.internet.threads import deferToThread
 
-from ood.common.apt import QUIET, UPDATE, PackageError, apt_install, run_when_unlocked
+from ood.common.apt import (
+    QUIET,
+    UPDATE,
+    PackageError,
+    apt_install,
+    disable_unwanted_services,
+    run_when_unlocked,
+)
 from ood.common.programs import run_detached, run_program
 from ood.common.progress import track_progress
 from ood.common.system import OUTSIDE_UNIT, SYSTEM_ENVIRONMENT, SYSTEM_PATH
@@ -78,23 +85,25 @@ def _unknown(names: Sequence[str], *options: str) -> list[str]:
     return [name for name in names if name not in known]
 
 
-async def install_packages(names: Sequence[str]) -> None:
+async def install_packages(names: Sequence[str], *, own: Collection[str] = ()) -> None:
     """Install those of the packages that are missing. If this is cancelled, apt goes on.
 
+    :param own: those that are for ood's use, so that nobody has asked for their services.
     :raises PackageError: one can't be installed.
     """
     if names and (missing := await deferToThread(missing_packages, names)):
         with track_progress(f"installing {', '.join(missing)}"):
             async with _installing:
-                await deferToThread(_install, missing)
+                await deferToThread(_install, missing, own)
 
 
 async def install_alternative(names: Sequence[str]) -> None:
     """Install the first of these packages that this release of Debian has."""
-    await install_packages((await deferToThread(installable_packages, names) or names)[:1])
+    available = await deferToThread(installable_packages, names) or names
+    await install_packages(available[:1], own=names)
 
 
-def _install(names: Sequence[str]) -> None:
+def _install(names: Sequence[str], own: Collection[str]) -> None:
     listed = ", ".join(names)
     if not _has_apt():
         raise PackageError(f"can't install {listed}: this server has no apt")
@@ -113,6 +122,7 @@ def _install(names: Sequence[str]) -> None:
     providers = {name: _provider(name) for name in _unknown(names)}
     real = [providers.get(name) or name for name in names]
     apt_install(real, _run, lambda: not missing_packages(names))
+    disable_unwanted_services([name for name in names if name in own], _run)
 
 
 def _run(command: Sequence[str]) -> CompletedProcess[str]:

@@ -23,6 +23,7 @@ from ood.cli.connection.client import ApiClient
 from ood.cli.console.output import Output
 from ood.cli.main import run
 from ood.cli.session import BoundCommand, CommandContext, Invocation
+from ood.common import apt
 from ood.events.bus import EventBus
 from ood.model.status import AppStatus
 from ood.problems.advice import advice_about
@@ -157,7 +158,7 @@ class PackageCase(CliCase):
         self.called.touch()
         self.patch_environment("PATH", str(self.programs))
         self.patch(packages, "deferToThread", maybeDeferred)
-        self.patch(packages, "SYSTEMD", self.programs)
+        self.patch(apt, "SYSTEMD", self.programs)
         self.patch(packages.os, "geteuid", lambda: 0)
 
     def program(self, name: str, script: str = "") -> None:

@@ -15,6 +15,7 @@ from twisted.internet.task import Clock
 from ood.control.deploying.pipeline import dry_run
 from ood.databases.clients import DatabaseError
 from ood.databases.service import Databases
+from ood.deploy.releases.api_url_rewrite import FIND
 from ood.deploy.store import ReleaseStore
 from ood.detect.analysis import analyse_project
 from ood.detect.analyzer.service import Analyzer
@@ -69,10 +70,13 @@ class FileRunner:
 
     clock = Clock()
 
-    async def run(self, command: ResolvedCommand, env: Any, **_: Any) -> CommandResult:
+    async def run(self, command: ResolvedCommand, env: Any, **options: Any) -> CommandResult:
         program, *arguments = command.argv
         if Path(program).name in FILE_COMMANDS:
             subprocess.run(command.argv, cwd=command.cwd, check=True)
+        elif FIND in arguments:
+            for line in subprocess.check_output(command.argv, cwd=command.cwd, text=True).split():
+                options["on_line"](line)
         elif "--prefix" in arguments and "/managers/" in arguments[-2]:
             prefix = Path(arguments[-2])
             manager = f"node_modules/.bin/{prefix.name.partition('@')[0]}"

@@ -72,6 +72,17 @@ class IncidentHandlers(OperationGroup):
         self._of(app).dismiss_losses(app)
 
     @operation(
+        "DELETE /apps/{app}/steps/{step}",
+        status=204,
+        place=RunsOn.DATA,
+        action=ActionTemplate("Dismiss a step of {app}"),
+    )
+    async def dismiss_step(self, _request: WebRequest, app: str, step: str) -> None:
+        """Hide a step or warning of an app's plan, also in later releases."""
+        incidents = self._of(app)
+        await self._run(lambda: incidents.dismiss_step(app, step))
+
+    @operation(
         "POST /apps/{app}/renew-secrets",
         "Renewal",
         body=ROTATION,

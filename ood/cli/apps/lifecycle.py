@@ -24,6 +24,7 @@ from ood.cli.status.describe import (
     one_line_status,
 )
 from ood.cli.status.problems import ask_findings, remedies_in
+from ood.cli.status.steps import show_steps, steps_of
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.model.apps.types import HTTP_TYPES
 from ood.model.remarks import (
@@ -173,6 +174,8 @@ async def _show(
             session.output.sentence(f"{name}: {restart_remedy(name)}")
         for advice in filter(_is_about_access, status.get("advice", ())):
             session.output.sentence(f"{name}: {advice_line(name, advice)}")
+        if status["running"]:
+            show_steps(session.output, name, steps_of(status))
 
 
 def _is_about_access(advice: responses.Advice) -> bool:

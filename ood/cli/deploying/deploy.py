@@ -29,6 +29,7 @@ from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.settings.config import degrade_if_unready, show_app_trouble
 from ood.cli.side_effects import asking_about_losses, show_losses
 from ood.cli.status.describe import one_line_status
+from ood.cli.status.steps import show_steps, steps_of
 from ood.errors import OodError, Remedy, SnapshotFailedError, UnavailableError
 from ood.model.deployment.clones import RehearsalResult, UnisolatedError
 from ood.model.deployment.release import (
@@ -106,7 +107,7 @@ class DeployProgress(StepDisplay[T]):
                 suffix = f" ({changes.part})" if changes.part else ""
                 show_variables(self._output, changes.variables, heading + suffix)
                 self._is_below_plan = True
-            self._is_below_plan |= bool(entries or changes.removed or changes.suggestions)
+            self._is_below_plan |= bool(entries or changes.removed or changes.findings)
             self._output.flush()
 
 
@@ -266,6 +267,7 @@ def show_release(
     else:
         session.output.say(f"{one_line_status(status)}  {release}")
     show_app_trouble(session, status)
+    show_steps(session.output, status["name"], steps_of(status))
 
 
 unisolated_option = click.option(

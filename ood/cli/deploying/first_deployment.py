@@ -10,11 +10,13 @@ import click
 
 from ood.cli.connection import responses, routes
 from ood.cli.console.prompts import ROOT, confirm_root, is_interactive
+from ood.cli.console.text import pluralize
 from ood.cli.deploying.deploy import run_deployment, with_resolved_source
 from ood.cli.deploying.plan_review import ReviewResult, review_plan
 from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
+from ood.cli.status.steps import show_steps, steps_of
 from ood.model.data.engines import SQL, TITLES
 from ood.model.logins import ASK, DATABASE
 
@@ -77,9 +79,13 @@ async def _init(
         if not status["running"] and status["job"] is None:
             await show_readiness(session, status)
     elif status["job"] is not None:
-        output.say(f"{app} is ready: {job_sentence(status)}")
+        output.say(
+            f"{app} is {'deployed' if steps_of(status) else 'ready'}: {job_sentence(status)}"
+        )
+        show_steps(output, app, steps_of(status))
     elif status["running"]:
         output.say(f"{app} is running: {' '.join(status['urls'][:1])}")
+        show_steps(output, app, steps_of(status))
     else:
         await offer_scale_to_zero(session, app, status)
         await show_readiness(session, status)
@@ -97,7 +103,9 @@ async def show_readiness(session: CommandContext, status: responses.AppStatus) -
         for name in (*components, app)
     ]
     if not session.output.json:
-        for state in [*filter(None, states)] or [f"ready. Next: {start}"]:
+        show_steps(session.output, app, steps := steps_of(status))
+        verdict = f"deployed, with {pluralize(len(steps), 'step')} left" if steps else "ready"
+        for state in [*filter(None, states)] or [f"{verdict}. Next: {start}"]:
             session.output.advise(f"{app} is {state}")
 
 

@@ -18,7 +18,7 @@ from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.output import Output
 from ood.cli.deploying.deploy import run_deployment, with_resolved_source
-from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_suggestions
+from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_findings
 from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.deploying.source_options import source_options, variables_from_options, with_setting
 from ood.cli.deploying.variable_table import show_variables
@@ -165,10 +165,10 @@ def _show(
         if plan.variables:
             output.say()
             show_variables(output, plan.variables, "Variables", whole=True)
-        if plan.suggestions:
+        if plan.findings:
             output.say()
             output.say("Not applied:")
-            show_suggestions(output, plan.suggestions)
+            show_findings(output, plan.findings)
         if plan.entries:
             is_init = is_new and name == app
             setter = f"ood init {quote(name)} SOURCE" if is_init else f"ood config -a {quote(name)}"

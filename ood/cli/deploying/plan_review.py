@@ -16,7 +16,7 @@ from ood.cli.deploying.plan_text import (
     align_rows,
     dry_run_plans,
     entry_cells,
-    show_suggestions,
+    show_findings,
 )
 from ood.cli.deploying.source_options import with_setting
 from ood.cli.deploying.variable_table import ask_for_values, show_variables
@@ -125,9 +125,9 @@ def _show(output: Output, app: str, plans: Mapping[str, Plan]) -> None:
         for line in align_rows(rows):
             output.say(INDENT + line)
         show_variables(output, plan.variables, "Variables")
-        if plan.suggestions:
+        if plan.findings:
             output.say("Not applied:")
-            show_suggestions(output, plan.suggestions[:ADVICE_PRINTED])
+            show_findings(output, plan.findings[:ADVICE_PRINTED])
     output.flush()
 
 

@@ -20,6 +20,7 @@ from ood.model.plan import (
     PlanEntry,
     Suggestion,
 )
+from ood.model.plan_findings import PlanFinding
 
 CELL_WIDTH_MAX = 44
 """Characters beyond which a cell shifts only its own line, so that the others fit a terminal."""
@@ -62,10 +63,11 @@ def show_entries(output: Output, entries: Sequence[PlanEntry], indent: str = "")
         output.say(indent + line)
 
 
-def show_suggestions(output: Output, suggestions: Sequence[Suggestion]) -> None:
-    """Print a plan's suggestions, each with the command that applies it."""
-    for suggestion in suggestions:
-        text = f"Warning: {suggestion.text}" if suggestion.warning else suggestion.text
+def show_findings(output: Output, findings: Sequence[PlanFinding]) -> None:
+    """Print a plan's steps and advice, each with its command."""
+    for finding in findings:
+        suggestion = Suggestion.of(finding)
+        text = ("Step: " if finding.is_step else "Warning: " * finding.warning) + suggestion.text
         if suggestion.evidence not in text:
             colon = ":" if text.endswith(":") else ""  # it introduces the command
             text = f"{text.removesuffix(colon)} ({suggestion.evidence}){colon}"
@@ -75,7 +77,7 @@ def show_suggestions(output: Output, suggestions: Sequence[Suggestion]) -> None:
 
 
 def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bool) -> None:
-    """Print the entries added to and removed from an app's plan, and any suggestions.
+    """Print the entries added to and removed from an app's plan, and any advice.
 
     :param is_first: whether there was no plan before.
     """
@@ -87,8 +89,8 @@ def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bo
         if entries:
             output.say(f"{heading}{suffix}:")
             show_entries(output, entries, INDENT)
-    if changes.suggestions:
+    if advice := [each for each in changes.findings if not each.is_step]:  # steps come last
         output.say(f"Not applied{suffix}:")
-        show_suggestions(output, changes.suggestions)
+        show_findings(output, advice)
     if changes.omitted:
         output.advise(f"{INDENT}{changes.omitted} more", f"ood plan {quote(changes.part or app)}")

@@ -11,6 +11,7 @@ from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.text import format_age, format_time
 from ood.cli.session import CommandContext
+from ood.cli.status.steps import show_steps
 from ood.common.clock import wall_time
 from ood.errors import Remedy, with_remedies
 from ood.model.apps.types import PROGRAMS
@@ -86,8 +87,14 @@ class Findings:
         return [*map(cause_of, self.problems), *self.note_lines(apps)]
 
     def show(self, output: Output, apps: Iterable[responses.AppStatus] = ()) -> None:
-        for line in self.note_lines(apps):
+        notes = [note for note in self.advice if not note.get("isStep")]
+        for line in Findings(self.problems, notes).note_lines(apps):
             output.sentence(line)
+        by_app: dict[str, dict[str, responses.Problem]] = {}
+        for step in (note for note in self.advice if note.get("isStep")):
+            by_app.setdefault(step["subject"], {})[step["cause"]] = step  # members repeat them
+        for app, steps in by_app.items():
+            show_steps(output, app, [*steps.values()])
         for problem in self.problems:
             _show_problem(output, problem)
 

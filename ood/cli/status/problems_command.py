@@ -42,7 +42,8 @@ async def list_problems(session: CommandContext) -> None:
             output.say("There are no problems.")
         if findings.advice:
             output.say()
-            output.say("Good to know:")
+            if not all(note.get("isStep") for note in findings.advice):
+                output.say("Good to know:")
             Findings(advice=findings.advice).show(output)
         if answer["ended"]:
             output.say()

@@ -88,6 +88,7 @@ class AppStatuses:
             findings=tuple(finding for source in self._deps.findings for finding in source(name)),
             problems=self._deps.problems(name),
             condition=condition if is_in_service or condition == DOWN else None,
+            remarks=(*status.remarks, *self._readiness.steps.of(name)),
         ).with_findings(
             *unsaved,
             *_missing_parent_warning(self._store.document, name),

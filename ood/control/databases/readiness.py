@@ -8,6 +8,7 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339, wall_time
+from ood.control.apps.open_steps import OpenSteps
 from ood.control.databases.checks import (
     NO_TABLES_YET,
     empty_database_warnings,
@@ -63,10 +64,12 @@ class ReadinessChecker:
     """Checks whether started apps serve their home pages and can use their databases.
 
     :ivar findings: the result of each running app's last check, unless that found nothing.
+    :ivar steps: what the apps' plans have left to do.
     """
 
     def __init__(self, deps: Dependencies, machines: Machines) -> None:
         self._deps, self._store, self._machines = deps, deps.store, machines
+        self.steps = OpenSteps(deps, machines)
         self._versions: dict[str, _Version] = {}
         self._replaced: dict[str, str] = {}
         self._failing_since: dict[str, str] = {}
@@ -94,7 +97,12 @@ class ReadinessChecker:
     async def after_start(self, status: AppStatus, *warnings: Finding) -> AppStatus:
         """Add the findings about an app and its components to its status."""
         found = await self.check_with_components(status.name, is_start=True)
-        return status.with_findings(*map(_remark, found), *warnings)
+        return self._without_done_steps(status).with_findings(*map(_remark, found), *warnings)
+
+    def _without_done_steps(self, status: AppStatus) -> AppStatus:
+        left = [*self.steps.of(status.name)]
+        remarks = (each for each in status.remarks if not each.is_step or each in left)
+        return replace(status, remarks=tuple(remarks))
 
     async def after_replacement(
         self, status: AppStatus, switch: SwitchMode, *warnings: Finding
@@ -144,6 +152,7 @@ class ReadinessChecker:
 
         :param is_start: whether to query its databases even without a sign of trouble.
         """
+        await self.steps.check_tables(name)
         known = self.findings.get(name, ())
         problems = [finding for finding in known if finding.severity == PROBLEM]
         found = await unready_reasons(self._deps, name) or await self._logged_errors(name)

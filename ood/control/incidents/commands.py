@@ -8,6 +8,7 @@ import msgspec
 from zope.interface import implementer
 
 from ood.common.background import deferred
+from ood.control.apps.open_steps import OpenSteps
 from ood.control.cluster import RemoteRequest
 from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.machines import Machines
@@ -26,15 +27,21 @@ class IncidentCommands:
         machines: Machines,
         intrusions: IntrusionMonitor,
         losses: LossRecords,
+        steps: OpenSteps,
         rotation: SecretRotation,
     ) -> None:
         self._machines = machines
         self._intrusions = intrusions
         self._losses = losses
+        self._steps = steps
         self._rotation = rotation
 
     def dismiss_losses(self, name: str) -> None:
         self._losses.dismiss(name)
+
+    @deferred
+    async def dismiss_step(self, name: str, step: str) -> None:
+        await self._steps.dismiss(name, step)
 
     @deferred
     async def dismiss(self, name: str, *, expected: bool, everywhere: bool) -> DismissedAlerts:

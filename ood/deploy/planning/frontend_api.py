@@ -197,17 +197,7 @@ def local_ports(situation: Situation) -> tuple[tuple[int, ...], Plan]:
     keeps_all = current is not None and not current.plan.entries
     own = [call for call in calls if call.is_own or call.port in kept or keeps_all]
     ports, files = sorted({call.port for call in own}), [*dict.fromkeys(call.file for call in own)]
-    others = {call.port: call.file for call in calls if call.port not in ports}
-    findings = tuple(
-        plan_advice(
-            "calls_localhost",
-            f"The front end calls localhost:{port}, which is each visitor's own computer.",
-            subject=str(port),
-            evidence=file,
-        )
-        for port, file in others.items()
-    )
     addresses = ", ".join(f"localhost:{port}" for port in ports)
     text = f"point {addresses} at this app in the build of {abbreviate_names(files)}"
     entries = (edit_entry("localhost", text, files[0]),) if own else ()
-    return tuple(ports), Plan(entries=entries, findings=findings)
+    return tuple(ports), Plan(entries=entries)

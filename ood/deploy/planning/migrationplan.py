@@ -24,7 +24,7 @@ from ood.model.plan import (
     Plan,
     PlanEntry,
 )
-from ood.model.plan_findings import PlanFinding, plan_advice
+from ood.model.plan_findings import ANY_TABLE, TABLE, PlanFinding, plan_advice, plan_step
 from ood.system.command import OWN_PROGRAMS
 
 _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"
@@ -196,17 +196,19 @@ def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterato
 def _about_new_database(situation: Situation, decision: MigrationDecision) -> Iterator[PlanFinding]:
     schema, name = situation.facts.schema, situation.name
     if decision.is_empty and schema.auth_tables:
-        yield plan_advice(
+        yield plan_step(
             "auth_tables",
             "Better Auth needs tables of its own.",
             f"ood run {quote(name)} -- {_AUTH_MIGRATE}",
             evidence=schema.auth_tables,
+            done_by=[f"{TABLE}:verification", f"{TABLE}:account"],
         )
     elif decision.record.lacks_schema and not schema.unknown_version:
-        yield plan_advice(
+        yield plan_step(
             "no_tables",
             "The app seems to need tables, and ood found nothing that creates them.",
             f"ood database shell {quote(name)} < FILE",
+            done_by=[ANY_TABLE],
         )
     for step in (step for step in decision.steps if step.adds_accounts):
         text = "The app's SQL creates accounts whose passwords are in the source code. Change them."

@@ -319,7 +319,6 @@ class ServingDecision:
         if frontend or facts.pages:
             self.ports, plan = local_ports(self._situation)
             self._entries += plan.entries
-            self._findings += plan.findings
 
     def _add_examples(self) -> None:
         situation, copied = self._situation, []

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.deploy.releases.steps import StepRunner
@@ -49,6 +49,11 @@ REMOVE = (
     """xargs -0 -r sed -i -E -e "s#$2##g" --"""
 )
 """Shell script that removes a pattern from the pages and scripts in a directory."""
+FIND = (
+    """grep -rahoE --include='*.js' --include='*.mjs' --include='*.html' """
+    """--exclude-dir=node_modules -- "$2" "$1" | sort -u"""
+)
+"""Shell script that prints the matches of a pattern in those files."""
 
 
 async def rewrite_api_urls(steps: StepRunner, directory: str, api: ApiAddress) -> None:
@@ -64,5 +69,17 @@ async def strip_localhost_urls(steps: StepRunner, directory: str, ports: Iterabl
     Otherwise visitors' browsers would look for the API on their own machines.
     """
     steps.begin("pointing the front end at this app's API")
-    pattern = rf"https?://(localhost|127\.0\.0\.1):({'|'.join(map(str, ports))})\b"
-    await steps.run(("sh", "-c", REMOVE, "sh", directory, pattern), REWRITE_SECONDS_MAX)
+    await steps.run(("sh", "-c", REMOVE, "sh", directory, _pattern(ports)), REWRITE_SECONDS_MAX)
+
+
+async def find_localhost_ports(
+    steps: StepRunner, directory: str, ports: Collection[int]
+) -> list[int]:
+    """Return those of ``ports`` to which a front end's built files have a URL on localhost."""
+    command = ("sh", "-c", FIND, "sh", directory or ".", _pattern(ports))
+    urls = await steps.ask(command, REWRITE_SECONDS_MAX)
+    return [port for port in ports if any(url.endswith(f":{port}") for url in urls)]
+
+
+def _pattern(ports: Iterable[int]) -> str:
+    return rf"https?://(localhost|127\.0\.0\.1):({'|'.join(map(str, ports))})\b"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Mapping
 from pathlib import Path
+from shlex import quote
 from typing import Any
 
 from msgspec import structs
@@ -19,7 +20,8 @@ from ood.deploy.planning.build import (
     sources_plan,
     unknown_manager_advice,
 )
-from ood.deploy.planning.frontend_api import plan_api_connection
+from ood.deploy.planning.frontend_api import local_ports, plan_api_connection
+from ood.deploy.planning.localhost_calls import localhost_findings, stray_calls
 from ood.deploy.planning.processes import suggest_unused_commands
 from ood.deploy.planning.request import analysis_request, is_set_up_in_place
 from ood.deploy.planning.serving import (
@@ -42,8 +44,9 @@ from ood.detect.core.plan import Copy
 from ood.detect.core.project import PACKAGE
 from ood.detect.directory import DiskFiles
 from ood.detect.request import BUILT, AnalysisRequest, StartScript
-from ood.errors import MissingProgramError, ReleaseError
+from ood.errors import MissingProgramError, ReleaseError, Remedy
 from ood.model.plan import Plan, merge_plans
+from ood.model.plan_findings import plan_step
 from ood.system.command import NodeRuntime
 
 FILES_SECONDS_MAX = 300.0
@@ -73,6 +76,7 @@ class BuildStage:
         self._serving = ServingDecision(situation, situation.facts.build.expected)
         self._type_errors: ReleaseError | None = None
         self.notes: list[str] = []
+        self._built_ports: list[int] | None = None
         self.found: Mapping[str, Any] = {}
         self.facts = situation.facts
 
@@ -96,8 +100,29 @@ class BuildStage:
     @property
     def plan(self) -> Plan:
         decisions = (self._frontend, self._job, self._serving, self._connection)
+        calls = localhost_findings(self._situation, self._replaced_ports, self._built_ports)
         return merge_plans(
-            sources_plan(self._situation), *(each.plan for each in decisions if each), *self._advice
+            Plan(findings=tuple(calls)),
+            sources_plan(self._situation),
+            *(each.plan for each in decisions if each),
+            *self._advice,
+        )
+
+    @property
+    def _replaced_ports(self) -> tuple[int, ...]:
+        """The ports on localhost that stand for the app itself, or may still turn out to."""
+        if self._built_ports is None:
+            return local_ports(self._situation)[0]
+        return self._serving.ports
+
+    async def _find_stray_calls(self, facts: ServingFacts) -> None:
+        serving, site = self._serving, facts.site
+        pages = os.path.join(self.facts.build.directory, site.directory) if site else serving.pages
+        ports = [call.port for call in stray_calls(self._situation, serving.ports)]
+        self._built_ports = (
+            await api_url_rewrite.find_localhost_ports(self._steps, pages, ports)
+            if ports and (site or pages)
+            else []
         )
 
     async def edit(self) -> None:
@@ -145,6 +170,7 @@ class BuildStage:
         )
         self._serving = ServingDecision(situation, facts, self.facts.runtime, before_start)
         await self._arrange(facts)
+        await self._find_stray_calls(facts)
         await make_self_contained(steps, self._job.recipe.base, self._deps.in_thread)
         self.found = found = self._serving.settings
         if connection.env and facts.server:
@@ -173,6 +199,9 @@ class BuildStage:
         self._frontend = None
         self.notes.append(f"warning: deployed without its front end: {error.message}")
         self.notes += (*error.details, *map(str, error.remedies))
+        text = "The app has no front end, because its build has failed."
+        remedy = Remedy("to try again, and see why", f"ood deploy {quote(self._situation.name)}")
+        self._advice.append(Plan(findings=(plan_step("frontend_not_built", text, remedy),)))
 
     async def _carry_out(self, job: BuildJob, runtime: NodeRuntime) -> BuildJob:
         """Run a job; return the one that succeeded, which may be its fallback."""

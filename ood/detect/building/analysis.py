@@ -237,7 +237,7 @@ def _with_api(facts: BuildFacts, project: Project, request: AnalysisRequest) -> 
     has_pages = facts.recipe.builds and any(map(project.has, frontends.PAGES))
     if has_pages and (facts.expected.server or serving.server_framework(project)):
         return replace(facts, local_calls=backends.local_calls(project, project))
-    return facts
+    return replace(facts, local_calls=backends.local_requests(project)) if has_pages else facts
 
 
 def _is_built(project: Project, start: StartScript) -> bool:

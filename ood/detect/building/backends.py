@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from ood.detect.building import frontends
 from ood.detect.building.browsercode import browser_files, script_of
 from ood.detect.building.facts import API_PREFIX, ApiUse, LocalhostCall
@@ -14,10 +16,11 @@ from ood.detect.source.environment import reads_in
 from ood.detect.source.file import SourceFile
 from ood.detect.source.index import index_of
 from ood.detect.source.scopes import definition_of
-from ood.detect.source.syntax import STRINGS
+from ood.detect.source.syntax import STRINGS, Node
 from ood.detect.variables.envfiles import example_files, file_variables
 from ood.detect.variables.facts import ENV_FILES
 from ood.errors import FrontendWithApi
+from ood.model.values.placeholders import URL
 
 CALLS_MAX = 200
 """Addresses on localhost to examine; a front end has a few dozen."""
@@ -25,6 +28,9 @@ _LOCAL_URL = re.compile(r"https?://(?:localhost|127\.0\.0\.1):(\d{1,5})([\w/-]*)
 _API_VARIABLE = re.compile(
     r"(?:VITE|REACT_APP|VUE_APP)_(?:(?:API|BACKEND|BASE|SERVER)_?)+(?:UR[IL])?"
 )
+_API_NAME = re.compile(r"(?i)(?<![a-z])api|backend|server|base|endpoint")
+"""Names of the constants and options that hold the address of an API."""
+_REQUESTS = frozenset({"fetch", "axios", "io", "EventSource", "get", "post", "put", "delete"})
 _MOUNTS = ("use", "get", "post", "put", "patch", "delete", "all", "route", "register")
 _SEGMENT = re.compile(r"/[\w.-]+")
 _PORT = re.compile(r"[0-9]{4,5}")
@@ -127,26 +133,67 @@ def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
     ]
     proxies.append(string_entries(pages.package).get("proxy", ""))
     own = {*_ports(server), *(int(port) for port, _ in _LOCAL_URL.findall(" ".join(proxies)))}
-    called = {port for _, port, _ in urls}
+    called = {call.port for call, _ in urls}
     if not own and len(called) == 1:
         own = called
     elif own.isdisjoint(called):
         code = frontends.server_sources(server)
-        own = {port for _, port, path in urls if _has_path(code, path)}
-    calls = (LocalhostCall(port=port, file=file, is_own=port in own) for file, port, _ in urls)
+        own = {call.port for call, path in urls if _has_path(code, path)}
+    calls = (replace(call, is_own=call.port in own) for call, _ in urls)
     return tuple(dict.fromkeys(calls))
 
 
-def _local_urls(pages: Project, server: Project) -> Iterator[tuple[str, int, str]]:
-    """Yield the file, port and path of each localhost URL in a front end."""
+def local_requests(site: Project) -> tuple[LocalhostCall, ...]:
+    """Return the requests to localhost of a front end that has no server of its own."""
+    calls = (replace(call, value="") for call, _ in _local_urls(site, site) if call.is_request)
+    return tuple(dict.fromkeys(calls))[:CALLS_MAX]
+
+
+def _local_urls(pages: Project, server: Project) -> Iterator[tuple[LocalhostCall, str]]:
+    """Yield each localhost URL in a front end as a call, with its path."""
     others = {file.place for file in frontends.bundler_files(pages)}
     others |= {file.place for file in frontends.loaded_by_start(server)}
     for file in browser_files(pages, nested=False):
-        for port, path in () if file.place in others else _LOCAL_URL.findall(file.text):
-            yield file.place, int(port), path
+        urls = [] if file.place in others else _LOCAL_URL.findall(file.text)
+        requests = dict(_requests(script_of(file))) if urls else {}
+        for port, path in urls:
+            yield _call(file.place, port, path, requests.get((port, path))), path
     for name in (*ENV_FILES, *_examples(pages)):
-        for port, path in _LOCAL_URL.findall(" ".join(file_variables(pages, (name,)).values())):
-            yield pages.path(name), int(port), path
+        for variable, value in file_variables(pages, (name,)).items():
+            for port, path in _LOCAL_URL.findall(value):
+                yield _call(pages.path(name), port, path, variable), path
+
+
+def _call(file: str, port: str, path: str, variable: str | None) -> LocalhostCall:
+    """Describe a URL; ``variable`` is empty for a fixed request, and None for a mere mention."""
+    if not variable:
+        return LocalhostCall(port=int(port), file=file, is_request=variable is not None)
+    return LocalhostCall(
+        port=int(port),
+        file=file,
+        is_request=bool(_API_NAME.search(variable)),
+        variable=variable,
+        value=(path if path.strip("/") else URL + path) if _API_VARIABLE.match(variable) else "",
+    )
+
+
+def _requests(script: SourceFile) -> Iterator[tuple[tuple[str, str], str]]:
+    """Yield the port and path of requests to localhost, each with its variable, if it has one."""
+    variables = {
+        definition_of(read.fallback).text: read.name for read in reads_in(script) if read.fallback
+    }
+    for string in script.strings(_LOCAL_URL):
+        url = _LOCAL_URL.match(string.template())
+        if url and (string.text in variables or _is_requested(string)):
+            yield (url[1], url[2]), variables.get(string.text, "")
+
+
+def _is_requested(string: Node) -> bool:
+    call, parent = string.passed_to, string.parent
+    if parent is None or any(string.conditions()):
+        return False
+    holder = parent.field("name") or parent.field("key")
+    return bool((call and call.name in _REQUESTS) or (holder and _API_NAME.search(holder.text)))
 
 
 def _has_path(code: Sequence[SourceFile], path: str) -> bool:

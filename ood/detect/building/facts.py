@@ -73,11 +73,17 @@ class LocalhostCall(msgspec.Struct, frozen=True, kw_only=True):
     """A port on localhost that a front end's code calls, and the file that does so.
 
     :ivar is_own: whether the app's own server listens on that port during development.
+    :ivar is_request: whether the address is used for requests, under no condition.
+    :ivar variable: one that replaces the address at build time.
+    :ivar value: points that variable at the app itself, if it is meant for the app's API.
     """
 
     port: int
     file: str
-    is_own: bool
+    is_own: bool = False
+    is_request: bool = False
+    variable: str = ""
+    value: str = ""
 
 
 class Frontend(msgspec.Struct, frozen=True, kw_only=True):

@@ -16,7 +16,7 @@ from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, defa
 from ood.model.logins import DATABASE, NONE, Login
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import DECLARED
-from ood.model.plan_findings import PlanFinding, plan_advice
+from ood.model.plan_findings import MISSING_DATABASE, PlanFinding, as_step, plan_advice
 
 _PLACEHOLDER = re.compile(r"<[\w -]{1,40}>|\byour[ _-]", re.IGNORECASE)
 
@@ -93,8 +93,8 @@ def unmet_finding(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> PlanFin
     if facts.access(engine).at_default_address:
         return _default_address(facts, app, engine)
     verb = "can use" if need.is_optional else "needs" if need.basis == DECLARED else "seems to need"
-    return plan_advice(
-        "missing_database",
+    finding = plan_advice(
+        MISSING_DATABASE,
         f"The app {verb} {title}, but has no database. If you don't want one, set "
         f"{default_url_variable(engine)} to an empty value.",
         add_command(app, engine),
@@ -106,6 +106,7 @@ def unmet_finding(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> PlanFin
         evidence=need.evidence,
         warning=not need.is_optional,
     )
+    return as_step(finding, when=need.basis == DECLARED and not need.is_optional)
 
 
 def _default_address(facts: DatabaseFacts, app: str, engine: str) -> PlanFinding:
@@ -115,7 +116,10 @@ def _default_address(facts: DatabaseFacts, app: str, engine: str) -> PlanFinding
     )
     if engine == REDIS:
         return plan_advice(
-            "default_database_address", f"{text}.", "apt install redis-server", subject=engine
+            "default_database_address",
+            f"{text}.",
+            "apt install redis-server && systemctl enable --now redis-server",
+            subject=engine,
         )
     command = add_command(app, engine)
     return plan_advice(

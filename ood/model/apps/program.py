@@ -191,6 +191,10 @@ PLAN_ENTRIES = list_of(
     checked_text(_PLAN_ENTRY.fullmatch, "{} is not a valid plan entry", "").parse,
     f"KIND:NAME as in `ood plan`, of the kinds {', '.join(SKIPPABLE)}",
 )
+STEP_IDS = list_of(
+    checked_text(re.compile("[0-9a-f]+").fullmatch, "{} is not the ID of a step", "").parse,
+    "IDs of steps",
+)
 PACKAGE_NAME = re.compile(r"(?:@[a-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)
 PACKAGE_NAMES = list_of(
     checked_text(PACKAGE_NAME.fullmatch, "{} is not a valid package name", "").parse,

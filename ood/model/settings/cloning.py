@@ -14,7 +14,7 @@ _UNCHANGED = frozenset(
         *("autorestart", "minUptime", "maxRestarts", "expBackoffRestartDelay", "restartDelay"),
         *("maxMemoryRestart", "memoryLimit", "cpuLimit", "processLimit", "cronRestart"),
         *("schedule", "timezone", "watch", "ignoreWatch", "accessLog", "acknowledged", "allowRun"),
-        *("installEnv", "extraPackages", "sourceAnalysis", "skipDetected"),
+        *("installEnv", "extraPackages", "sourceAnalysis", "skipDetected", "dismissedSteps"),
         *("systemPackages", "postgresExtensions", "recipe", "verifyPaths"),
         *("balance", "healthInterval", "maxFails", "failTimeout", "sticky", "https", "tls"),
         *("root", "index", "fallback", "precompressed", "cacheControl", "compress", "cache"),

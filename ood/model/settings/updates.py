@@ -80,6 +80,16 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
         ),
     ] = {}
+    dismissed_steps: Annotated[
+        tuple[str, ...],
+        Key(
+            program.STEP_IDS,
+            "The steps and warnings of the deployment plan that are no longer shown.",
+            holds=Holds.NAMES,
+            set_by="ood dismiss",
+            needs=Needs.NOTHING,
+        ),
+    ] = ()
     deploy_paths: Annotated[
         tuple[str, ...],
         Key(

@@ -154,12 +154,15 @@ class ReadinessProbe(PeriodicProbe):
 
     async def _survey(self) -> list[Trouble]:
         findings = self._readiness.findings
-        if next(self._looks) % LOOKS_PER_ROUND:
+        if is_brief := bool(next(self._looks) % LOOKS_PER_ROUND):
             names = [name for name in findings if findings[name][-1].severity == PROBLEM]
         else:
             names = [*findings, *self._failing()]
+        steps = self._readiness.steps
+        waiting = steps.awaiting_tables(only_unchecked=is_brief)
         await self._checks.run(
-            {name: partial(self._recheck, name) for name in names if not self._is_locked(name)}
+            {name: partial(steps.check_tables, name) for name in waiting}
+            | {name: partial(self._recheck, name) for name in names if not self._is_locked(name)}
         )
         return []
 

@@ -13,6 +13,7 @@ import { apps, isProgram, isSite } from "./live.js";
 import { databaseField, variablesField } from "./new-app.js";
 import { appLink, siteUrls } from "./overview.js";
 import { privateNotice } from "./privacy.js";
+import { count } from "./format.js";
 import { errorView, findingView } from "./remedies.js";
 import { plannedApps } from "./remedy-settings.js";
 import { ariaDisable, button, field, heading, showFaults, textInput, toast } from "./ui.js";
@@ -75,6 +76,8 @@ function verdict(name, { app, notStarted }) {
   const isCrashed = actions.isCrashed(app) || actions.isCrashed(apps.get(name));
   if (notStarted && app.state === "online" && !isCrashed) return [`${name} is installed, but doesn't work`, "bad", "log"];
   if (notStarted || isCrashed) return [`${name} is installed, but doesn't start`, "bad", "deaths"];
+  const steps = app.remarks?.filter(({ isStep }) => isStep).length;
+  if (steps) return [`${name} has ${count(steps, "step")} left`, "warn"];
   return [`${name} is ${app.job ? "scheduled" : isSite(app) ? "online" : "running"}`, "ok"];
 }
 

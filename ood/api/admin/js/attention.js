@@ -47,11 +47,12 @@ function problemRow(first) {
 }
 
 /** Return the advice for an app's page or the start page, as lists with one cause each, and each app once. */
-function adviceGroups(name) {
+function adviceGroups(name, areSteps) {
   // Most closed ports are meant to be, and the start page has its own notice for the CA's terms.
   const isForStartPage = ({ kind, subject }) => kind !== "openPorts" && !(kind === "certificate" && apps.get(subject)?.certificate?.needsTerms);
   const groups = new Map();
-  for (const { cause, evidence, remedies, apps: about } of advice.filter(name ? (item) => item.apps.includes(name) : isForStartPage)) {
+  for (const { cause, evidence, remedies, apps: about, isStep = false } of advice.filter(name ? (item) => item.apps.includes(name) : isForStartPage)) {
+    if (isStep !== areSteps) continue;
     if (!groups.has(cause)) groups.set(cause, new Map());
     groups.get(cause).set(about.join(), { cause, evidence, remedies, names: name ? [name] : about });
   }
@@ -99,16 +100,20 @@ export function unlisted(name, diagnoses) {
 /** What needs attention: about the app `name`, or about everything. */
 export function attention(name) {
   const trouble = card("Problems", "notice.trouble", "problems", problemRow);
+  const steps = card("Steps left", "notice", "alerts", adviceRow);
   const notes = card("Good to know", "notice", "alerts", adviceRow);
   return {
-    nodes: [trouble.node, notes.node],
+    nodes: [trouble.node, steps.node, notes.node],
     draw() {
       const own = problems.filter((problem) => !name || problem.apps.includes(name));
       const open = own.filter((problem) => !problem.silencedUntil);
       text(trouble.title, open.length ? count(open.length, "problem") : count(own.length, "silenced problem"));
       trouble.node.classList.toggle("calm", !open.length);
       trouble.update([...open, ...own.filter((problem) => problem.silencedUntil)], (problem) => `${problem.machine} ${problem.id}`);
-      notes.update(adviceGroups(name), ([{ cause }]) => cause);
+      const left = adviceGroups(name, true);
+      text(steps.title, `${count(left.flat().length, "step")} left`);
+      steps.update(left, ([{ cause }]) => cause);
+      notes.update(adviceGroups(name, false), ([{ cause }]) => cause);
     },
   };
 }

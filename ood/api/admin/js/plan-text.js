@@ -7,15 +7,19 @@ export function summary({ kind, name, value, pending }) {
   return pending ? `${words} (known after the build)`.trim() : words;
 }
 
-export const advice = ({ text, evidence, warning }) => `${warning ? "Warning: " : ""}${text}${text.includes(evidence) ? "" : ` (${evidence})`}`;
+/** A finding of a plan in one line, without its remedies. */
+export function advice({ cause, evidence, warning, isStep }) {
+  const places = evidence.filter((line) => !cause.includes(line)).map((line) => ` (${line})`);
+  return `${isStep ? "Step: " : warning ? "Warning: " : ""}${cause}${places.join("")}`;
+}
 
 /** Describe what a deployment reports as new in its plan, as `{ text, command }`. */
-export function changeLines({ entries, removed, suggestions, omitted, part, variables = [] }) {
+export function changeLines({ entries, removed, findings = [], omitted, part, variables = [] }) {
   return [
     ...entries.map((entry) => [`${entry.kind}: ${summary(entry)} (${entry.evidence})`]),
     ...variables.filter((row) => row.isNew && !row.setBy).map((row) => [`New variable, not set: ${row.name} (${row.evidence})`]),
     ...removed.map((entry) => [`No longer in the plan: ${entry.kind} ${summary(entry)}`]),
-    ...suggestions.map((suggestion) => [`Not applied: ${advice(suggestion)}`, suggestion.command]),
+    ...findings.map((finding) => [`Not applied: ${advice(finding)}`, finding.remedies[0]?.command]),
     ...omitted ? [[`${omitted} more under Plan`]] : [],
   ].map(([line, command]) => ({ text: part ? `${part}: ${line}` : line, command }));
 }

@@ -55,7 +55,7 @@ function changeDialog({ kind, setting, value }, settings, save) {
 }
 
 /** One app's plan. `save(key, value)` changes one of its `settings`, and throws if that is refused. */
-export function planView(name, { entries, suggestions }, settings, save, canChange = () => true) {
+export function planView(name, { entries, findings = [] }, settings, save, canChange = () => true) {
   const skipped = settings[SKIP] ?? [];
   const listButton = (label, key, list) => button(label, () => dialog({
     title: `${label} ${key}?`, ok: label, submit: () => save(SKIP, list),
@@ -73,7 +73,7 @@ export function planView(name, { entries, suggestions }, settings, save, canChan
   ], keyOf);
   table.update(withAllSteps(entries));
   return h("div.stack", table.node,
-    skipped.length + suggestions.length > 0 && h("div.card.stack", h("h3", "Not applied"),
-      suggestions.map((item) => h("div.source", h(item.warning ? "p.warn" : "p", advice(item)), item.command && remedyView({ command: item.command }))),
+    skipped.length + findings.length > 0 && h("div.card.stack", h("h3", "Not applied"),
+      findings.map((item) => h("div.source", h(item.warning || item.isStep ? "p.warn" : "p", advice(item)), item.remedies.map(remedyView))),
       skipped.map((key) => h("div.actions", h("code.source", key), "is left out.", listButton("Include", key, skipped.filter((other) => other !== key))))));
 }

@@ -136,6 +136,10 @@ const FOR_ADMINISTRATORS = {
     confirmed('Accept the side effects', `${APP} stays as it is, and this problem ends.`, () =>
       request('DELETE', appPath(APP, 'losses'))
     ),
+  'dismiss APP --step ID': ({ APP, ID }) =>
+    confirmed('Dismiss', `ood won't show this for ${APP} again.`, () =>
+      request('DELETE', appPath(APP, 'steps', ID))
+    ),
   'rollback APP --snapshot NAME': ({ APP, NAME }) => ({
     label: 'Restore the snapshot',
     open: () => restore(APP, NAME),

@@ -152,9 +152,9 @@ export async function overviewTab(root, name) {
     .sort((a, b) => b.time - a.time);
   await Promise.all([builds.ready, history.ready]);
   const time = period(name, periodWith(marksAt()));
-  const [problems, remarks] = findings.nodes;
+  const [problems, steps, remarks] = findings.nodes;
   root.append(
-    problems, summary.node, diagnoses.node, remarks,
+    problems, steps, summary.node, diagnoses.node, remarks,
     h("div.heading", h("h2", "Traffic and load"), h("small.optional", "Dashed lines are deployments. Click a chart to see the log at that time."), h("div.actions", time.node)),
     h("div.charts", charts.map((item) => item.node)),
     totals.node, totals.failing, clones.node,

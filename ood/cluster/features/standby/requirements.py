@@ -27,6 +27,7 @@ from ood.net.listen import port_is_free
 from ood.snapshots.inventory import app_trees
 from ood.snapshots.loss_detection.sqlite_files import find_databases
 from ood.system.accounts import find_account
+from ood.system.packages import install_packages
 from ood.system.requirements import admin_extensions
 from ood.system.users.usernames import PREFIX as OWN_USERS
 
@@ -182,9 +183,10 @@ async def prepare_server(needs: ServerNeeds, me: str) -> list[int]:
     if os.geteuid() != 0:
         raise RequirementError(needs.app, f"ood doesn't run as root on {me}")
     check_system(needs.app, needs.system, me, system_name())
-    packages = (*_required_packages(needs), *needs.packages)
+    required = [*_required_packages(needs)]
     try:
-        await WantedPackages(packages, needs.extensions, int(needs.postgres)).install()
+        await install_packages(required, own={*required} - {*needs.packages})
+        await WantedPackages(needs.packages, needs.extensions, int(needs.postgres)).install()
     except PackageError as error:
         raise ConflictError(f"on {me}: {error.message}").with_advice_of(error) from None
     return [port for port in PORTS if all(map(port_is_free, range(port, port + PORTS.step)))]

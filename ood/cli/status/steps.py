@@ -1,0 +1,30 @@
+"""Prints the steps that are left before an app works."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from ood.cli.connection import responses
+from ood.cli.console.output import Output
+from ood.cli.console.text import pluralize
+
+
+def steps_of(status: responses.AppStatus) -> list[responses.AppFinding]:
+    return [remark for remark in status.get("remarks", ()) if remark.get("isStep")]
+
+
+def show_steps(
+    output: Output, app: str, steps: Sequence[responses.AppFinding | responses.Problem]
+) -> None:
+    """Print an app's steps, if it has any, each with its commands."""
+    if not steps or output.json:
+        return
+    output.say_coloured(f"{app} has {pluralize(len(steps), 'step')} left:", "yellow")
+    for number, step in enumerate(steps, 1):
+        places = (f" ({line})" for line in step.get("evidence", ()) if line not in step["cause"])
+        output.sentence(f"  {number}. {step['cause']}{''.join(places)}", hang=5)
+        for remedy in step.get("remedies", ()):
+            if remedy["text"]:
+                output.sentence(f"     {remedy['text']}", remedy["command"])
+            else:
+                output.advise(f"     {remedy['command']}")

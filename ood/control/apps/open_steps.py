@@ -1,0 +1,129 @@
+"""Keeps the steps and warnings of each app's plan in its status, until done or dismissed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass
+from shlex import quote
+
+from ood.control.databases.checks import row_counts
+from ood.control.dependencies import Dependencies, with_app_values
+from ood.control.machines import Machines
+from ood.errors import NotFoundError, Remedy, remedies_of
+from ood.model.data.engines import SQL
+from ood.model.data.tables import has_own_tables
+from ood.model.document import App, Document, to_plain
+from ood.model.monitoring.findings import ADVICE, Finding
+from ood.model.plan import DATABASE, UNCODED
+from ood.model.plan_findings import ANY_TABLE, MISSING_DATABASE, TABLE, PlanFinding
+from ood.notify.core.secrets import mask_excerpt
+
+DISMISSALS_KEPT = 200
+"""Dismissed steps to remember for an app; a plan has a few."""
+
+
+@dataclass
+class _ReleaseFindings:
+    """The lasting findings of a release, and the tables that its database was last seen to have."""
+
+    release: str
+    findings: list[PlanFinding]
+    tables: Collection[str] | None = None
+
+
+class OpenSteps:
+    """Compares the findings in the plan of each current release with what its app has now."""
+
+    def __init__(self, deps: Dependencies, machines: Machines) -> None:
+        self._deps, self._store, self._machines = deps, deps.store, machines
+        self._known: dict[str, _ReleaseFindings] = {}
+        self._store.subscribe(self._forget_deleted)
+
+    def _forget_deleted(self, document: Document) -> None:
+        self._known = {name: known for name, known in self._known.items() if name in document.apps}
+
+    def of(self, name: str) -> Iterator[Finding]:
+        """Yield an app's open findings. Those of a component belong to its parent."""
+        document = self._store.document
+        if name not in document.apps or document.apps[name].part_of in document.apps:
+            return
+        for owner in (name, *document.components(name)):
+            prefix = "" if owner == name else f"Component {owner}: "
+            yield from (self._shown(owner, finding, prefix) for finding in self._open(owner))
+
+    def _shown(self, name: str, finding: PlanFinding, prefix: str) -> Finding:
+        dismissal = Remedy("to dismiss this", f"ood dismiss {quote(name)} --step {finding.id}")
+        return Finding(
+            kind=finding.kind,
+            subject=prefix + finding.subject,
+            cause=prefix + mask_excerpt(finding.cause, self._deps.secrets(name)),
+            severity=ADVICE,
+            evidence=finding.evidence,
+            remedies=(*remedies_of(finding.remedies), dismissal),
+            is_step=finding.is_step,
+        )
+
+    async def dismiss(self, name: str, step: str) -> None:
+        """Hide a finding for good, also in later releases."""
+        if all(finding.id != step for finding in self._open(name)):
+            remedy = Remedy("see", f"ood status {quote(name)}")
+            raise NotFoundError(f"{name} has no open step {step}", remedy)
+
+        def change(document: Document) -> Document:
+            steps = (*document.app(name).dismissed_steps, step)[-DISMISSALS_KEPT:]
+            return with_app_values(document, name, dismissed_steps=steps)
+
+        await self._store.update(change)
+
+    def awaiting_tables(self, *, only_unchecked: bool) -> list[str]:
+        """Return the apps with a step that a look at their database may show to be done."""
+        return [
+            name
+            for name, known in [*self._known.items()]
+            if (known.tables is None or not only_unchecked) and self._awaits_tables(name)
+        ]
+
+    async def check_tables(self, name: str) -> None:
+        if self._awaits_tables(name):
+            known, counts = self._known[name], await row_counts(self._deps, name, SQL)
+            known.tables = {table for rows in counts for table in rows}
+
+    def _awaits_tables(self, name: str) -> bool:
+        return any(key.startswith(f"{TABLE}:") for each in self._open(name) for key in each.done_by)
+
+    def _open(self, name: str) -> list[PlanFinding]:
+        app = self._store.document.apps.get(name)
+        if app is None or app.release is None or not self._machines.runs_here(app):
+            return []
+        known = self._known.get(name)
+        if known is None or known.release != app.release:
+            releases = self._deps.releases.listed(name, app.release)
+            if (current := next((each for each in releases if each.current), None)) is None:
+                return []  # it is still being copied to this cluster member
+            lasting = [*filter(_is_lasting, current.plan.findings)]
+            known = self._known[name] = _ReleaseFindings(app.release, lasting)
+        if not known.findings:
+            return []
+        present = {*self._present(name, app, known.tables or ())}
+        return [
+            finding
+            for finding in known.findings
+            if finding.id not in app.dismissed_steps and present.isdisjoint(finding.done_by)
+            # Once an app runs, its readiness check reports that, as a problem if it is certain.
+            if finding.kind != MISSING_DATABASE or (finding.is_step and not app.running)
+        ]
+
+    def _present(self, name: str, app: App, tables: Collection[str]) -> Iterator[str]:
+        """Yield what an app has, in the terms of :attr:`PlanFinding.done_by`."""
+        for key, value in to_plain(app).items():
+            yield key
+            yield from (f"{key}.{entry}" for entry in (value if isinstance(value, dict) else ()))
+        yield from (f"{DATABASE}:{engine}" for engine in self._deps.databases.engines(name))
+        yield from (f"{TABLE}:{table}" for table in tables)
+        if has_own_tables(tables):
+            yield ANY_TABLE
+
+
+def _is_lasting(finding: PlanFinding) -> bool:
+    """Whether a finding stays in the status. An earlier version's may have been done long ago."""
+    return (finding.is_step or finding.warning) and finding.kind != UNCODED
