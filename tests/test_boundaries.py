@@ -27,6 +27,7 @@ APP_PACKAGES = (
 )
 """Packages that handle sites' directories; they must open files via ood.common.userfiles."""
 OWN_FILES: Mapping[str, str] = {
+    "ood/deploy/stages/schema_update.py": "a script in ood's own package",
     "ood/backups/*.py": "ood's home, places of root's choice, and what only root can change",
     "ood/control/records/builds.py": "ood's home",
     "ood/control/records/columns.py": "the top of an app's directory is root's",

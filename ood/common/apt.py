@@ -82,7 +82,10 @@ def apt_install(
 def disable_unwanted_services(names: Sequence[str], run: Run, prefix: str = "sudo") -> None:
     """Stop the servers of packages that ood has just installed for its own use, for good."""
     for service in filter(None, map(UNWANTED_SERVICES.get, names)):
-        if SYSTEMD.is_dir() and run(("systemctl", "disable", "--now", service)).returncode:
+        if not SYSTEMD.is_dir():
+            run(("service", service, "stop"))
+            run(("update-rc.d", service, "disable"))
+        elif run(("systemctl", "disable", "--now", service)).returncode:
             raise PackageError(
                 f"can't stop the package's own service {service}, which has no password",
                 Remedy("run this, then try again", f"{prefix} systemctl disable --now {service}"),

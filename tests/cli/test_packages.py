@@ -7,9 +7,14 @@ import os
 import signal
 import subprocess
 import sys
+from io import StringIO
 
 import psutil
 
+from ood.cli.console.output import Output
+from ood.cli.packages import DebianPackage, install_package
+from ood.errors import OodError
+from tests.cli.support import PackageCase
 from tests.procmon.support import alive
 from tests.support.apt import AptCase
 from tests.support.ood import PATIENCE_SECONDS, wait_until
@@ -87,3 +92,14 @@ class InterruptionTests(AptCase):
         (self.root / "go").touch()
         self.assertEqual(self.begin().wait(PATIENCE_SECONDS), 0)
         self.assertTrue(self.is_installed())
+
+
+class ServiceTests(PackageCase):
+    def test_server_of_redis_is_disabled_and_that_of_postgresql_is_not(self) -> None:
+        self.program("apt-get")
+        self.program("systemctl")
+        for name in ("redis-server", "postgresql"):
+            output = Output(StringIO(), StringIO())
+            self.successResultOf(install_package(output, DebianPackage(name), OodError("no apt")))
+        calls = [line for line in self.called.read_text().splitlines() if "systemctl" in line]
+        self.assertEqual(calls, ["systemctl disable --now redis-server"])

@@ -68,9 +68,22 @@ class ConfigurationTests(SynchronousTestCase):
             ("drizzle.config.ts", "// größer, strict: true\nexport default { strict: VALUE }\n\n"),
             ("drizzle.config.json", '\n{"verbose": true, "strict": VALUE}\n'),
         ):
-            prompt = orm_of({name: text.replace("VALUE", "true")}, "drizzle-kit").push_prompt
-            self.assertEqual(prompt.text, text.replace("VALUE", "false"))
-            self.assertIsNone(orm_of({name: prompt.text}, "drizzle-kit").push_prompt)
+            prompt = orm_of({name: text.replace("VALUE", "true")}, "drizzle-kit").push_configuration
+            self.assertEqual(prompt.edited(), text.replace("VALUE", "false"))
+            self.assertIsNone(orm_of({name: prompt.edited()}, "drizzle-kit").push_configuration)
+
+    def test_push_leaves_out_the_table_of_sessions_unless_the_schema_has_it(self) -> None:
+        schema = "import { pgTable } from 'drizzle-orm/pg-core'; pgTable('NAME', {})"
+        files = {
+            "drizzle.config.ts": "export default { dialect: 'postgresql', strict: true }",
+            "app.js": "const name = 'logins'; require('connect-pg-simple')({ tableName: name })",
+        }
+        for table, added in (("notes", ', "tablesFilter": ["!logins"]'), ("logins", "")):
+            files["schema.ts"] = schema.replace("NAME", table)
+            self.assertEqual(
+                orm_of(files, "drizzle-kit", "connect-pg-simple").push_configuration.edited(),
+                f"export default {{ dialect: 'postgresql'{added}, strict: false }}",
+            )
 
     def test_missing_or_blank_section_for_production_means_development(self) -> None:
         for rest, expected in (

@@ -62,7 +62,9 @@ GROUPS = {
         jobs=3,
     ),
     "orms": Group(
-        "integration.databases.test_tables.*OrmTests integration.databases.test_prisma", jobs=3
+        "integration.databases.test_tables.*OrmTests integration.databases.test_prisma"
+        " integration.databases.test_changed_tables.ModelTests",
+        jobs=3,
     ),
     "databases": Group(
         """databases.test_postgres databases.test_postgres_dumps snapshots.test_postgres_apps

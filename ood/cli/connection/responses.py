@@ -384,6 +384,8 @@ if TYPE_CHECKING:
         updateChannel: NotRequired[str | None]
         minimumReleaseAge: NotRequired[int]
         rolledBack: NotRequired[dict[str, str]]
+        dismissedSteps: NotRequired[list[str]]
+        schemaChange: NotRequired[str | None]
         deployPaths: NotRequired[list[str]]
         systemPackages: NotRequired[list[str]]
         postgresExtensions: NotRequired[list[str]]
@@ -706,6 +708,7 @@ if TYPE_CHECKING:
         isLeftToServer: bool
         hasLosses: bool
         origin: NotRequired[str]
+        drift: NotRequired[list[str]]
 
     class Plan(TypedDict):
         entries: list[Entry]

@@ -463,6 +463,10 @@ def dismiss_losses(app: str) -> Request[None]:
     return Request("DELETE", app_path(app, "losses"))
 
 
+def dismiss_step(app: str, step: str) -> Request[None]:
+    return Request("DELETE", app_path(app, f"steps/{segment(step)}"))
+
+
 def renew_secrets(app: str) -> Request[responses.Renewal]:
     return Request("POST", app_path(app, "renew-secrets"))
 

@@ -52,7 +52,9 @@ class OpenSteps:
             yield from (self._shown(owner, finding, prefix) for finding in self._open(owner))
 
     def _shown(self, name: str, finding: PlanFinding, prefix: str) -> Finding:
-        dismissal = Remedy("to dismiss this", f"ood dismiss {quote(name)} --step {finding.id}")
+        dismissal = Remedy(
+            "to dismiss this", f"ood dismiss {quote(name)} --step {quote(finding.id)}"
+        )
         return Finding(
             kind=finding.kind,
             subject=prefix + finding.subject,
@@ -80,15 +82,15 @@ class OpenSteps:
         return [
             name
             for name, known in [*self._known.items()]
-            if (known.tables is None or not only_unchecked) and self._awaits_tables(name)
+            if (known.tables is None or not only_unchecked) and self.awaits_tables(name)
         ]
 
     async def check_tables(self, name: str) -> None:
-        if self._awaits_tables(name):
+        if self.awaits_tables(name):
             known, counts = self._known[name], await row_counts(self._deps, name, SQL)
             known.tables = {table for rows in counts for table in rows}
 
-    def _awaits_tables(self, name: str) -> bool:
+    def awaits_tables(self, name: str) -> bool:
         return any(key.startswith(f"{TABLE}:") for each in self._open(name) for key in each.done_by)
 
     def _open(self, name: str) -> list[PlanFinding]:

@@ -163,6 +163,7 @@ class ReadinessChecker:
         found = lasting = self._advised(name, found or await self._symptoms(name))
         if not found and (is_start or any(finding.cause == NO_TABLES_YET for finding in known)):
             found = await empty_database_warnings(self._deps, name)
+            found = [] if self.steps.awaits_tables(name) else found  # the step says so
             lasting = found if found and await self._uses_tables(name) else []
         app = self._store.document.apps.get(name)
         if lasting and app is not None and app.running:

@@ -7,7 +7,7 @@ from shlex import join, quote
 from zlib import crc32
 
 from ood.detect.building.facts import COMMAND_FILE
-from ood.detect.schema.facts import APPLIED
+from ood.detect.schema.facts import APPLIED, SchemaStep
 from ood.model.data.engines import MARIADB, POSTGRES, SQLITE
 
 _FILL_SQLITE = (
@@ -25,6 +25,17 @@ CLIENTS = {
     SQLITE: join(("python3", "-I", "-c", _FILL_SQLITE)),
 }
 """Commands that read SQL from their standard input."""
+_FORCING = {"drizzle-kit push": "--force", "db push": "--accept-data-loss"}
+
+
+def forced_push(step: SchemaStep) -> str:
+    """Return a push's command with the option that lets it drop data; empty for other steps."""
+    last = step.expanded.rpartition("&&")[2]
+    for words, option in _FORCING.items():
+        if words in last and option not in last:
+            is_script = words not in step.command
+            return f"{step.expanded if is_script else step.command} {option}"
+    return ""
 
 
 def at_each_start(command: str, migrations: Sequence[str]) -> str:

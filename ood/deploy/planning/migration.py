@@ -2,7 +2,7 @@
 
 A declared step runs at every deployment. An inferred one only sets up an empty database, unless it
 was seen to keep a migrations table. If such a one-time script changes, the administrator has to
-decide.
+decide. Tables that ood has created from models or SQL files follow those.
 """
 
 from __future__ import annotations
@@ -53,7 +53,8 @@ class MigrationDecision:
         dropped that table.
     :ivar at_start: runs before the server, which alone knows where its SQLite file is.
     :ivar skipped: a step that isn't run, for ``reason``.
-    :ivar changes: its inputs that have changed, or else new migrations that nothing applies.
+    :ivar followed: the models or SQL from which ood has created the tables, and now updates them.
+    :ivar changes: the changed inputs of either, or else new migrations that nothing applies.
     :ivar is_held: whether the update has to wait for the administrator's decision.
     :ivar is_empty: whether the database is new, and has no data.
     :ivar record: as far as it is known before the steps have run.
@@ -66,6 +67,7 @@ class MigrationDecision:
     at_start: SchemaStep | None = None
     skipped: SchemaStep | None = None
     reason: str = ""
+    followed: SchemaStep | None = None
     changes: tuple[str, ...] = ()
     is_held: bool = False
     is_empty: bool = False
@@ -177,7 +179,9 @@ class _Policy:
         earlier, database, engines = self._earlier, self._database, self._provided.engines
         if self._provided.is_bypassed and self._is_new:  # left to a release whose code uses it
             engines = tuple(engine for engine in engines if engine not in SQL)
-        record = SchemaSetup(engines=engines, step=earlier.step, origin=earlier.origin)
+        record = SchemaSetup(
+            engines=engines, step=earlier.step, origin=earlier.origin, drift=earlier.drift
+        )
         setting = self._situation.commands.get(RELEASE_COMMAND)
         if setting == NONE:
             return MigrationDecision(record=record)
@@ -280,12 +284,24 @@ class _Policy:
             return replace(decision, changes=tuple(sorted(new)))
         before = self._previous.inputs if self._previous else {}
         changes = tuple(name for name in step.inputs if before.get(name) != step.inputs[name])
+        if self._has_created_tables(step):
+            return replace(decision, skipped=None, followed=self._built(step), changes=changes)
         # ood's own commands and a forced sync are nothing to make a release command of.
         is_script = not step.title and not (step.orm and step.kind == SETS_UP)
         is_held = bool(changes and self._earlier.step) and is_script and not schema.server_creates
         if self._earlier.step and changes:
             decision = _recording(decision, step=SETS_UP, origin="")
         return replace(decision, changes=changes, is_held=is_held)
+
+    def _has_created_tables(self, step: SchemaStep) -> bool:
+        """Whether ood has made the tables from these models or SQL files, and the app doesn't."""
+        earlier, previous = self._earlier, self._previous
+        if earlier.step != SETS_UP or self._database.is_bypassed or previous is None:
+            return False
+        if step.sql:
+            return bool(previous.sql) and not self._schema.server_creates
+        # Earlier versions forgot the origin at the first change.
+        return bool(step.diff) and (earlier.origin or previous.origin) == step.origin
 
     def _with_extras(self, decision: MigrationDecision) -> MigrationDecision:
         database, schema = self._database, self._schema
@@ -301,7 +317,8 @@ class _Policy:
 
     def _built(self, step: SchemaStep) -> SchemaStep:
         command = step.pending and self._situation.facts.startup.built_commands.get(step.origin)
-        return structs.replace(step, command=command, pending=False) if command else step
+        diff = step.diff and self._situation.facts.startup.built_diffs.get(step.origin, step.diff)
+        return structs.replace(step, command=command, diff=diff, pending=False) if command else step
 
 
 def _unseeded(step: SchemaStep) -> SchemaStep:

@@ -6,11 +6,14 @@ import posixpath
 from collections.abc import Iterator
 from shlex import join, quote
 
+from msgspec import structs
+
 from ood.deploy.core import drizzle
 from ood.deploy.planning.databases import ProvidedDatabases
 from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY, MigrationDecision
 from ood.deploy.planning.orms import unknown_orm_advice
 from ood.deploy.planning.situation import Situation
+from ood.detect.orms.facts import PushConfiguration
 from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, SchemaStep
 from ood.errors import ReleaseError, Remedy
 from ood.model.data.tables import abbreviate_names
@@ -24,15 +27,17 @@ from ood.model.plan import (
     Plan,
     PlanEntry,
 )
-from ood.model.plan_findings import ANY_TABLE, TABLE, PlanFinding, plan_advice, plan_step
+from ood.model.plan_findings import ANY_TABLE, TABLE, PlanFinding, as_step, plan_advice, plan_step
 from ood.system.command import OWN_PROGRAMS
 
+TABLES_NOT_SET_UP, UNAPPLIED = "tables_not_set_up", "unapplied_changes"
+AUTH_TABLES, KNOWN_PASSWORDS = "auth_tables", "known_passwords"
 _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"
 """The sandbox doesn't execute what npx has downloaded, so Node has to read it."""
 
 
 class UndecidedMigrationError(ReleaseError):
-    """A database setup script has changed, so the update needs ``releaseCommand`` set.
+    """An update's change to the database needs the administrator's decision.
 
     Building again wouldn't help.
     """
@@ -41,6 +46,7 @@ class UndecidedMigrationError(ReleaseError):
 def plan_of(situation: Situation, provided: ProvidedDatabases, decision: MigrationDecision) -> Plan:
     """Return the plan entries and findings that describe a migration decision."""
     findings = (
+        *_about_unapplied(situation, decision),
         *_about_erasing(situation),
         *_about_skipped(situation, decision),
         *_about_new_database(situation, decision),
@@ -63,31 +69,32 @@ def entry_of(situation: Situation, *steps: SchemaStep, name: str = "") -> PlanEn
     )
 
 
-def push_prompt_edits(situation: Situation) -> Iterator[tuple[PlanEntry, str, str]]:
-    """Yield the edits that keep ``drizzle-kit push`` from asking for confirmation.
-
-    Each is a plan entry, a path and the file's new text. The push still refuses to drop data.
-    """
+def push_configurations(situation: Situation) -> Iterator[PushConfiguration]:
+    """Yield the files to edit for ``drizzle-kit push``, which still refuses to drop data."""
     schema = situation.facts.schema
     if situation.commands.get(RELEASE_COMMAND) == NONE:
         return
     if not any(drizzle.is_push(step.expanded) for step in (*schema.release, *schema.steps[:1])):
         return
-    for prompt in filter(None, (orm.push_prompt for orm in situation.facts.orms)):
-        entry = PlanEntry(
-            kind=EDIT,
-            name="push-prompt",
-            value=f"turns off strict in {prompt.path}",
-            basis=DECLARED,
-            evidence=prompt.evidence,
-            setting=SKIP,
-        )
-        if entry.key not in situation.skipped:
-            yield entry, prompt.path, prompt.text
+    for file in filter(None, (orm.push_configuration for orm in situation.facts.orms)):
+        if edits := [edit for edit in file.edits if f"{EDIT}:{edit.name}" not in situation.skipped]:
+            yield structs.replace(file, edits=tuple(edits))
 
 
 def _entries(situation: Situation, decision: MigrationDecision) -> Iterator[PlanEntry]:
-    yield from (entry for entry, _, _ in push_prompt_edits(situation))
+    for file in push_configurations(situation):
+        for edit in file.edits:
+            yield PlanEntry(
+                kind=EDIT,
+                name=edit.name,
+                value=f"{edit.summary} in {file.path}",
+                basis=DECLARED,
+                evidence=edit.evidence,
+                setting=SKIP,
+            )
+    if step := decision.followed:
+        source = f"the models of {step.orm}" if step.orm else step.title
+        yield entry_of(situation, structs.replace(step, title=f"additions from {source}"))
     if decision.namespaces:
         yield entry_of(situation, decision.namespaces, name="first")
     if decision.steps or situation.declared(RELEASE_COMMAND):
@@ -136,13 +143,46 @@ def not_repeated_note(situation: Situation, step: SchemaStep) -> str:
     )
 
 
-def unapplied_warning(situation: Situation, decision: MigrationDecision) -> str:
-    """Return the warning that a release has schema changes which nothing has applied."""
-    return (
-        "warning: ood has not applied these changes to the database, so the app may fail: "
-        f"{abbreviate_names(decision.changes)}. Apply them yourself, or set {RELEASE_COMMAND}. "
-        f"To return to the previous release: ood rollback {quote(situation.name)}"
-    )
+def _about_unapplied(situation: Situation, decision: MigrationDecision) -> Iterator[PlanFinding]:
+    """Yield what the tables may lack. That outlasts a release, until a command takes them over."""
+    current, facts, schema = situation.current, situation.current_facts, situation.facts.schema
+    shell = f"ood database shell {quote(situation.name)}"
+    if failure := decision.record.failure:
+        remedy = Remedy("to set up its tables again", f"ood update {quote(situation.name)}")
+        yield plan_step(TABLES_NOT_SET_UP, f"{failure}.", remedy)
+    if files := [path for step in decision.steps for path in step.left_out]:
+        text = f"ood doesn't apply {abbreviate_names(files)}."
+        yield plan_advice("sql_left_out", text, Remedy("if the app needs one", f"{shell} < FILE"))
+    is_taken_over = decision.steps or situation.facts.startup.migrates
+    if is_taken_over or situation.declared(RELEASE_COMMAND) or current is None:
+        return
+    for earlier in current.plan.findings:
+        if earlier.kind == UNAPPLIED:
+            yield earlier
+        elif earlier.kind == TABLES_NOT_SET_UP:  # no update retries it once there are rows
+            remedy = Remedy("to complete its tables yourself", shell)
+            if (step := decision.skipped) and step.is_repeatable and not step.title:
+                command = f"{_adopting(situation, step)} && ood update {quote(situation.name)}"
+                remedy = Remedy("to run it at every deployment, after a snapshot", command)
+            yield structs.replace(earlier, remedies=(remedy,))
+    changes = () if decision.followed or decision.is_held else decision.changes
+    if decision.followed and facts and not decision.changes:
+        known = {path for step in facts.schema.steps for path in step.left_out}
+        changes = tuple(path for path in decision.followed.left_out if path not in known)
+    if changes:
+        finding = plan_advice(
+            UNAPPLIED,
+            f"ood has not applied these changes to the database: {abbreviate_names(changes)}.",
+            Remedy("to apply them yourself", shell)
+            if decision.record.engines
+            else Remedy("to set a command that does", _setting(situation, "COMMAND")),
+            subject=current.name,
+            warning=True,
+        )
+        # A model or a script may change without any effect on the tables.
+        is_sql = decision.skipped is None or bool(decision.skipped.sql)
+        is_certain = is_sql or not {*changes}.isdisjoint(schema.migrations)
+        yield as_step(finding, when=is_certain and not schema.server_creates)
 
 
 def _about_erasing(situation: Situation) -> Iterator[PlanFinding]:
@@ -195,9 +235,12 @@ def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterato
 
 def _about_new_database(situation: Situation, decision: MigrationDecision) -> Iterator[PlanFinding]:
     schema, name = situation.facts.schema, situation.name
+    if situation.current and not decision.is_empty:  # an update doesn't settle these
+        earlier = situation.current.plan.findings
+        yield from (each for each in earlier if each.kind in {AUTH_TABLES, KNOWN_PASSWORDS})
     if decision.is_empty and schema.auth_tables:
         yield plan_step(
-            "auth_tables",
+            AUTH_TABLES,
             "Better Auth needs tables of its own.",
             f"ood run {quote(name)} -- {_AUTH_MIGRATE}",
             evidence=schema.auth_tables,
@@ -212,7 +255,7 @@ def _about_new_database(situation: Situation, decision: MigrationDecision) -> It
         )
     for step in (step for step in decision.steps if step.adds_accounts):
         text = "The app's SQL creates accounts whose passwords are in the source code. Change them."
-        yield plan_advice("known_passwords", text, evidence=step.evidence, warning=True)
+        yield plan_advice(KNOWN_PASSWORDS, text, evidence=step.evidence, warning=True)
     if seed := _seed(situation, decision):
         needs_start = situation.facts.startup.migrates or not decision.steps
         yield plan_advice(

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import cached_property
 from shlex import join, quote
 from typing import Any
 
@@ -15,7 +16,7 @@ from msgspec import structs
 from ood.common.locks import check_locks_held
 from ood.deploy.core import drizzle
 from ood.deploy.core.commanderrors import ErrorLineFinder, FailureKind, failure_kind
-from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start
+from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start, forced_push
 from ood.deploy.planning import migrationplan, pending_migrations
 from ood.deploy.planning.advice import explain_command_origin, how_to_set
 from ood.deploy.planning.databases import ProvidedDatabases
@@ -26,16 +27,17 @@ from ood.deploy.planning.migration import (
     main_database,
 )
 from ood.deploy.planning.pending_migrations import MONGODB_JOURNAL, count_applied
+from ood.deploy.planning.schema_changes import SchemaChoice
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.deploy.releases.rowcounts import count_app_rows
 from ood.deploy.releases.steps import StepRunner
+from ood.deploy.stages.schema_update import SchemaUpdate
 from ood.detect.databases.diagnosis import database_remedy, diagnose_refused_login
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import (
     MIGRATES,
-    RELEASE_COMMAND,
     SETS_UP,
     SchemaFacts,
     SchemaStep,
@@ -47,6 +49,7 @@ from ood.model.data.tables import abbreviate_names, has_own_tables, is_migration
 from ood.model.deployment.release import MIGRATING, SchemaSetup
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Plan
+from ood.model.plan_findings import TABLE
 from ood.model.remedies import unlock_remedy
 from ood.system.command import OWN_PROGRAMS
 from ood.system.requirements import provide_command, unmet_requirement
@@ -58,6 +61,8 @@ VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
 UNUSED_PORT = "3000"
 """Passes for a port; a release command opens none."""
 _KNEX_OPTION = re.compile(r"(--(?:knexfile|cwd|env))[ =]([\w./-]+)")
+COMPARISON_SECONDS_MAX = 300.0
+"""Time for an ORM to list its changes; ts-node first compiles the models."""
 LOGIN_FIELDS = ("url", "host", "port", "database", "user", "password")
 
 
@@ -77,14 +82,19 @@ class MigrationStage:
             MigrationDecision(),
         )
         self._env: dict[str, str] = {}
-        self._observed: dict[str, str | bool] = {}  # fields of the record
+        self._observed: dict[str, object] = {}  # fields of the record
+        self._update: SchemaStep | None = None
         self.notes: list[str] = []
         self.in_build = self._schema.build_migrates
         self.is_due = False
 
     @property
     def plan(self) -> Plan:
-        return migrationplan.plan_of(self._situation, self._provided, self._decision)
+        decision = replace(self._decision, record=self.record)
+        plan = migrationplan.plan_of(self._situation, self._provided, decision)
+        tables = {f"{TABLE}:{table}" for table in self._database.rows or ()}
+        left = (finding for finding in plan.findings if tables.isdisjoint(finding.done_by))
+        return Plan(entries=plan.entries, findings=tuple(left))
 
     @property
     def record(self) -> SchemaSetup:
@@ -92,7 +102,7 @@ class MigrationStage:
 
     @property
     def is_pending(self) -> bool:
-        return pending_migrations.steps_will_migrate(
+        return self._update is not None or pending_migrations.steps_will_migrate(
             self._comparable(), self._database, self._decision.steps
         )
 
@@ -115,7 +125,7 @@ class MigrationStage:
     def needs_tools(self) -> bool:
         """Whether development dependencies must be installed."""
         of_start = self._schema.steps[:1] if self._schema.start_migrates else ()
-        steps = (*self._decision.steps, self._decision.at_start, *of_start)
+        steps = (*self._decision.steps, self._decision.at_start, self._decision.followed, *of_start)
         return self.keeps_tools or any(step and step.needs_tools for step in steps)
 
     @property
@@ -144,8 +154,8 @@ class MigrationStage:
         return rows
 
     async def provision(self) -> None:
-        for _, path, text in migrationplan.push_prompt_edits(self._situation):
-            await self._steps.replace(path, text)
+        for file in migrationplan.push_configurations(self._situation):
+            await self._steps.replace(file.path, file.edited())
 
     def before_start(self, facts: Facts) -> str:
         """Return shell code that migrates the app's SQLite file, for ``CODE && exec SERVER``."""
@@ -162,23 +172,40 @@ class MigrationStage:
 
         :param facts: with those of the build's output.
         :param found: the settings that serve the release.
-        :raises UndecidedMigrationError: the script that has created the tables has changed.
+        :raises UndecidedMigrationError: the tables need a change that may not be safe.
         """
         await self._count()
         self._decide(facts)
         situation, decision = self._situation, self._decision
         if decision.is_held:
             raise migrationplan.undecided_error(situation, decision)
-        if decision.changes:
-            self.notes.append(migrationplan.unapplied_warning(situation, decision))
         self._warn_of_unfinished()
         self._env = self._variables(found.get("env", {}))
-        self.is_due = bool(decision.steps or decision.namespaces or decision.sessions)
+        if decision.followed:
+            self._update = await self._comparison.prepare(decision)
+            if self._update is None:
+                await self._record_drift(decision.followed)
+        self.is_due = bool(
+            self._update or decision.steps or decision.namespaces or decision.sessions
+        )
         # A seed may put back as many rows as it has removed, so counting wouldn't show the loss.
         erases = self._schema.build_erases or any(step.erases for step in decision.steps)
         if erases and situation.current and not decision.is_empty:
             self.notes.append("a command of this deployment may have dropped or emptied tables")
             self.record_losses()
+
+    @cached_property
+    def _comparison(self) -> SchemaUpdate:
+        return SchemaUpdate(self._situation, self._database, self._ask)
+
+    async def _ask(self, step: SchemaStep, command: tuple[str, ...]) -> list[str]:
+        steps, env = self._steps, self._prepare(step)
+        steps.begin("comparing its models with its tables")
+        return await steps.ask(command, COMPARISON_SECONDS_MAX, directory=step.directory, env=env)
+
+    async def _record_drift(self, step: SchemaStep) -> None:
+        if (drift := await self._comparison.drift(step)) is not None:
+            self._observed["drift"] = drift
 
     def _variables(self, of_server: Mapping[str, str]) -> dict[str, str]:
         """Return the variables that release commands get in addition to those of the build."""
@@ -209,6 +236,8 @@ class MigrationStage:
 
     async def run(self) -> None:
         decision, before = self._decision, self._database.rows or {}
+        if self._update and decision.followed:
+            await self._apply_update(self._update, decision.followed)
         if decision.namespaces:
             await self._attempt(decision.namespaces)  # a user given by URL may lack permission
         try:
@@ -225,8 +254,24 @@ class MigrationStage:
         else:
             if decision.steps and decision.is_empty:
                 self._confirm(before)
+                if self.record.step == SETS_UP:
+                    await self._record_drift(decision.steps[-1])
         if decision.sessions and not self.record.failure:
             await self._add_sessions(decision.sessions, before)
+
+    async def _apply_update(self, update: SchemaStep, source: SchemaStep) -> None:
+        try:
+            await self._execute(update)
+        except ReleaseError as error:
+            if self._decision.changes:
+                choice = SchemaChoice(self._situation, source)
+                advice = Remedy("if a new column is required, give it a default in the source code")
+                error.set_remedies(advice, choice.by_hand(), choice.to_skip())
+                raise
+            self.notes.append(f"warning: {_summary(error)}")  # the app already runs without it
+        else:
+            self.notes.append(f"applied {update.title}")
+        await self._record_drift(source)
 
     async def _add_sessions(self, step: SchemaStep, before: Mapping[str, int]) -> None:
         dropped = before.keys() - (self._database.rows or {}).keys()
@@ -243,18 +288,38 @@ class MigrationStage:
         for step in self._decision.steps:
             with explain_command_origin(migrationplan.entry_of(self._situation, step)):
                 recorded = count_applied(self._database.rows)
-                output, printed = await self._execute(step)
+                output, printed = await self._execute(self._as_chosen(step))
                 await self._count()
                 if drizzle.is_push(step.expanded):
                     self._check_push(step, output)
                 else:
                     self._check_journal(step, printed, recorded or 0)
 
-    async def _execute(self, step: SchemaStep) -> tuple[Sequence[str], ErrorLineFinder]:
-        steps, build, printed = self._steps, self._situation.facts.build, ErrorLineFinder()
+    def _push_choice(self, step: SchemaStep) -> SchemaChoice:
+        models = (digest for each in self._schema.steps for digest in each.inputs.values())
+        return SchemaChoice(self._situation, step, [*models])
+
+    def _as_chosen(self, step: SchemaStep) -> SchemaStep:
+        forced = forced_push(step) if self._push_choice(step).applies else ""
+        return structs.replace(step, command=forced or step.command)
+
+    def _push_remedies(self, step: SchemaStep) -> tuple[Remedy, ...]:
+        choice = self._push_choice(step)
+        if self._situation.is_first:
+            return ()
+        can_force = forced_push(step) and not choice.applies
+        return (choice.by_hand(), choice.to_apply()) if can_force else (choice.by_hand(),)
+
+    def _prepare(self, step: SchemaStep) -> dict[str, str]:
+        """Put a step's programs in the search path, and return its additional variables."""
+        steps, build = self._steps, self._situation.facts.build
         places = dict.fromkeys((step.directory, build.directory, build.base))
         programs = (os.path.join(steps.context.target, place, OWN_PROGRAMS) for place in places)
         steps.context = steps.context.with_program_directories(*programs)
+        return {**self._env, **(self._login() if step.title else {})}
+
+    async def _execute(self, step: SchemaStep) -> tuple[Sequence[str], ErrorLineFinder]:
+        steps, env, printed = self._steps, self._prepare(step), ErrorLineFinder()
         check_locks_held()
         steps.has_migrated = True
         steps.begin(f"{MIGRATING} ({step.name})")
@@ -263,7 +328,7 @@ class MigrationStage:
                 output = await steps.run(
                     ("sh", "-c", CLIENTS[step.engine] if step.sql else step.command),
                     directory=step.directory,
-                    env={**self._env, **(self._login() if step.title else {})},
+                    env=env,
                     stdin=stdin,
                     watch=printed.take,
                 )
@@ -297,16 +362,12 @@ class MigrationStage:
         if not drizzle.is_unconfirmed_push(step.expanded, output):
             return
         if self._previous.models_digest == self._schema.models_digest != "":
-            # As with a table of sessions, which it wants to drop each time.
+            # As with a table that was made by hand, which it wants to drop each time.
             self.notes.append(f"{step.name} changed nothing; the schema is the same as before")
             return
         error = ReleaseError(
             f"{step.name} did not apply the schema: it failed, or would drop data",
-            (
-                "to rename a table or column, change it by hand and update again",
-                f"to accept the data loss, use drizzle-kit push --force as {RELEASE_COMMAND} for"
-                " one update",
-            ),
+            self._push_remedies(step),
             tuple(output),
         )
         if not self._decision.is_empty:
@@ -374,6 +435,9 @@ class MigrationStage:
     def _explained(self, error: ReleaseError, step: SchemaStep) -> ReleaseError:
         """Add the cause of a command's failure, if the app's databases or variables show it."""
         situation, missing = self._situation, self._provided.missing
+        if forced_push(step) and _shows(error, "--accept-data-loss"):
+            message = f"{step.name} did not apply the schema, because it may lose data"
+            return ReleaseError(message, self._push_remedies(step), error.log)
         if missing:
             hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
             if situation.is_first:

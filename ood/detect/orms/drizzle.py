@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 from hashlib import sha256
@@ -10,10 +11,12 @@ from shlex import join, quote
 from msgspec.structs import replace
 
 from ood.detect.orms.commands import command_for_file
-from ood.detect.orms.facts import ConfirmationPrompt, Orm, OrmCommand
+from ood.detect.orms.facts import Orm, OrmCommand, PushConfiguration, TextEdit
 from ood.detect.orms.provider import OrmProvider, PackageIndex, engine_of, url_variables
+from ood.detect.orms.sessions import DEFAULT_TABLES, session_table
 from ood.detect.orms.versions import version_of
 from ood.detect.source.file import SourceFile
+from ood.detect.source.scopes import definition_of
 from ood.model.plan import DECLARED, INFERRED
 
 _JOURNAL = "meta/_journal.json"
@@ -55,7 +58,7 @@ def _detect(package: PackageIndex) -> Orm:
             orm,
             engine=engine_of(file.properties("dialect", "driver")),
             url_variables=url_variables(*file.properties("url", "connectionString", "uri")),
-            push_prompt=_prompt(file),
+            push_configuration=_push_configuration(package, file),
         )
     if file is not None and project.uses("drizzle-kit"):
         is_misplaced = bool(out and folder and not configured and "/" not in file.path)
@@ -96,27 +99,43 @@ def _migrator_driver(file: SourceFile) -> str:
     return next((module[1] for module in modules if module), "")
 
 
-def _schema_digest(package: PackageIndex) -> str:
-    texts = [
-        file.text
+def _schema_files(package: PackageIndex) -> list[SourceFile]:
+    return [
+        file
         for file in package.files("drizzle-orm/")
         if any(_SCHEMA_MODULE.match(found.specifier) for found in file.imports)
     ]
-    return sha256("".join(texts).encode(errors="replace")).hexdigest() if texts else ""
 
 
-def _prompt(file: SourceFile) -> ConfirmationPrompt | None:
-    """Return the edit that turns ``strict`` off in a configuration, if it is on.
+def _schema_digest(package: PackageIndex) -> str:
+    text = "".join(file.text for file in _schema_files(package))
+    return sha256(text.encode(errors="replace")).hexdigest() if text else ""
 
-    With ``strict``, every push asks for confirmation, and no option overrides that.
-    """
-    strict = next((node for node in file.properties("strict") if node.type == "true"), None)
-    if strict is None:
-        return None
-    code = file.text.encode(errors="replace")
-    start = strict.raw.start_byte - (file.root.raw.end_byte - len(code))  # JSON gets a prefix
-    text = code[:start] + b"false" + code[start + len("true") :]
-    return ConfirmationPrompt(file.place, strict.place, text.decode(errors="replace"))
+
+def _push_configuration(package: PackageIndex, file: SourceFile) -> PushConfiguration | None:
+    """Return the edits that a push needs; no command-line option can override a configuration."""
+    prefix = file.root.raw.end_byte - len(file.text.encode(errors="replace"))  # JSON gets one
+    edits = []
+    if strict := next((node for node in file.properties("strict") if node.type == "true"), None):
+        start, end = strict.raw.start_byte - prefix, strict.raw.end_byte - prefix
+        edits.append(TextEdit("push-prompt", "turns off strict", strict.place, start, end, "false"))
+    option = next(iter(file.properties("dialect", "driver", "schema")), None)
+    if option and not file.mentions("tablesFilter") and (tables := _session_tables(package)):
+        end, summary = option.raw.end_byte - prefix, f"excludes the table {', '.join(tables)}"
+        text = f', "tablesFilter": {json.dumps([f"!{table}" for table in tables])}'
+        edits.append(TextEdit("push-sessions", summary, file.place, end, end, text))
+    return PushConfiguration(file.place, file.text, tuple(edits)) if edits else None
+
+
+def _session_tables(package: PackageIndex) -> list[str]:
+    """Return the tables of session stores that a push would drop, because the schema lacks them."""
+    stores = filter(package.project.uses, DEFAULT_TABLES)
+    tables = {session_table(package.index, store) for store in stores}
+    if not (tables and (files := _schema_files(package))):
+        return []
+    calls = (call for file in files for call in file.root.find("call_expression"))
+    names = (call.argument(0) for call in calls if "table" in call.name.lower())
+    return sorted(tables - {definition_of(name).string or "" for name in names if name})
 
 
 PROVIDER = OrmProvider(

@@ -6,6 +6,9 @@ import msgspec
 
 from ood.model.plan import INFERRED
 
+SEQUELIZE_DIFF = "ood-sequelize-diff"
+"""In a command, stands for ood's script that compares Sequelize's models with the tables."""
+
 
 class DetectedValue(msgspec.Struct, frozen=True):
     """A value found in a project's files, and where it was found.
@@ -27,6 +30,7 @@ class OrmCommand(msgspec.Struct, frozen=True):
     :ivar basis: declared if the project is laid out for the tool's documented deployment.
     :ivar title: stands for a script of ood's, which needs ``OOD_DATABASE_URL``.
     :ivar pending: whether it loads a compiled file, whose path is only certain after the build.
+    :ivar diff: a command that only prints the SQL with which the tables would match the schema.
     """
 
     line: str
@@ -34,18 +38,35 @@ class OrmCommand(msgspec.Struct, frozen=True):
     basis: str = INFERRED
     title: str = ""
     pending: bool = False
+    diff: str = ""
 
 
-class ConfirmationPrompt(msgspec.Struct, frozen=True):
-    """An ORM option that makes a command ask for confirmation, and the edit that disables it.
+class TextEdit(msgspec.Struct, frozen=True):
+    """Replaces the bytes from ``start`` to ``end``; ``name`` and ``summary`` are for the plan."""
 
-    :ivar path: its file, relative to the root of the sources.
-    :ivar text: the content of that file with the option turned off.
+    name: str
+    summary: str
+    evidence: str
+    start: int
+    end: int
+    text: str
+
+
+class PushConfiguration(msgspec.Struct, frozen=True):
+    """An ORM's configuration, and the edits with which its push can run unattended.
+
+    :ivar path: relative to the root of the sources.
     """
 
     path: str
-    evidence: str
     text: str
+    edits: tuple[TextEdit, ...]
+
+    def edited(self) -> str:
+        code = self.text.encode(errors="replace")
+        for edit in sorted(self.edits, key=lambda edit: -edit.start):
+            code = code[: edit.start] + edit.text.encode(errors="replace") + code[edit.end :]
+        return code.decode(errors="replace")
 
 
 class Orm(msgspec.Struct, frozen=True, kw_only=True):
@@ -93,7 +114,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     prefers_migrate: bool = False
     refuses_newer_journal: bool = False
     push: OrmCommand | None = None
-    push_prompt: ConfirmationPrompt | None = None
+    push_configuration: PushConfiguration | None = None
     push_keeps_data: bool = True
     generate: OrmCommand | None = None
     seed: OrmCommand | None = None

@@ -35,7 +35,12 @@ def _detect(package: PackageIndex) -> Orm:
         configuration=files,
         migrations=orm_migrations(package),
         migrate=cli and replace(cli, line=f"{cli.line} migration:up"),
-        push=cli and replace(cli, line=f"{cli.line} schema:update --run --safe"),
+        push=cli
+        and replace(
+            cli,
+            line=f"{cli.line} schema:update --run --safe",
+            diff=f"{cli.line} schema:update --dump --no-drop-tables",
+        ),
         # Even --safe changes the types of columns, for which a server cuts or rounds the values.
         push_keeps_data=engines == {SQLITE},
         syncs_at=next((call.place for call in syncs if not package.is_standalone(call.path)), ""),

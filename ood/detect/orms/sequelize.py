@@ -9,7 +9,7 @@ from shlex import join
 
 from ood.detect.core.project import Project
 from ood.detect.orms.commands import compiled_path
-from ood.detect.orms.facts import Orm, OrmCommand
+from ood.detect.orms.facts import SEQUELIZE_DIFF, Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
 from ood.detect.orms.provider import OrmProvider, PackageIndex, engine_of, is_for_development
 from ood.detect.source.file import SourceFile
@@ -96,7 +96,10 @@ def _sync_index(package: PackageIndex) -> OrmCommand | None:
     for file in map(package.index.file, package.named(r"(?:^|/)models/index\.[cm]?js\Z")):
         if any(file.words("sequelize")):
             return OrmCommand(
-                join(("node", "-e", _SYNC_INDEX, file.path)), file.place, title=_TITLE
+                join(("node", "-e", _SYNC_INDEX, file.path)),
+                file.place,
+                title=_TITLE,
+                diff=_diff(file.path),
             )
     return None
 
@@ -113,7 +116,17 @@ def _sync_files(package: PackageIndex) -> OrmCommand | None:
     if any(any(file.calls("listen")) or package.is_standalone(file.path) for file in models):
         return None
     line = join(("node", "-e", _SYNC_FILES, *(f"./{path}" for path in paths)))
-    return OrmCommand(line, definitions[0].place, title=_TITLE, pending=not project.has(paths[0]))
+    return OrmCommand(
+        line,
+        definitions[0].place,
+        title=_TITLE,
+        pending=not project.has(paths[0]),
+        diff=_diff(*paths),
+    )
+
+
+def _diff(*paths: str) -> str:
+    return join((SEQUELIZE_DIFF, *(f"./{path}" for path in paths)))
 
 
 PROVIDER = OrmProvider(

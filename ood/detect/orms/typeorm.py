@@ -18,13 +18,18 @@ from ood.model.data.engines import SQLITE
 from ood.model.plan import DECLARED, INFERRED
 from ood.text.yamltext import yaml_scalars
 
-_SYNC_ENTITIES = (
+_WITH_ENTITIES = (
     "const { DataSource } = require('typeorm'), url = process.env.OOD_DATABASE_URL;"
     "new DataSource({ type: url.startsWith('postgres') ? 'postgres' : 'mysql', url,"
-    " entities: ['dist/**/*.entity.js', 'dist/**/entit{y,ies}/*.js'], synchronize: true })"
-    ".initialize().then((source) => source.destroy())"
+    " entities: ['dist/**/*.entity.js', 'dist/**/entit{y,ies}/*.js'] })"
+    ".initialize().then(async (source) => { WORK; await source.destroy() })"
 )
-"""Creates the tables of compiled entities, for NestJS apps, whose options no tool can load."""
+"""Loads compiled entities, for NestJS apps, whose options no tool can load."""
+_SYNC = "await source.synchronize()"
+_DIFF = (
+    "for (const { query } of (await source.driver.createSchemaBuilder().log()).upQueries)"
+    " console.log(query + ';')"
+)
 _NOT_FOR_PRODUCTION = re.compile(r"(?i)(?<![a-z])(?:tests?|seed\w*|dev(?:elopment)?)(?![a-z])")
 
 
@@ -41,7 +46,9 @@ def _detect(package: PackageIndex) -> Orm:
         configuration=(source.path,) if source else (),
         migrations=orm_migrations(package) or tuple(file.path for file in typed),
         migrate=cli and replace(cli, line=f"{cli.line} migration:run"),
-        push=replace(cli, line=f"{cli.line} schema:sync") if cli else _sync_entities(package),
+        push=replace(cli, line=f"{cli.line} schema:sync", diff=f"{cli.line} schema:log")
+        if cli
+        else _sync_entities(package),
         push_keeps_data=False,
         syncs_at=_always_on(package, "synchronize") or _always_on(package, "migrationsRun"),
     )
@@ -73,8 +80,8 @@ def _sync_entities(package: PackageIndex) -> OrmCommand | None:
     renames = any(package.index.properties("namingStrategy"))
     if renames or "build" not in project.scripts or not package.index.reads_code:
         return None
-    line = join(("node", "-e", _SYNC_ENTITIES))
-    return OrmCommand(line, project.path(PACKAGE), title="the models of typeorm")
+    line, diff = (join(("node", "-e", _WITH_ENTITIES.replace("WORK", js))) for js in (_SYNC, _DIFF))
+    return OrmCommand(line, project.path(PACKAGE), title="the models of typeorm", diff=diff)
 
 
 def _other_engine(package: PackageIndex) -> DetectedValue | None:

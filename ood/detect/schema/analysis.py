@@ -194,6 +194,7 @@ def analyse_startup(project: Project, request: AnalysisRequest) -> StartupFacts:
         migrates=_migrates(project, line, steps),
         is_wrapped=f"flock {COMMAND_FILE} " in line,
         built_commands={step.origin: step.command for step in reversed(steps)},
+        built_diffs={step.origin: step.diff for step in steps if step.diff},
         may_erase=not is_read
         or bool(found)
         or "seed" in line

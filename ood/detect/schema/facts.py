@@ -38,6 +38,8 @@ class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
     :ivar client_user: the user that it names for a database client.
     :ivar adds_accounts: whether ``sql`` has rows for a table with passwords.
     :ivar expanded: the command with package scripts in place of their calls.
+    :ivar diff: a command that only prints the SQL with which the tables would match the models.
+    :ivar left_out: files that alter tables, and that ``sql`` doesn't include.
     """
 
     command: str = ""
@@ -60,6 +62,8 @@ class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
     client_user: str = ""
     adds_accounts: bool = False
     expanded: str = ""
+    diff: str = ""
+    left_out: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:
@@ -136,6 +140,7 @@ class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar migrates: whether its start command applies its migrations.
     :ivar is_wrapped: whether ood has put a step before that command.
     :ivar built_commands: those of the steps by origin, now that the build's output is known.
+    :ivar built_diffs: the same for their ``diff``.
     :ivar may_erase: whether it has the means to empty a table.
     :ivar may_reshape: whether it has the means to drop a column.
     :ivar erases: where it seems to drop or empty tables at each start.
@@ -145,6 +150,7 @@ class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
     migrates: bool = False
     is_wrapped: bool = False
     built_commands: Mapping[str, str] = {}
+    built_diffs: Mapping[str, str] = {}
     may_erase: bool = True
     may_reshape: bool = True
     erases: str = ""

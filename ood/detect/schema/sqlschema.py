@@ -8,10 +8,12 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from graphlib import CycleError, TopologicalSorter
 
+from ood.detect.orms.sessions import session_table
 from ood.detect.schema import sqltext
 from ood.detect.schema.facts import SchemaStep
 from ood.detect.schema.program import SQL_FILE, checksum
 from ood.detect.schema.server import find_migration_calls, is_server_code
+from ood.detect.schema.sqlchanges import extends, single_changes
 from ood.detect.schema.sqltext import CREATES_TABLE
 from ood.detect.source.index import SourceIndex
 from ood.detect.source.roles import FileRole
@@ -32,6 +34,7 @@ _SCHEMA_FILE = re.compile(
 _OTHER_PURPOSE = re.compile(r"(?i)(?<![a-z])(?:drop|down|undo|revert|rollback|tests?)(?![a-z])")
 _EXAMPLE_DATA = re.compile(r"(?i)seed|sample|dummy|mock|populate")
 _UNDOING = re.compile(r"^--[ +]*(?:migrate[: ]|goose )?down(?: migration)? *\r?$", re.I | re.M)
+_ALTERS = re.compile(r"(?i)ALTER\s+TABLE")
 _NUMBERED = re.compile(r"(?:^|/)[Vv]?(\d{1,20})[^/]*\Z")
 _FENCED = re.compile(r"^[ \t]*```.*\n((?s:.*?))^[ \t]*```", re.M)
 _SESSIONS = """\
@@ -60,10 +63,19 @@ def sql_step(index: SourceIndex, engine: str, app: SourceIndex) -> SchemaStep | 
         ]
         kept = sqltext.portable_statements(written, dialect, with_rows=with_rows)
         if any(map(CREATES_TABLE.match, kept)):
+            others = dict(_alterations(index, paths, dialect))
+            added = [
+                path
+                for path, changes in others.items()
+                if engine != SQLITE and posixpath.dirname(path) == posixpath.dirname(paths[0])
+                if extends(changes, kept)
+            ]
+            kept += (change for path in added for change in others[path])
             sql = sqltext.client_script(kept, dialect)
             if engine == SQLITE and with_rows:  # it has no users or databases to leave out
                 sql = "\n;\n".join(text.removeprefix("\ufeff") for text in texts)
-            title = f"{paths[0]} and {len(paths) - 1} more" if paths[1:] else paths[0]
+            more = len(paths) + len(added) - 1
+            title = f"{paths[0]} and {more} more" if more else paths[0]
             return SchemaStep(
                 sql=sql,
                 engine=engine,
@@ -71,8 +83,22 @@ def sql_step(index: SourceIndex, engine: str, app: SourceIndex) -> SchemaStep | 
                 evidence=index.project.path("README" if title == README else paths[0]),
                 inputs={title: checksum(sql)},
                 adds_accounts=sqltext.adds_accounts(kept),
+                left_out=tuple(index.project.path(path) for path in others if path not in added),
             )
     return None
+
+
+def _alterations(
+    index: SourceIndex, used: Sequence[str], dialect: str
+) -> Iterator[tuple[str, list[str]]]:
+    """Yield the further SQL files that alter tables, each with its changes."""
+    paths = (path for path in sorted(index.named(r"\.sql\Z")) if path not in used)
+    for path in [path for path in paths if not _has_other_purpose(index, path)][-SCRIPTS_MAX:]:
+        text = _UNDOING.split(index.project.text(path))[0]
+        if _ALTERS.search(text) and len(text) <= CHARACTERS_MAX and not _EXAMPLE_DATA.search(path):
+            written = [*sqltext.split_statements(text, dialect)]
+            kept = sqltext.portable_statements(written, dialect, with_rows=True)
+            yield path, [change for statement in kept for change in single_changes(statement)]
 
 
 def _candidates(
@@ -165,7 +191,7 @@ def _has_other_purpose(index: SourceIndex, path: str) -> bool:
 
     A numbered file that drops a column is one of the steps forward.
     """
-    is_step = _NUMBERED.search(path) and re.search(r"(?i)ALTER\s+TABLE", index.project.text(path))
+    is_step = _NUMBERED.search(path) and _ALTERS.search(index.project.text(path))
     return _OTHER_PURPOSE.search(re.sub("(?i)drop", "", path) if is_step else path) is not None
 
 
@@ -176,8 +202,7 @@ def sessions_step(index: SourceIndex) -> SchemaStep | None:
         return None
     file = index.file(store.node.path)
     creates = any(value.type == "true" for value in file.properties("createTableIfMissing"))
-    names = (value.string or "" for value in file.properties("tableName"))
-    table = next(filter(_IDENTIFIER.fullmatch, names), "session")
+    table = session_table(index, "connect-pg-simple")
     defined = re.compile(rf"""(?i)(?:table|model)\b[^;:\n]{{0,40}}\b{table}\b["'`]?\s*[({{,]""")
     built = index.calls("createTable", "pgTable", roles=FileRole.OWN)
     if creates or any(file.properties("schemaName")) or _has_sql(index, defined):

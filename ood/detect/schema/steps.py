@@ -91,6 +91,7 @@ _DEFINING = (
     "Entity",
     "EntitySchema",
 )
+_PART_OF_MODEL = re.compile(r"@(?:\w*Column|Property)\(|\bexport enum ")
 _CHANGES_TABLE = re.compile(r"(?i)\b(?:CREATE|ALTER)\s+(?:TABLE|INDEX)")
 
 
@@ -228,6 +229,7 @@ class PackageSteps:
             command=command.line if command.title else self._in_mode(command.line),
             directory=project.directory,
             title=command.title,
+            diff=command.diff,
             kind=kind,
             basis=command.basis,
             evidence=command.evidence,
@@ -242,7 +244,9 @@ class PackageSteps:
         if orm.schema_digest:
             return {"its models": orm.schema_digest}
         project, index = self._project, index_of(self._project)
-        code = (file.path for file in index.files(*_DEFINING) if _defines_tables(file))
+        code = [file.path for file in index.files(*_DEFINING) if _defines_tables(file)]
+        # Base classes, embedded columns and enums shape the tables, too.
+        code += [file.path for file in index.loaded(*code) if _PART_OF_MODEL.search(file.text)]
         paths = [*index.named(r"\.prisma\Z"), *code][:FILES_MAX]
         return {project.path(path): checksum(project.text(path)) for path in paths}
 

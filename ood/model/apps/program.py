@@ -191,6 +191,9 @@ PLAN_ENTRIES = list_of(
     checked_text(_PLAN_ENTRY.fullmatch, "{} is not a valid plan entry", "").parse,
     f"KIND:NAME as in `ood plan`, of the kinds {', '.join(SKIPPABLE)}",
 )
+SCHEMA_CHOICE = checked_text(
+    re.compile("(?:apply|skip):[0-9a-f]+").fullmatch, "{} is not a choice", "apply:ID or skip:ID"
+)
 STEP_IDS = list_of(
     checked_text(re.compile("[0-9a-f]+").fullmatch, "{} is not the ID of a step", "").parse,
     "IDs of steps",

@@ -225,6 +225,8 @@ class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         that seems to create its tables.
     :ivar has_losses: whether one of its commands has removed rows, or may have cut values.
     :ivar origin: the ORM, script or file of that step; empty in releases of older versions.
+    :ivar drift: identifies the statements that its ORM still asked for afterwards, as for an index
+        that was added by hand. Later updates ignore them.
     """
 
     engines: tuple[str, ...] = ()
@@ -234,6 +236,7 @@ class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     is_left_to_server: bool = False
     has_losses: bool = False
     origin: str = ""
+    drift: tuple[str, ...] = ()
 
 
 class BuildVariables(msgspec.Struct, frozen=True, kw_only=True):

@@ -90,6 +90,17 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
             needs=Needs.NOTHING,
         ),
     ] = ()
+    schema_change: Annotated[
+        str | None,
+        Key(
+            program.SCHEMA_CHOICE,
+            "Your choice on the change of tables that has stopped an update, which prints the ID.",
+            holds=Holds.NAMES,
+            needs=Needs.NOTHING,
+            for_developers=True,
+            group=Group.SOURCE,
+        ),
+    ] = None
     deploy_paths: Annotated[
         tuple[str, ...],
         Key(

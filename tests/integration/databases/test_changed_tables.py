@@ -1,0 +1,107 @@
+"""Tables that ood has created follow the app's schema, and what is left to do stays visible."""
+
+from __future__ import annotations
+
+import json
+
+from tests.integration.databases.orms import ORMS
+from tests.integration.databases.test_tables import HOST, OrmCase, SiteCase, plain_site
+from tests.support.databases import NO_MARIADB
+
+ACCEPT = "lose what it removes"
+
+
+def follows_a_column(case: SiteCase, path: str, old: str, new: str) -> None:
+    """Add a column by replacing text in a file, and remove it again."""
+    case.ood("start", HOST)
+    case.users("ada")
+    before = (case.source / path).read_text()
+    case.write({path: before.replace(old, new)})
+    case.assertRegex(case.update(), r"(?s)taking a snapshot.*command \(\d change")
+    case.assertEqual(case.users("bo"), ["ada", "bo"])
+    case.write({path: before})
+    output = case.update(status=1)
+    case.assertRegex(output, "(?i)drop .*shelf")
+    case.assertEqual(case.users(), ["ada", "bo"])
+    case.assertRegex(case.follow(output, ACCEPT), r"applied \d change")
+    case.assertEqual(case.users(), ["ada", "bo"])
+
+
+class SqlTests(SiteCase):
+    def test_new_column_is_added_and_its_removal_needs_a_decision(self) -> None:
+        files = {
+            "db/schema.sql": "CREATE TABLE users (id serial);",
+            "db/names.sql": "ALTER TABLE users ADD name text;",
+        }
+        self.assertIn("is ready", self.init(plain_site() | files, "--database", "postgres"))
+        follows_a_column(self, "db/schema.sql", "serial", "serial, shelf text")
+
+
+class StepTests(SiteCase):
+    def test_steps_stay_until_they_are_done_or_dismissed(self) -> None:
+        jobs = [{"command": name, "schedule": "0 0 1 1 *"} for name in ("true", "date")]
+        output = self.init(plain_site() | {"app.json": {"cron": jobs}}, "--database", "postgres")
+        self.assertIn("with 3 steps left. Next", output)
+        self.assertNotIn("is ready", output)
+        for command in (("start", HOST), ("status", HOST), ("why", HOST), ("problems",)):
+            self.assertIn("3 steps left", self.ood(*command))
+        self.follow(output, "to dismiss this")
+        self.ood("dismiss", HOST, "--step", "0123", status=1)
+        self.follow(output, "cron job date")
+        self.assertIn("1 step left", self.update())
+        self.ood("run", HOST, "--", "psql", "-Xf", "tables.txt")
+        self.assertNotIn("step left", self.ood("start", HOST))
+
+    def test_failed_setup_stays_a_step_although_it_has_made_a_table(self) -> None:
+        script = "psql -Xc 'CREATE TABLE users AS SELECT 1'; exit 1"
+        self.init(plain_site(migrate=script), "--database", "postgres", status=3)
+        self.ood("start", HOST)
+        self.update()
+        advice = json.loads(self.ood("problems", "--json"))["advice"]
+        self.assertEqual([each["kind"] for each in advice if each["isStep"]], ["tables_not_set_up"])
+
+
+class ModelTests(OrmCase):
+    def follows(self, name: str, path: str, old: str, added: str, engine: str = "postgres") -> None:
+        if engine == "mariadb" and NO_MARIADB:
+            self.skipTest(NO_MARIADB)
+        self.init(ORMS[name], "--database", engine)
+        follows_a_column(self, path, old, old + added)
+
+    def test_tables_follow_entities_of_typeorm(self) -> None:
+        column = "@Column({ nullable: true }) shelf: string;"
+        self.follows("typeorm-entities", "src/user.entity.ts", "name: string;", column)
+
+    def test_tables_follow_a_data_source_of_typeorm(self) -> None:
+        column = "@Column({ default: 'a' }) shelf: string;"
+        self.follows("typeorm-sync", "src/user.entity.ts", "name: string;", column)
+
+    def test_tables_follow_models_of_sequelize(self) -> None:
+        name = "sequelize-models-mariadb"
+        self.follows(name, "models/index.js", "name: TEXT", ", shelf: TEXT", "mariadb")
+
+    def test_tables_follow_entities_of_mikro_orm(self) -> None:
+        column = "shelf: { type: 'string', nullable: true },"
+        self.follows("mikro-orm-push", "mikro-orm.config.js", "properties = {", column)
+
+    def test_push_of_drizzle_keeps_sessions_even_if_it_is_forced(self) -> None:
+        files = json.loads(json.dumps(ORMS["drizzle-push"]))
+        files["package.json"]["dependencies"]["connect-pg-simple"] = "10.0.0"
+        files["server.js"] += "require('connect-pg-simple');"
+        self.init(files, "--database", "postgres")
+        psql = ("run", HOST, "--", "psql", "-Xc")
+        self.ood(*psql, "INSERT INTO session VALUES ('of-ada', '{}', now())")
+        self.write({"schema.js": files["schema.js"].replace("name:", "shelf: text(), name:")})
+        self.update()
+        self.ood(*psql, "INSERT INTO users (name, shelf) VALUES ('ada', 'top')")
+        self.write(files)
+        self.follow(self.update(status=1), ACCEPT)
+        self.assertNotIn("shelf", self.ood(*psql, "TABLE users"))
+        self.assertIn("of-ada", self.ood(*psql, "TABLE session"))
+
+    def test_push_of_prisma_drops_a_column_only_if_that_is_accepted(self) -> None:
+        files, path = ORMS["prisma-push"], "prisma/schema.prisma"
+        self.init(files, "--database", "postgres")
+        self.ood("run", HOST, "--", "psql", "-Xc", "INSERT INTO users (name) VALUES ('ada')")
+        self.write({path: files[path].replace(" name String\n", "")})
+        self.assertIn("users.name", self.follow(self.update(status=1), ACCEPT))
