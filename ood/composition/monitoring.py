@@ -14,6 +14,7 @@ from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.model.monitoring.problems import ProblemSource
 from ood.model.monitoring.resources import MachineUsage
 from ood.problems.sources.auth_servers import AuthServerProbe
+from ood.problems.sources.checkup import CheckupProbe
 from ood.problems.sources.databases import DatabaseProbe
 from ood.problems.sources.disks import DiskProbe
 from ood.problems.sources.errors import HttpErrorProbe
@@ -141,6 +142,7 @@ class MonitoringSubsystem:
                 clock, programs, problems, subsystems.is_working, subsystems.runtime.memory
             ),
             "the processors": self._processors,
+            "the server's setup": CheckupProbe(clock, Runner(reactor, clock), home.path, problems),
             "Python": interpreter_probe(clock),
             "Node.js": NodeVersionSource(
                 problems.clock,

@@ -11,6 +11,7 @@ from ood.detect.runtime.scaling import NEEDS_STICKY
 from ood.errors import Remedy
 from ood.model.http.domain_targets import Target, judge_domain
 from ood.model.http.upstreams import unverified_upstreams
+from ood.model.remarks import CANNOT_START
 
 
 def check_apps(facts: MachineFacts) -> Iterator[CheckResult]:
@@ -18,7 +19,9 @@ def check_apps(facts: MachineFacts) -> Iterator[CheckResult]:
     findings = facts.findings
     for name, app in facts.apps.items():
         if app.obstacle and not is_reported(app.obstacle, facts.problems):
-            yield CheckResult(FAIL, "app", f"{name}: {app.obstacle}", app.fix)
+            yield CheckResult(
+                FAIL, "app", f"{name}: {app.obstacle}", app.fix, code=CANNOT_START, subject=name
+            )
         elif not (app.obstacle or findings.affects(name)):
             yield CheckResult(OK, "app", f"{name} can be started")
 

@@ -110,7 +110,12 @@ def check_floating_ips(facts: MachineFacts) -> Iterator[CheckResult]:
         elif machines:
             text = f"{address} is on {' and '.join(machines)}: visitors may reach either"
             yield CheckResult(
-                FAIL, "address", text, Remedy("check that they can reach each other", "ood cluster")
+                FAIL,
+                "address",
+                text,
+                Remedy("check that they can reach each other", "ood cluster"),
+                code="address_shared",
+                subject=address,
             )
         else:
             yield CheckResult(
@@ -118,6 +123,8 @@ def check_floating_ips(facts: MachineFacts) -> Iterator[CheckResult]:
                 "address",
                 f"{address} is not assigned to any server",
                 Remedy("", "ood cluster address"),
+                code="address_unassigned",
+                subject=address,
             )
 
 
@@ -127,7 +134,12 @@ def _clock(one: responses.MachineListMachine) -> Iterator[CheckResult]:
         how = "ahead of" if ahead > 0 else "behind"
         text = f"the clock of {one['name']} is {abs(ahead) / 1000:.1f} s {how} this server's"
         yield CheckResult(
-            WARN, "clock", text, Remedy("on both servers", "timedatectl set-ntp true")
+            WARN,
+            "clock",
+            text,
+            Remedy("on both servers", "timedatectl set-ntp true"),
+            code="clock_skew",
+            subject=one["name"],
         )
 
 
@@ -145,4 +157,11 @@ def _certificate(one: responses.MachineListMachine, days: int) -> Iterator[Check
         fix = Remedy(
             f"on {one['name']}, restart ood; if that doesn't renew it", "journalctl -u ood -n 50"
         )
-        yield CheckResult(WARN if days >= 1 else FAIL, "certificate", text, fix)
+        yield CheckResult(
+            WARN if days >= 1 else FAIL,
+            "certificate",
+            text,
+            fix,
+            code="member_certificate",
+            subject=one["name"],
+        )

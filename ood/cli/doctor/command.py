@@ -18,6 +18,7 @@ from ood.cli.doctor.gather import gather_facts
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import OodError, remedies_of
+from ood.model.remarks import CHECKUP
 
 T = TypeVar("T")
 
@@ -57,8 +58,14 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[CheckResult]], ...] = (
 
 
 def run_checks(facts: MachineFacts) -> list[CheckResult]:
-    """Run all checks of ``ood doctor``, and return their results."""
-    return [finding for check in CHECKS for finding in check(facts)]
+    """Run all checks of ``ood doctor``, and return their results, each fault only once."""
+    results = [finding for check in CHECKS for finding in check(facts)]
+    found = [result.text for result in results if result.code]
+    return [
+        result
+        for result in results
+        if result.check != CHECKUP or not any(text in result.text for text in found)
+    ]
 
 
 COLOURS = {OK: "", WARN: "yellow", FAIL: "red"}

@@ -29,6 +29,7 @@ class CheckResult:
     :ivar text: one sentence.
     :ivar hint: what to do about it.
     :ivar command: for a finding of the service, its own field of that name.
+    :ivar code: identifies a fault that the service also looks for, together with ``subject``.
     """
 
     level: str
@@ -36,6 +37,8 @@ class CheckResult:
     text: str
     hint: Hint = ""
     command: str = ""
+    code: str = ""
+    subject: str = ""
 
     @property
     def fix(self) -> str:

@@ -108,4 +108,4 @@ def check_clock(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(OK, "clock", "the clock is synchronized")
     elif facts.synchronised is False:
         text = "the clock is not synchronized: certificates may seem expired or not yet valid"
-        yield CheckResult(WARN, "clock", text, Remedy("", "timedatectl set-ntp true"))
+        yield CheckResult(WARN, "clock", text, Remedy("", "timedatectl set-ntp true"), code="clock")

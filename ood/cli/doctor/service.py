@@ -104,7 +104,11 @@ def check_unit(facts: MachineFacts) -> Iterator[CheckResult]:
     elif unit.enabled not in {"enabled", "enabled-runtime"}:
         text = f"{UNIT_NAME} is {unit.enabled or 'not enabled'}: it won't start at boot"
         yield CheckResult(
-            WARN, "systemd", text, _install(facts) or Remedy("", f"systemctl enable {UNIT_NAME}")
+            WARN,
+            "systemd",
+            text,
+            _install(facts) or Remedy("", f"systemctl enable {UNIT_NAME}"),
+            code="not_enabled",
         )
     elif unit.active != "active":
         yield CheckResult(FAIL, "systemd", f"{UNIT_NAME} is {unit.active}", START)
@@ -139,7 +143,14 @@ def check_permissions(facts: MachineFacts) -> Iterator[CheckResult]:
         elif owned.mode & others:
             what = "read" if others & 0o044 else "change"
             text = f"other users can {what} {path} (mode {owned.mode:o})"
-            yield CheckResult(FAIL, "rights", text, Remedy("", f"chmod go-rwx {quote(path)}"))
+            yield CheckResult(
+                FAIL,
+                "rights",
+                text,
+                Remedy("", f"chmod go-rwx {quote(path)}"),
+                code="permissions",
+                subject=path,
+            )
         else:
             yield CheckResult(
                 OK, "rights", f"{path} is protected ({owned.owner}, mode {owned.mode:o})"
@@ -263,7 +274,14 @@ def check_notify(facts: MachineFacts) -> Iterator[CheckResult]:
         if obstacle:
             text = f"{program} {obstacle}, so it gets no notifications"
             fix = Remedy("install it, or correct the setting", "ood config -g notify")
-            yield CheckResult(FAIL if facts.root else WARN, "notify", text, fix)
+            yield CheckResult(
+                FAIL if facts.root else WARN,
+                "notify",
+                text,
+                fix,
+                code="notify_program",
+                subject=program,
+            )
         else:
             yield CheckResult(OK, "notify", f"{program} can be run")
 
@@ -297,6 +315,8 @@ def check_database_connections(facts: MachineFacts) -> Iterator[CheckResult]:
                 "database",
                 text,
                 Remedy("use fewer workers or a smaller connection pool; see", "ood help postgres"),
+                code="connections",
+                subject=f"{usage['app']} in {usage['title']}",
             )
 
 
