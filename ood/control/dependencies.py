@@ -39,9 +39,7 @@ from ood.model.deployment.build_variables import PendingRebuild
 from ood.model.deployment.pushes import PushSecret
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App, Document, Settings
-from ood.model.monitoring.conditions import (
-    AppCondition,
-)
+from ood.model.monitoring.conditions import AppCondition
 from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
 from ood.model.remedies import Advise, RemedyChange

@@ -10,9 +10,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.http.rules import AI_CRAWLERS
-from ood.model.monitoring.conditions import (
-    PARTLY_FAILING,
-)
+from ood.model.monitoring.conditions import PARTLY_FAILING
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence
 from ood.model.monitoring.problems import FLOOD, Trouble
 from ood.text.durations import rough_duration

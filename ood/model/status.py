@@ -6,9 +6,7 @@ import msgspec
 
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
-from ood.model.monitoring.conditions import (
-    AppCondition,
-)
+from ood.model.monitoring.conditions import AppCondition
 from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
 from ood.model.monitoring.released_fields import Advice, Remark, released_fields

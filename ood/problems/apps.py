@@ -18,12 +18,7 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import PROXY, TASK_NOUNS, WORKER
 from ood.model.death import KILL_TIMEOUT, DeathReport
-from ood.model.monitoring.conditions import (
-    DOWN,
-    PARTLY_FAILING,
-    SERVING,
-    AppCondition,
-)
+from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING, SERVING, AppCondition
 from ood.model.monitoring.findings import PROBLEM, app_fault
 from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import (

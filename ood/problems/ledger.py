@@ -17,21 +17,10 @@ from typing import get_args
 from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339
-from ood.model.monitoring.conditions import (
-    DOWN,
-    PARTLY_FAILING,
-    SERVING,
-    AppCondition,
-    is_worse,
-)
-from ood.model.monitoring.diagnostics import FAILED_REQUESTS
+from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING, SERVING, AppCondition, is_worse
+from ood.model.monitoring.diagnostics import FAILED_REQUESTS, MAIL
 from ood.model.monitoring.findings import ADVICE
-from ood.model.monitoring.problems import (
-    CRASH,
-    Problem,
-    Trouble,
-    TroubleRelation,
-)
+from ood.model.monitoring.problems import CRASH, Problem, Trouble, TroubleRelation
 from ood.model.remarks import UNREADY
 from ood.problems.impact import Impact, app_conditions, impact_of
 from ood.problems.migration import add_impacts, claim_worded_id
@@ -360,9 +349,10 @@ class ProblemLedger:
         for id_, group in groups.items():
             troubles = [trouble for _, trouble in group]
             source, shown = next(one for one in group if not self._is_superseded(one[1], troubles))
-            if shown.kind == UNREADY:  # it stands for the errors that it causes
+            if shown.kind in (UNREADY, MAIL):  # it stands for the errors that it causes
                 hidden = app_conditions(one for _, one in ripe if one.is_reported_elsewhere)
-                troubles.append(replace(shown, condition=hidden.get(shown.subject, SERVING)))
+                if any(hidden.get(app) == DOWN for app in shown.apps):
+                    troubles.append(replace(shown, condition=DOWN))
             self._enter(id_, source, shown, impact_of(troubles), now)
         return set(groups)
 

@@ -41,7 +41,7 @@ def add_impacts(record: LedgerRecord) -> None:
 
 def _impact(entry: LedgerEntry) -> Impact:
     problem = entry.problem
-    if entry.relation is TroubleRelation.NONE:
+    if entry.relation is TroubleRelation.NONE or entry.told_as_warning:
         return Impact(_WORST_CONDITIONS.get(problem.kind, SERVING))
     if entry.relation is TroubleRelation.CAUSE:
         return Impact(DOWN, frozenset({HAS_COME_TRUE, *problem.apps}))

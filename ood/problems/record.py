@@ -17,6 +17,7 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
     :ivar source: the name of the source that reported it last.
     :ivar told: when it was last announced.
     :ivar told_cause: its cause then, by which people recognize it when it is over.
+    :ivar told_as_warning: whether no app failed because of it then; only earlier versions set it.
     :ivar told_kind: its kind then.
     :ivar told_impact: how bad people know it to be.
     :ivar covers: for a cause, the conditions of its apps that its alert stands for.
@@ -30,6 +31,7 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
     impact: Impact = Impact()
     told: datetime | None = None
     told_cause: str = ""
+    told_as_warning: bool = False
     told_kind: str = ""
     told_impact: Impact = Impact()
     covers: dict[str, AppCondition] = {}

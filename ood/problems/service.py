@@ -25,11 +25,7 @@ from ood.common.speed import monitoring_clock
 from ood.errors import NotFoundError, Remedy, mask_credentials, remedies_of
 from ood.events.bus import EventBus
 from ood.interfaces.problems import IProblems
-from ood.model.monitoring.conditions import (
-    DOWN,
-    SERVING,
-    AppCondition,
-)
+from ood.model.monitoring.conditions import DOWN, SERVING, AppCondition
 from ood.model.monitoring.problems import (
     BEGAN,
     ENDED,

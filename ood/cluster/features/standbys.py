@@ -26,9 +26,7 @@ from ood.interfaces.standbys import IStandbys
 from ood.model.cluster.recovery import describe_age
 from ood.model.cluster.standbys import ALERT_SECONDS, STANDBYS_DIRECTORY, Standby, StandbyStatus
 from ood.model.document import App, Document
-from ood.model.monitoring.conditions import (
-    DOWN,
-)
+from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 if TYPE_CHECKING:

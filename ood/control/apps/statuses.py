@@ -20,9 +20,7 @@ from ood.model.access.auth_servers import auth_server_findings
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
-from ood.model.monitoring.conditions import (
-    DOWN,
-)
+from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import NOT_READY, about_component
 from ood.model.schema import changed_settings

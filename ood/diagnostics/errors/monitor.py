@@ -29,9 +29,7 @@ from ood.diagnostics.listing import are_due_to_unreadiness
 from ood.errors import Remedy
 from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import Release
-from ood.model.monitoring.conditions import (
-    PARTLY_FAILING,
-)
+from ood.model.monitoring.conditions import PARTLY_FAILING
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup, RouteStats
 from ood.model.monitoring.problems import (
     MIGRATED,

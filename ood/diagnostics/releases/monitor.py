@@ -21,10 +21,7 @@ from ood.diagnostics.releases.core.findings import Finding
 from ood.diagnostics.releases.traffic import TrafficQuery
 from ood.diagnostics.releases.watch import ReleaseWatch, WatchDependencies, WatchRecord, WatchState
 from ood.errors import OodError, Remedy
-from ood.model.monitoring.conditions import (
-    PARTLY_FAILING,
-    SERVING,
-)
+from ood.model.monitoring.conditions import PARTLY_FAILING, SERVING
 from ood.model.monitoring.diagnostics import Diagnosis
 from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 

@@ -9,10 +9,7 @@ from enum import Enum
 import msgspec
 
 from ood.errors import Remedy
-from ood.model.monitoring.conditions import (
-    SERVING,
-    AppCondition,
-)
+from ood.model.monitoring.conditions import SERVING, AppCondition
 from ood.model.monitoring.findings import Finding
 
 BEGAN, LASTS, ENDED = "began", "lasts", "ended"

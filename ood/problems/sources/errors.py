@@ -18,11 +18,7 @@ from ood.errors import Remedy
 from ood.interfaces import IStore
 from ood.model.apps.types import STATIC
 from ood.model.document import App
-from ood.model.monitoring.conditions import (
-    DOWN,
-    PARTLY_FAILING,
-    AppCondition,
-)
+from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING, AppCondition
 from ood.model.monitoring.diagnostics import RouteStats
 from ood.model.monitoring.problems import (
     HOME_PAGE_DOWN,
@@ -104,6 +100,7 @@ class _Suspect:
 
     :ivar others: kind and subject of the problems that may cause the errors.
     :ivar relieved: whether one of these has just ended.
+    :ivar is_revived: whether its workers have just stopped crashing.
     :ivar is_listed: whether the errors are a problem of their own, even if a later crash hides it.
     :ivar deaths: the number of requests that have ended their worker.
     :ivar death: a sentence about the latest of them; empty if there is none.
@@ -120,6 +117,7 @@ class _Suspect:
     routes: LastingRoutes = field(default_factory=LastingRoutes)
     others: set[tuple[str, str]] = field(default_factory=set)
     relieved: bool = False
+    is_revived: bool = False
     is_listed: bool = False
     deaths: int = 0
     death: str = ""
@@ -318,6 +316,7 @@ class HttpErrorProbe(PeriodicProbe):
             main_fails = suspect.outage.is_down or self._have_worked(name, suspect.routes.recent)
         else:
             main_fails = suspect.outage.main_fails and not suspect.latest.served
+        suspect.outage.is_down |= suspect.is_revived and main_fails  # the outage goes on
         was_down = suspect.outage.is_down
         suspect.outage.add(now, suspect.latest, main_fails=main_fails)
         if was_down and not suspect.outage.is_down:
@@ -359,6 +358,7 @@ class HttpErrorProbe(PeriodicProbe):
         is_listed = any(problem.kind == KIND for problem in of_app(name))
         suspect.is_listed = is_listed or (suspect.is_listed and ("crash", name) in others)
         ended = suspect.others - others
+        suspect.is_revived = ("crash", name) in ended
         if ended == {("crash", name)} and suspect.deaths >= DEATHS_MIN:
             suspect.failures.confirm()  # the workers may only live because visitors stay away
             ended = set()

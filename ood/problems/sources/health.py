@@ -14,9 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.clock import to_rfc3339, wall_time
 from ood.errors import Remedy
 from ood.interfaces import IStore
-from ood.model.monitoring.conditions import (
-    PARTLY_FAILING,
-)
+from ood.model.monitoring.conditions import PARTLY_FAILING
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.remedies import Advise
 from ood.net.health_probes import HEALTHY, describe_status, without_query

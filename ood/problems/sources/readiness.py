@@ -16,10 +16,7 @@ from ood.control.controller import Controller
 from ood.control.outcome import HOME_PAGE_BROKEN
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
-from ood.model.monitoring.conditions import (
-    PARTLY_FAILING,
-    SERVING,
-)
+from ood.model.monitoring.conditions import PARTLY_FAILING, SERVING
 from ood.model.monitoring.diagnostics import FAILED_REQUESTS
 from ood.model.monitoring.findings import PROBLEM, Finding, app_fault
 from ood.model.monitoring.problems import (

@@ -9,9 +9,7 @@ from shlex import quote
 
 from ood.errors import LossyRemedy, Remedy
 from ood.interfaces import IStore
-from ood.model.monitoring.conditions import (
-    PARTLY_FAILING,
-)
+from ood.model.monitoring.conditions import PARTLY_FAILING
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 from ood.model.values.networks import CLOUDFLARE, is_in_networks
 from ood.problems.service import ProblemService

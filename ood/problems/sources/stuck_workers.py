@@ -9,11 +9,7 @@ from collections.abc import Callable, Iterable
 from shlex import quote
 
 from ood.errors import Remedy
-from ood.model.monitoring.conditions import (
-    DOWN,
-    PARTLY_FAILING,
-    SERVING,
-)
+from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING, SERVING
 from ood.model.monitoring.problems import Trouble, TroubleRelation, expiry
 from ood.problems.sources.core.words import join_names
 from ood.problems.sources.requester import is_blocked

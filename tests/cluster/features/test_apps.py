@@ -290,7 +290,7 @@ class PlaceTests(AppsCase):
         late.member.start()
         await until(lambda: late.controller.machines.trouble("shop"))
         await until(lambda: running(one, late) == {first})
-        self.assertEqual(late.controller.machines.trouble("shop"), ())
+        self.assertFalse(late.controller.machines.trouble("shop"))
 
     async def test_missing_users_are_created_only_if_ood_created_them_elsewhere(self) -> None:
         data = MemoryAppData()
@@ -347,7 +347,7 @@ class PlaceTests(AppsCase):
         self.write("// 2")
         await one.controller.deploy("shop", DeployOrder(), told.append)
         self.assertIn(f"shop will not run on b: {obstacle}", [step.note for step in told])
-        self.assertIn(obstacle, two.controller.machines.trouble("shop"))
+        self.assertIn(obstacle, map(str, two.controller.machines.trouble("shop")))
         self.assertEqual((running(one), running(two)), ({self.release()}, {None}))
         self.assertEqual(copies(two), [first])
 

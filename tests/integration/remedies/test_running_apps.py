@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Mapping
+from typing import Any
 
 from ood.problems.sources.databases import PROGRAMS
 from ood.system.listeners import find_listener
@@ -113,6 +115,28 @@ class PageTests(FaultCase):
         self.serve(DRIVER | site("response.statusCode = 404"))
         self.service.ood("why", self.app)
         self.assertEqual((self.problems(), self.advice()), ([], []))
+
+
+class OldBugTests(FaultCase):
+    """The same faults in an app whose small old bug is a silenced problem."""
+
+    faults = {
+        name: PageTests.faults[name]
+        for name in ("forced_update", "harmful_variable", "stuck_worker")
+    }
+
+    def write(self, files: Mapping[str, Any]) -> None:
+        bug = "if (request.url === '/avatar') response.statusCode = 500; const fs"
+        super().write({**files, "server.js": files["server.js"].replace("const fs", bug)})
+
+    def serve(self, files: Mapping[str, Any], *options: str) -> None:
+        super().serve(files, *options)
+        wait_until(lambda: self.page("/avatar") and self.problems(), "the bug is a problem")
+        wait_until(lambda: "last failure" in self.problems()[0]["cause"], "the bug is old")
+        self.service.ood("problems", "silence", self.problems()[0]["id"])
+
+    def problems(self) -> list[dict[str, Any]]:
+        return [problem for problem in super().problems() if not problem["silencedUntil"]]
 
 
 def undeclared_database(case: FaultCase) -> Result:

@@ -14,9 +14,7 @@ from ood.interfaces import IStore
 from ood.model.apps.types import PROXY
 from ood.model.cluster.recovery import JOIN, RECOVER, LocalCopy, RecoveryPlan, describe_age
 from ood.model.document import Document
-from ood.model.monitoring.conditions import (
-    DOWN,
-)
+from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.problems import Trouble, TroubleRelation
 
 

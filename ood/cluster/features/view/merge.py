@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from ood.model.monitoring.conditions import (
-    DOWN,
-    PARTLY_FAILING,
-)
+from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING
 from ood.model.remarks import HELD, advice_code, reason_code
 from ood.model.status import RECENT_RUNS_MAX
 from ood.procmon.status import WORST_FIRST
