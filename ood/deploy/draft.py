@@ -328,7 +328,9 @@ class Draft:
         await self._node.decide(facts.build.directory)
         await self._databases.decide()
         await self._migration.decide(self._databases.provided)
-        self._build.decide(needs_tools=self._migration.needs_tools)
+        self._build.decide(
+            needs_tools=self._migration.needs_tools, wraps_neon=self._databases.provided.wraps_neon
+        )
         plan = self._plan()
         self._variable_table = planned_variable_table(situation, plan)
         return structs.replace(plan, variables=self._variable_table)

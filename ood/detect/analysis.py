@@ -9,6 +9,7 @@ from ood.detect.building.start import analyse_serving
 from ood.detect.core.project import Files, Project
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.facts import Facts
+from ood.detect.hosting.compose import compose_mode
 from ood.detect.orms.analysis import find_orms
 from ood.detect.request import BUILT, SOURCES, AnalysisRequest
 from ood.detect.runtime.analysis import analyse_runtime
@@ -22,7 +23,7 @@ def analyse_project(files: Files, request: AnalysisRequest) -> Facts:
 
     :raises BrokenPackageError: a package.json can't be read.
     """
-    with index_mode(code=request.reads_code):
+    with index_mode(code=request.reads_code), compose_mode(is_applied=request.hosting_files):
         return _analyse(files, request)
 
 

@@ -41,6 +41,8 @@ class AnalysisRequest(msgspec.Struct, frozen=True, kw_only=True):
     :ivar only_files: whether the app must be a static site.
     :ivar frontend: the directory of a front end that has been built apart.
     :ivar prebuilt: whether the files are an artifact, which is neither installed nor built.
+    :ivar hosting_files: the setting of that name.
+    :ivar site_root: the setting ``root``.
     """
 
     stage: str
@@ -61,3 +63,5 @@ class AnalysisRequest(msgspec.Struct, frozen=True, kw_only=True):
     only_files: bool = False
     frontend: str | None = None
     prebuilt: bool = False
+    hosting_files: bool = False
+    site_root: str = ""

@@ -84,6 +84,21 @@ class ManagerTests(SynchronousTestCase):
             self.assertEqual((found.name, found.version, found.because), wanted, files)
         self.assertIsNone(manager_of(Project(Tree({"server.js": ""}))))
 
+    def test_npm_to_fetch_satisfies_what_the_project_enforces(self) -> None:
+        for pinned, engine, wanted in (
+            ("npm@11.19.1", {"version": ">=11.10"}, ("11.19.1", ">=11.10")),
+            (None, {"version": ">=11.10"}, ("11", ">=11.10")),
+            (None, {"version": "<11"}, ("10", "<11")),
+            (None, {"version": "~11.2"}, ("11.2", "~11.2")),
+            (None, {"version": "^11", "onFail": "warn"}, ("11", "")),
+            (None, {"version": "../npm"}, ("", "")),
+        ):
+            engines = {"packageManager": {"name": "npm", **engine}}
+            manifest = package(packageManager=pinned, devEngines=engines)
+            found = manager_of(Project(Tree({"package.json": manifest})))
+            assert found is not None
+            self.assertEqual((found.version, found.required), wanted)
+
     def test_engines_name_versions_too(self) -> None:
         """``engines`` and ``devEngines`` name versions, too."""
         lock = {"pnpm-lock.yaml": "lockfileVersion: '9.0'"}

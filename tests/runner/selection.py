@@ -63,7 +63,7 @@ GROUPS = {
     ),
     "orms": Group(
         "integration.databases.test_tables.*OrmTests integration.databases.test_prisma"
-        " integration.databases.test_changed_tables.ModelTests",
+        " integration.databases.test_changed_tables.ModelTests integration.databases.test_neon",
         jobs=3,
     ),
     "databases": Group(

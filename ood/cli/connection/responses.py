@@ -308,6 +308,7 @@ if TYPE_CHECKING:
         diagnostics: NotRequired[bool]
         verifyPaths: NotRequired[list[str]]
         restartAfterOutage: NotRequired[bool]
+        hostingFiles: NotRequired[bool | None]
         upstreams: list[AppUpstream]
         balance: str
         healthInterval: int

@@ -41,6 +41,7 @@ from ood.model.values import semver
 
 SHARED_WITH_API = (
     *("env", "user", "node", "confine", "allowRead", "allowWrite", "installEnv"),
+    "hostingFiles",
     *("sourceAnalysis", "skipDetected", "snapshotRequired", "autoRollback", "systemPackages"),
 )
 """Settings of a new app that also apply to its API."""

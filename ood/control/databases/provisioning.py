@@ -45,7 +45,7 @@ from ood.interfaces import IStore
 from ood.interfaces.data import IAppSnapshots, IDatabaseAdmin, ILimitingEngine, IMeasuringEngine
 from ood.model.apps.tasks import component_to_task_command
 from ood.model.apps.types import PROXY
-from ood.model.data.engines import MONGODB, SQL
+from ood.model.data.engines import MONGODB, POSTGRES, SQL
 from ood.model.data.snapshots import ReplacementResult, split_remarks
 from ood.model.document import FOUND, App, to_plain
 from ood.model.logins import ClientProgram, ConnectionUsage, Database, DumpFile, Login, former_owner
@@ -356,7 +356,9 @@ class DatabaseAdmin:
 
 
 def _with_tables_step(added: Database, app: App, facts: Facts) -> Database:
-    """Say how a new database gets its tables."""
+    """Say how a new database gets its tables, and whether the app needs a new release to use it."""
+    if facts.databases.neon and added.engine == POSTGRES and app.release and not added.external:
+        added = msgspec.structs.replace(added, needs_release=True)  # which edits that driver
     schema, quoted = facts.schema, quote(added.app)
     step = next(iter(schema.release), None) or schema.step_for(added.engine)
     if facts.startup.migrates and not schema.release:

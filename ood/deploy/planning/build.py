@@ -22,7 +22,7 @@ from ood.detect.building.facts import (
 from ood.detect.building.managers import NEWEST_KNOWN, command_line, install_arguments
 from ood.detect.core.plan import BuildCommand, Question
 from ood.detect.core.project import PACKAGE
-from ood.errors import QuestionError, ReleaseError
+from ood.errors import QuestionError, ReleaseError, Remedy
 from ood.model import plan
 from ood.model.data.tables import abbreviate_names
 from ood.model.plan import (
@@ -35,7 +35,7 @@ from ood.model.plan import (
     Plan,
     PlanEntry,
 )
-from ood.model.plan_findings import plan_advice
+from ood.model.plan_findings import plan_advice, plan_step
 
 
 class BuildTask(NamedTuple):
@@ -248,6 +248,17 @@ def unknown_manager_advice(situation: Situation, name: str, version: str) -> Pla
             ),
         )
     )
+
+
+def unwrapped_neon_step(situation: Situation) -> Plan:
+    """Report that ood found no copy of Neon's driver to edit, as in a bundled artifact."""
+    step = plan_step(
+        "neon_driver",
+        "Neon's driver can't reach the local PostgreSQL: node_modules has no copy to edit.",
+        Remedy("have the developer use pg instead, then", f"ood update {quote(situation.name)}"),
+        evidence=situation.facts.databases.neon,
+    )
+    return Plan(findings=(step,))
 
 
 def config_command(situation: Situation, key: str, value: str) -> str:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
+from ood.deploy.planning.build import edit_entry
 from ood.deploy.planning.known_apps import sqlite_warning
 from ood.deploy.planning.processes import component_data_warning
 from ood.deploy.planning.situation import Situation
@@ -32,7 +33,16 @@ from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed, LoginVariabl
 from ood.errors import Remedy
 from ood.model import logins
 from ood.model.data.database_urls import LOCATING, variables_for_other_database
-from ood.model.data.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, default_url_variable
+from ood.model.data.engines import (
+    DIALECTS,
+    FILE,
+    LIBPQ,
+    POSTGRES,
+    REDIS,
+    SQL,
+    SQLITE,
+    default_url_variable,
+)
 from ood.model.logins import Login
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import (
@@ -50,6 +60,7 @@ from ood.model.project_config import OWN_FILE
 
 ENV_EDIT = "database-login"
 """The name of the edit that comments out a developer's login in ``.env``."""
+NEON_EDIT = "neon"
 OF_DRIVERS = "libpq"
 """The name of the entry for the variables that PostgreSQL's clients read by themselves."""
 
@@ -70,6 +81,7 @@ class ProvidedDatabases:
     :ivar foreign: the name of the URL variable, by engine, of an SQL database that only the
         administrator's variables point to.
     :ivar unreached: why it may miss a new database, and the remedy; explains a failure.
+    :ivar wraps_neon: whether Neon's driver has to reach a database of ood's.
     """
 
     engines: tuple[str, ...] = ()
@@ -83,6 +95,7 @@ class ProvidedDatabases:
     sqlite: bool = False
     foreign: Mapping[str, str] = field(default_factory=dict)
     unreached: Finding | None = None
+    wraps_neon: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -149,7 +162,14 @@ class DatabaseDecision:
             sqlite=self._facts.uses_sqlite or FILE in env.values(),
             foreign=self._foreign(),
             unreached=next(filter(None, causes), None),
+            wraps_neon=self._wraps_neon,
         )
+
+    @property
+    def _wraps_neon(self) -> bool:
+        own = (login.engine for login in self._observed.logins if not login.external)
+        is_needed = bool(self._facts.neon) and POSTGRES in (*own, *self._new)
+        return is_needed and not self._skips(EDIT, NEON_EDIT)
 
     @property
     def asks(self) -> bool:
@@ -343,6 +363,9 @@ class DatabaseDecision:
                     evidence="read by PostgreSQL's clients",
                     setting=SKIP,
                 )
+        if self._wraps_neon:
+            text = "connect Neon's driver to the local PostgreSQL"
+            yield edit_entry(NEON_EDIT, text, self._facts.neon, DECLARED)
         if self.disabled:
             yield PlanEntry(
                 kind=EDIT,

@@ -44,6 +44,8 @@ def analysis_request(situation: Situation, root: str, programs: Collection[str])
         recipe_files=app.recipe.files if app.recipe else None,
         only_files=serves_files(situation),
         prebuilt=situation.order.prebuilt,
+        hosting_files=situation.applies_hosting_files,
+        site_root=own.value if (own := situation.declared("root")) else "",
     )
 
 

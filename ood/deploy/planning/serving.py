@@ -12,6 +12,7 @@ from msgspec import structs
 from ood.deploy.planning.advice import how_to_set
 from ood.deploy.planning.build import config_command, edit_entry, question_error
 from ood.deploy.planning.frontend_api import LOCALHOST, local_ports
+from ood.deploy.planning.hosting import hosting_findings, rule_settings
 from ood.deploy.planning.known_apps import sqlite_variables, uses_database_server
 from ood.deploy.planning.recorded_plan import EARLIER
 from ood.deploy.planning.request import (
@@ -34,9 +35,11 @@ from ood.detect.building.facts import (
 )
 from ood.detect.core.plan import Copy, Server, Site
 from ood.detect.core.project import PACKAGE
+from ood.detect.hosting.facts import HOSTING_FILES
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import LossyRemedy, ReleaseError
-from ood.model.apps.types import STATIC, WORKER
+from ood.model.apps.types import NODE, STATIC, WORKER
+from ood.model.data.tables import abbreviate_names
 from ood.model.document import BY_HAND
 from ood.model.plan import (
     DECLARED,
@@ -94,6 +97,7 @@ class ServingDecision:
     :param runtime: None before the build.
     :param before_start: shell code that has to succeed before the server starts.
     :ivar files: to write.
+    :ivar directories: to create.
     :ivar ports: those on localhost to remove from the built ``pages``.
     :ivar prunes: whether it runs without development dependencies.
     """
@@ -114,6 +118,7 @@ class ServingDecision:
         if facts.site and self._earlier.get("type") == STATIC and is_built:
             self._keep_fallback()
         self.files: dict[str, str] = {}
+        self.directories: tuple[str, ...] = ()
         self.copies = [
             Copy(self._path(copy.source), self._path(copy.target)) for copy in facts.copies
         ]
@@ -124,6 +129,7 @@ class ServingDecision:
             self._add_server(facts.server, before_start)
         if not is_set_up_in_place(situation):
             self._add_detected(runtime)
+            self._add_hosting(is_built=runtime is not None)
         if self._build.plugin_directories:
             self._set("allowRun", [*self._build.plugin_directories], self._path(PACKAGE))
         if runtime is None:
@@ -297,6 +303,30 @@ class ServingDecision:
                     plan_advice("writes_code", text, command, subject=path, evidence=evidence)
                 )
 
+    def _add_hosting(self, *, is_built: bool) -> None:
+        situation, facts = self._situation, self._facts.hosting
+        self._findings += hosting_findings(situation, facts)
+        if not situation.applies_hosting_files:
+            return
+        if not self._is_set(HOSTING_FILES) and (facts.files or not situation.is_first):
+            self._set(HOSTING_FILES, True, ", ".join(facts.files) or "the previous release")
+        if facts.volumes and f"{EDIT}:volumes" not in situation.skipped:
+            self.directories = tuple(facts.volumes)
+            text, place = f"create {', '.join(facts.volumes)}", min(facts.volumes.values())
+            self._entries.append(edit_entry("volumes", text, place, DECLARED))
+        own = situation.declared("type")
+        has_visitors = (own.value if own else self.settings.get("type", NODE)) in {NODE, STATIC}
+        if has_visitors and (is_built or situation.is_first):  # a build may add or shadow rules
+            for key, value in rule_settings(situation, facts).items():
+                self._add_rules(key, value, facts.evidence.get(key, "the previous release"))
+
+    def _add_rules(self, key: str, value: Any, evidence: str) -> None:
+        """Show only the names of a setting's entries, which may be many, long or secret."""
+        is_table = isinstance(value, dict)
+        names = dict.fromkeys(name.rstrip("/") or "/" for name in (value if is_table else [value]))
+        self._set(key, abbreviate_names([*names]), evidence)
+        self.settings[key] = value
+
     def _persistent_paths(self) -> tuple[str, ...]:
         own = self._situation.declared("shared")
         return tuple(dict.fromkeys((*(own.value if own else ()), *self._earlier.get("shared", ()))))
@@ -309,9 +339,13 @@ class ServingDecision:
             self._set("frontend", facts.pages, "pages that the server doesn't send", INFERRED)
         if copy := facts.handed_pages:
             self.copies.append(copy)
+            file = facts.hosting.pages if self._situation.applies_hosting_files else ""
             self._entries.append(
                 edit_entry(
-                    "pages", f"copy {copy.source} to {copy.target}", "the app serves that directory"
+                    "pages",
+                    f"copy {copy.source} to {copy.target}",
+                    file or "the app serves that directory",
+                    DECLARED if file else INFERRED,
                 )
             )
         if frontend and frontend.strips_prefix and not (app.routes or app.rewrites):

@@ -12,6 +12,7 @@ from msgspec.json import encode
 from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
+from ood.detect.hosting.facts import HOSTING_FILES
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
@@ -93,6 +94,15 @@ class Situation:
     def is_first(self) -> bool:
         """Whether the app has never run, so that an inference may supply what it needs."""
         return self.app.release is None and not self.app.cwd
+
+    @property
+    def applies_hosting_files(self) -> bool:
+        """Whether to act on the files for other hosts; by default, if the first release did."""
+        if wanted := self.declared(HOSTING_FILES):
+            return bool(wanted.value)
+        if self.is_first:
+            return self.app.recipe is None
+        return self.current is not None and HOSTING_FILES in self.current.found
 
     @property
     def configured(self) -> dict[str, str]:

@@ -27,6 +27,7 @@ from ood.deploy.releases.managers import (
 )
 from ood.deploy.releases.minimum_age import MinimumAge
 from ood.deploy.releases.mirrors import RegistryMirrors
+from ood.deploy.releases.neon import wrap_neon_driver
 from ood.deploy.releases.package_cache import PackageCache
 from ood.deploy.releases.steps import StepRunner
 from ood.deploy.releases.tarball import platform
@@ -128,14 +129,22 @@ def lacks_old_openssl(error: ReleaseError) -> bool:
 class Installation:
     """Runs the install and build commands of one package, working around common failures.
 
+    :param wraps_neon: whether to edit Neon's driver before a build can bundle it.
     :ivar job: its fallback, once a lock file has proved outdated.
     :ivar warnings: for the user.
     :ivar type_errors: the error of a build that may have succeeded despite type errors.
     """
 
     def __init__(
-        self, situation: Situation, steps: StepRunner, runtime: NodeRuntime, job: BuildJob
+        self,
+        situation: Situation,
+        steps: StepRunner,
+        runtime: NodeRuntime,
+        job: BuildJob,
+        *,
+        wraps_neon: bool = False,
     ) -> None:
+        self._wraps_neon = wraps_neon
         self._situation, self._steps, self._runtime, self.job = situation, steps, runtime, job
         self._files = DiskFiles(Path(steps.context.target), inside_only=True)
         self._manager: tuple[str, ...] = ("",)
@@ -148,8 +157,13 @@ class Installation:
             await self._run_tasks()
             await link_hoisted_dependencies(self._steps)
         await self._link(BUN.name, bun)
-        if manager := self.job.recipe.manager:
+        manager = self.job.recipe.manager
+        if manager and manager.name != "npm":
             await self._link(manager.name, self._manager[-1])
+        elif manager and manager.required and self._manager != self._runtime.npm():
+            # Workers and jobs use the npm of their Node.js, which would refuse to run any script.
+            forget = (*self._manager, "pkg", "delete", "devEngines.packageManager")
+            await self._steps.run(forget, directory=self.job.recipe.base)
 
     async def _provide_bun(self) -> str:
         """Return the path of Bun, if the app needs it other than as its package manager."""
@@ -166,6 +180,8 @@ class Installation:
         while not await self._install() and self.job.fallback is not None:
             self.job = self.job.fallback
         if builds := [task for task in self.job.builds if task.entry.value != NONE]:
+            if self._wraps_neon:
+                await wrap_neon_driver(self._steps)
             await self._build_all(builds)
 
     async def _install(self) -> bool:
@@ -198,7 +214,7 @@ class Installation:
             return
         use_node(steps, self._runtime)
         self._manager = await manager_command(recipe.manager, recipe.base, steps, self._runtime)
-        await use_shrinkwrap(recipe.manager, recipe.base, steps, self._runtime)
+        await use_shrinkwrap(recipe.manager, recipe.base, steps, self._manager)
         if recipe.manager.file and self._situation.commands:
             await add_to_path(recipe.manager, self._manager[-1], steps)
 
@@ -249,6 +265,8 @@ class Installation:
         reuse, env = self._steps.reuse, self._steps.context.env
         programs = (self._runtime.node(), *(word for word in command if word.startswith("/")))
         facts = (*command, platform(), *libc_ver(), *map(self._identity, programs))
+        if self._wraps_neon:  # webpack's cache would keep the unedited driver
+            facts += ("neon",)
         kept = await reuse.packages(recipe.base, facts, self._steps.context.install_env)
         if kept is None or not self._is_separable(kept.inputs):
             await self._run_install(command, step)

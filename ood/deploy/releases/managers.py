@@ -5,14 +5,16 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.deploy.releases.steps import StepRunner
 from ood.detect.core.plan import PackageManager
+from ood.detect.core.project import string_entries
 from ood.detect.directory import DiskFiles
+from ood.model.values import semver
 from ood.system.command import NodeRuntime, read_manifest
 
 FETCH_SECONDS_MAX = 300.0
@@ -45,13 +47,14 @@ async def manager_command(
     :param base: directory where packages are installed, relative to the release.
     :raises OodError: it is not available.
     """
+    npm = await _npm_command(manager, steps, runtime) if manager.name == "npm" else ()
     if manager.all_scripts:
-        steps.context = steps.context.with_variables(_allowing_scripts(manager, runtime))
-    if manager.name == "npm":
-        if npm_major(runtime) < NPM_KNOWS_INCLUDE:
+        steps.context = steps.context.with_variables(_allowing_scripts(manager, npm))
+    if npm:
+        if npm_major(npm) < NPM_KNOWS_INCLUDE:
             steps.context = steps.context.with_variables({"npm_config_production": "false"})
-        allow_all_sources(steps, runtime, base)
-        return runtime.npm()
+        allow_all_sources(steps, npm, base)
+        return npm
     if manager.name == "pnpm":
         store = f"{steps.context.cache}/pnpm"
         names = ("npm_config_store_dir", "pnpm_config_store_dir")  # the latter since pnpm 11
@@ -68,11 +71,35 @@ async def manager_command(
     return (await fetch_manager(manager, steps, runtime),)
 
 
-def allow_all_sources(steps: StepRunner, runtime: NodeRuntime, base: str) -> None:
+async def _npm_command(
+    manager: PackageManager, steps: StepRunner, runtime: NodeRuntime
+) -> tuple[str, ...]:
+    """Return the npm of the app's Node.js, unless the project refuses it or names a later major."""
+    own, context = runtime.npm(), steps.context
+    version = str(_npm_manifest(own).get("version"))
+    wanted = manager.required or f">={manager.version.partition('.')[0]}"
+    if not manager.version or not semver.is_version(version) or semver.allows(wanted, version):
+        return own
+    program = Path(await fetch_manager(manager, steps, runtime))
+    fetched = (runtime.node(), str(program.parents[1] / "npm/bin/npm-cli.js"))
+    if manager.required or await _supports_node(fetched, steps):
+        return fetched
+    steps.context = context
+    steps.begin(f"using npm {version}, because npm {manager.version} needs a newer Node.js")
+    return own
+
+
+async def _supports_node(npm: Sequence[str], steps: StepRunner) -> bool:
+    node = "".join(await steps.ask((npm[0], "--version"), VERSION_SECONDS_MAX)).lstrip("v")
+    supported = string_entries(_npm_manifest(npm).get("engines")).get("node", "*")
+    return semver.is_version(node) and semver.allows(supported, node)
+
+
+def allow_all_sources(steps: StepRunner, npm: Sequence[str], base: str) -> None:
     """Let npm fetch dependencies from git and from URLs, unless a setting has a policy on that."""
     files = DiskFiles(Path(steps.context.target), inside_only=True)
     settings = files.text(os.path.join(base, ".npmrc")) or ""
-    for kind in ("git", "remote") if npm_major(runtime) >= STRICT_NPM else ():
+    for kind in ("git", "remote") if npm_major(npm) >= STRICT_NPM else ():
         name = f"npm_config_allow_{kind}"
         is_set = name in map(str.lower, steps.context.env)
         if not is_set and not re.search(rf"^[ \t]*allow-{kind}\b", settings, re.MULTILINE):
@@ -80,10 +107,10 @@ def allow_all_sources(steps: StepRunner, runtime: NodeRuntime, base: str) -> Non
 
 
 async def use_shrinkwrap(
-    manager: PackageManager, base: str, steps: StepRunner, runtime: NodeRuntime
+    manager: PackageManager, base: str, steps: StepRunner, npm: Sequence[str]
 ) -> None:
     """Copy npm-shrinkwrap.json to package-lock.json if npm is too new to read the former."""
-    if manager.because == "npm-shrinkwrap.json" and npm_major(runtime) >= STRICT_NPM:
+    if manager.because == "npm-shrinkwrap.json" and npm_major(npm) >= STRICT_NPM:
         steps.begin(f"using {manager.because} as package-lock.json")
         await steps.run(("cp", "-f", manager.because, "package-lock.json"), directory=base)
 
@@ -96,14 +123,14 @@ async def add_to_path(manager: PackageManager, program: str, steps: StepRunner) 
     steps.context = steps.context.with_program_directories(directory)
 
 
-def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[str, str]:
+def _allowing_scripts(manager: PackageManager, npm: Sequence[str]) -> Mapping[str, str]:
     """Return variables that let all packages run their install scripts.
 
     Newer managers skip these without failing, which leaves packages with native code incomplete.
     Skipping them wouldn't protect anything: the app runs the same packages as the same user.
     """
     if manager.name == "npm":
-        skips = npm_major(runtime) >= STRICT_NPM
+        skips = npm_major(npm) >= STRICT_NPM
         return {"npm_config_dangerously_allow_all_scripts": "true"} if skips else {}
     if manager.name == "yarn":
         return {"YARN_ENABLE_SCRIPTS": "true"} if not manager.version.startswith("1") else {}
@@ -113,10 +140,15 @@ def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[
     return {}
 
 
-def npm_major(runtime: NodeRuntime) -> int:
+def _npm_manifest(npm: Sequence[str]) -> Mapping[str, object]:
+    """Return the package.json of an npm command; Debian's program is a link into its package."""
+    program = os.path.realpath(npm[0]) if len(npm) == 1 else npm[-1]
+    return read_manifest(os.path.dirname(os.path.dirname(program)))
+
+
+def npm_major(npm: Sequence[str]) -> int:
     """Return npm's major version; if it is unknown, one without special requirements."""
-    manifest = read_manifest(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
-    major = str(manifest.get("version")).partition(".")[0]
+    major = str(_npm_manifest(npm).get("version")).partition(".")[0]
     return int(major) if major.isdigit() else NPM_KNOWS_INCLUDE
 
 
@@ -163,7 +195,7 @@ async def fetch_manager(manager: PackageManager, steps: StepRunner, runtime: Nod
             FETCH_SECONDS_MAX,
             directory=steps.context.cache,
             # Bun's install script selects its program for this CPU.
-            env=_allowing_scripts(PackageManager("npm"), runtime),
+            env=_allowing_scripts(PackageManager("npm"), runtime.npm()),
             installing=True,
         )
         await steps.run(("sync", "-f", partial), FETCH_SECONDS_MAX)

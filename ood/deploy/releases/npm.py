@@ -170,7 +170,7 @@ async def write_lock_file(
     :param revalidate: whether to see versions that are newer than npm's cache.
     :raises ReleaseError: that failed, for example because there is no such package.
     """
-    allow_all_sources(steps, runtime, directory)
+    allow_all_sources(steps, runtime.npm(), directory)
     options = (_REVALIDATE,) if revalidate else ()
     command, step = (*runtime.npm(), *_ARGUMENTS, *options), "resolving dependencies"
     age = MinimumAge(steps, "npm", runtime.npm(), directory)

@@ -19,6 +19,7 @@ from ood.deploy.planning.build import (
     plan_build_job,
     sources_plan,
     unknown_manager_advice,
+    unwrapped_neon_step,
 )
 from ood.deploy.planning.frontend_api import local_ports, plan_api_connection
 from ood.deploy.planning.localhost_calls import localhost_findings, stray_calls
@@ -35,6 +36,7 @@ from ood.deploy.releases import api_url_rewrite, pruning
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.installation import Installation
 from ood.deploy.releases.managers import installed_managers, npm_major
+from ood.deploy.releases.neon import wrap_neon_driver
 from ood.deploy.releases.selfcontained import make_self_contained
 from ood.deploy.releases.steps import StepRunner
 from ood.deploy.stages.migration import MigrationStage
@@ -80,12 +82,14 @@ class BuildStage:
         self.found: Mapping[str, Any] = {}
         self.facts = situation.facts
 
-    def decide(self, *, needs_tools: bool) -> None:
+    def decide(self, *, needs_tools: bool, wraps_neon: bool) -> None:
         """Plan the install and build commands of the app and its front end.
 
         :param needs_tools: whether the release command needs development dependencies.
+        :param wraps_neon: whether Neon's driver is to reach a local database.
         """
         situation, facts = self._situation, self.facts.build
+        self._wraps_neon = wraps_neon
         self._job = plan_build_job(situation, facts.recipe, needs_tools=needs_tools)
         pages = facts.frontend
         self._frontend = plan_build_job(situation, pages.recipe, name=FRONTEND) if pages else None
@@ -155,6 +159,8 @@ class BuildStage:
             steps.context = context
         async with self._deps.analyzer.prestart(context.target, context.account):
             self._job = await self._carry_out(self._job, runtime)
+            if self._wraps_neon and not await wrap_neon_driver(steps):  # a build may install, too
+                self._advice.append(unwrapped_neon_step(situation))
             if connection.address is not None:
                 await api_url_rewrite.rewrite_api_urls(
                     steps, self.facts.build.directory, connection.address
@@ -207,9 +213,11 @@ class BuildStage:
         """Run a job; return the one that succeeded, which may be its fallback."""
         if job.recipe.manager is not None and job.recipe.manager.name == "npm":
             self._advice.append(
-                unknown_manager_advice(self._situation, "npm", str(npm_major(runtime)))
+                unknown_manager_advice(self._situation, "npm", str(npm_major(runtime.npm())))
             )
-        installation = Installation(self._situation, self._steps, runtime, job)
+        installation = Installation(
+            self._situation, self._steps, runtime, job, wraps_neon=self._wraps_neon
+        )
         await installation.run()
         self.notes += installation.warnings
         self._type_errors = installation.type_errors or self._type_errors
@@ -258,6 +266,9 @@ class BuildStage:
             await api_url_rewrite.strip_localhost_urls(self._steps, serving.pages, serving.ports)
         for copy in serving.copies:
             await self._copy(copy)
+        if serving.directories:
+            check_inside_release(*serving.directories)
+            await self._steps.run(("mkdir", "-p", "--", *serving.directories))
         await self._write(serving.files)
 
     async def _copy(self, copy: Copy) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from msgspec.structs import replace
 
 from ood.detect import detection
-from ood.detect.building import appjson, backends, frontends, managers, serving, vercel, workspaces
+from ood.detect.building import appjson, backends, frontends, managers, serving, workspaces
 from ood.detect.building.adapters import ADD
 from ood.detect.building.artifacts import artifact_directory, artifact_result
 from ood.detect.building.commands import start_of_command
@@ -33,6 +33,7 @@ from ood.detect.core.plan import BuildCommand, BuildPlan, Server
 from ood.detect.core.plugins import plugin_directories
 from ood.detect.core.project import PACKAGE, Files, Project
 from ood.detect.core.scripts import expand_command, start_command
+from ood.detect.hosting import services, vercel
 from ood.detect.orms.analysis import missing_generators
 from ood.detect.orms.prisma import GENERATES
 from ood.detect.request import AnalysisRequest, StartScript
@@ -121,7 +122,11 @@ def _facts(
         plugin_directories=plugin_directories(project),
         generated=dict(_generated(project)),
         system_packages=_system_packages(root) | _system_packages(project),
-        processes=(*_processes(project), *vercel.cron_jobs(project)),
+        processes=(
+            *_processes(project),
+            *vercel.cron_jobs(project),
+            *services.background_workers(project),
+        ),
         invalid_files={
             project.path(name): error
             for name in (appjson.FILE, vercel.FILE)

@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
+from typing import NamedTuple
 
 _INSTRUCTION = re.compile(r"^[ \t]*([A-Za-z]+)[ \t]+(.*)$")
 _VARIABLE = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.DOTALL)
@@ -24,6 +25,21 @@ _BUILDS = re.compile(r"(?:npm|pnpm|yarn)((?:\s+[\w@/.:=-]+)*\s+build[\w:.-]*(?:\
 _SCRIPT = re.compile(r"(?:npm run|(?:pnpm|yarn)(?: run)?) (\w[\w:.-]*)")
 _APT = re.compile(r"\bapt(?:-get)?\s[^;&|]{0,200}?(?<!\S)(install|purge|remove)\s([^;&|>$`]*)")
 _NO_BUILD = re.compile(r"\s(?:install|i|ci|add|dlx|exec)\s")
+
+
+PLACEMENTS_MAX = 200
+"""Placements to keep for a stage; copies between stages could multiply them."""
+
+
+class Placement(NamedTuple):
+    """A path of the repository, and where an image may have it.
+
+    :ivar is_built: whether it came by way of another stage.
+    """
+
+    source: str
+    target: str
+    is_built: bool = False
 
 
 @dataclass(frozen=True)
@@ -49,6 +65,7 @@ class DockerStage:
     volumes: tuple[str, ...] = ()
     directory: str = "/"
     copies: tuple[tuple[str, str], ...] = ()
+    placements: tuple[Placement, ...] = ()
     builds: tuple[tuple[str, ...], ...] = ()
     scripts: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
@@ -63,10 +80,11 @@ def parse_dockerfile(text: str) -> DockerStage:
     stages: dict[str, DockerStage] = {}
     builds: list[tuple[str, ...]] = []
     scripts: list[str] = []
-    current, name = DockerStage(), ""
+    current, name, number = DockerStage(), "", -1
     for instruction, value in _instructions(text):
         if instruction == "FROM":
-            stages[name] = current
+            stages[name] = stages[str(number)] = current
+            number += 1
             base, *named = re.sub(r"--\S+\s+", "", value).split()
             current = stages.get(base.lower(), DockerStage())
             name = named[1].lower() if len(named) > 1 else ""
@@ -82,7 +100,8 @@ def parse_dockerfile(text: str) -> DockerStage:
             current = replace(current, directory=posixpath.join(current.directory, value))
         elif instruction == "COPY":
             copies = (*current.copies, *_copied(value, current.directory, stages))
-            current = replace(current, copies=copies)
+            placed = (*current.placements, *_placed(value, current.directory, stages))
+            current = replace(current, copies=copies, placements=placed[:PLACEMENTS_MAX])
         elif instruction == "RUN":
             current = _with_packages(current, value)
             parts = [part.strip() for part in value.split("&&")]
@@ -104,12 +123,39 @@ def _with_packages(stage: DockerStage, command: str) -> DockerStage:
     return stage
 
 
-def _copied(value: str, here: str, stages: Mapping[str, DockerStage]) -> Iterator[tuple[str, str]]:
-    """Yield the paths that COPY takes from another stage, except packages."""
+def _copy_arguments(value: str) -> tuple[str, list[str]]:
+    """Return the stage that COPY reads from, if any, and its paths."""
     options, words = {}, value.split()
     while words and words[0].startswith("--"):
         key, _, options[key] = words.pop(0).partition("=")
-    stage = stages.get(options.get("--from", "local").lower())
+    return options.get("--from", "").lower(), words
+
+
+def rebased(path: str, old: str, new: str) -> str:
+    """Return where a path is once the directory ``old`` is at ``new``; empty if it isn't in it."""
+    relative = posixpath.relpath(posixpath.join("/", path), posixpath.join("/", old))
+    return "" if relative.startswith("..") else posixpath.normpath(posixpath.join(new, relative))
+
+
+def _placed(value: str, here: str, stages: Mapping[str, DockerStage]) -> Iterator[Placement]:
+    """Yield where COPY puts the repository's directories. A package.json stands for its own."""
+    origin, words = _copy_arguments(value)
+    paths = [re.sub(r"(?<![^/])(?:package[^/]*\.json|\*)$", ".", word) for word in words]
+    for source in map(posixpath.normpath, paths[:-1]):
+        target = posixpath.normpath(posixpath.join(here, paths[-1]))
+        if not origin:
+            yield Placement(source.lstrip("/"), target)
+        for earlier in stages[origin].placements if origin and origin in stages else ():
+            if path := rebased(source, earlier.target, earlier.source):
+                yield Placement(path, target, is_built=True)
+            elif path := rebased(earlier.target, source, target):
+                yield earlier._replace(target=path)
+
+
+def _copied(value: str, here: str, stages: Mapping[str, DockerStage]) -> Iterator[tuple[str, str]]:
+    """Yield the paths that COPY takes from a named stage, except packages."""
+    origin, words = _copy_arguments(value)
+    stage = stages.get(origin) if origin and not origin.isdigit() else None
     if stage is None or len(words) < 2:
         return
     *sources, target = words

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.detect.core.plan import BuildCommand, Copy, PackageManager, Question, Server, Site
+from ood.detect.hosting.facts import HostingFacts
 from ood.detect.request import StartScript
 from ood.model.plan import DECLARED
 
@@ -115,7 +116,7 @@ class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DeclaredProcess(msgspec.Struct, frozen=True, kw_only=True):
-    """A cron job or background worker declared in a Procfile, app.json or vercel.json.
+    """A cron job or background worker in a Procfile, app.json, vercel.json or Compose file.
 
     :ivar name: empty if the declaration gives none.
     :ivar evidence: the file that declares the process.
@@ -178,6 +179,7 @@ class ServingFacts(msgspec.Struct, frozen=True, kw_only=True):
     handed_pages: Copy | None = None
     examples: tuple[ExampleFile, ...] = ()
     needs_md4: bool = False
+    hosting: HostingFacts = HostingFacts()
 
 
 class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 from ood.detect.core.plan import PackageManager
 from ood.detect.core.project import Project, string_entries
+from ood.model.values import semver
 from ood.text.yamltext import yaml_scalars
 
 _PINNED = re.compile(r"(npm|pnpm|yarn|bun)@(\d+(?:\.\d+){0,2}(?:-[\w.]+)?)(?:\+.*)?")
@@ -30,6 +31,10 @@ _YARN_OF_LOCK = {"4": "2", "5": "3", "6": "3", "8": "4.13", "9": "4.14"}
 MODERN_YARN = "4"
 NEWEST_KNOWN = {"npm": 12, "pnpm": 12, "yarn": 4, "bun": 1}
 """The last major version of each manager whose commands ood knows."""
+_NPM_MAJORS = ("10", "11", "12", "9", "8")
+"""In order of preference: newer ones run on fewer versions of Node.js."""
+_NPM_LOCK_4 = re.compile(r'"lockfileVersion":\s*4\b')
+"""Versions before 12 install from such a file without its patches, and report no error."""
 RUNS_BUN = re.compile(r"""(?<![^\s;&|("'])bunx?\s""")
 
 LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "postprepare")
@@ -137,13 +142,33 @@ def _pinned(project: Project) -> tuple[str, str]:
     found = _PINNED.fullmatch(text.strip()) if isinstance(text, str) else None
     if found is not None:
         return found[1], found[2]
-    engines = project.package.get("devEngines")
-    asked = engines.get("packageManager") if isinstance(engines, dict) else None
-    for one in asked if isinstance(asked, list) else [asked]:
-        wanted = string_entries(one)
+    for wanted in _dev_engines(project):
         if wanted.get("name") in {*ARGUMENTS, "yarn"}:
             return wanted["name"], _major(wanted.get("version", ""))
     return "", ""
+
+
+def _dev_engines(project: Project) -> list[Mapping[str, str]]:
+    engines = project.package.get("devEngines")
+    asked = engines.get("packageManager") if isinstance(engines, dict) else None
+    return [*map(string_entries, asked if isinstance(asked, list) else [asked])]
+
+
+def _npm_version(project: Project, pinned: str) -> tuple[str, str]:
+    """Return the npm to fetch if the one of Node.js won't do, and the range that is required."""
+    required = " || ".join(
+        each.get("version", "*")
+        for each in _dev_engines(project)
+        if each.get("name") == "npm" and each.get("onFail") not in {"warn", "ignore"}
+    )
+    if _NPM_LOCK_4.search(project.text("package-lock.json")[:1000]):
+        required = " || ".join(f"{part} >=12".strip() for part in required.split(" || "))
+    exact = [pinned] if "." in pinned else []
+    for version in (*exact, *_NPM_MAJORS, *re.findall(r"\d+\.\d+(?:\.\d+)?", required)):
+        newest = version + ".999" * (2 - version.count("."))
+        if required and semver.is_version(newest) and semver.allows(required, newest):
+            return version, required
+    return pinned, ""
 
 
 def _major(text: str) -> str:
@@ -153,12 +178,16 @@ def _major(text: str) -> str:
 
 
 def _versioned(project: Project, name: str, version: str, file: str) -> PackageManager:
-    own = ""
-    if name == "pnpm" and not version:
+    own = required = ""
+    if name == "npm":
+        version, required = _npm_version(project, version)
+    elif name == "pnpm" and not version:
         version = _pnpm_version(project)
     elif name == "yarn":
         version, own = _yarn_version(project, version)
-    return PackageManager(name, version, file, own, all_scripts=not _has_policy(project, name))
+    return PackageManager(
+        name, version, file, own, all_scripts=not _has_policy(project, name), required=required
+    )
 
 
 def _has_policy(project: Project, name: str) -> bool:

@@ -25,6 +25,7 @@ from ood.detect.core.framework import Framework, Output, own_program
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
 from ood.detect.core.project import ENDINGS, Project, string_entries
 from ood.detect.core.scripts import expand_command
+from ood.detect.hosting import services
 from ood.detect.interfaces import IDetector
 from ood.detect.source.imports import imports_dev_dependency
 from ood.detect.source.index import index_of
@@ -191,7 +192,7 @@ def _with_framework(declared: Result, known: Sequence[Result]) -> Result:
 
 
 def declared_starts(project: Project, *, development: bool = True) -> Iterator[StartTarget]:
-    """Yield the start targets in a project's Procfile, Dockerfile and scripts, best first.
+    """Yield the start targets in a Procfile, Compose file, Dockerfile and scripts, best first.
 
     :param development: whether the script ``dev`` counts.
     """
@@ -200,6 +201,10 @@ def declared_starts(project: Project, *, development: bool = True) -> Iterator[S
         start = start_of_command(project, command) or shell_start(without_builds(project, command))
         yield replace(start, evidence=project.path("Procfile"))
     container = parse_dockerfile(project.text("Dockerfile"))
+    command, file = services.start_command(project)
+    if command:
+        start = with_env(_start_of_container(project, command), container.env)
+        yield replace(start, evidence=file)
     start = with_env(_start_of_container(project, container.start()), container.env)
     yield replace(start, evidence=project.path("Dockerfile"))
     for name in (*STARTS, DEVELOPMENT[0]):

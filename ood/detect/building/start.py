@@ -24,6 +24,8 @@ from ood.detect.building.overlay import FileOverlay
 from ood.detect.building.serving import exists
 from ood.detect.core.plan import Copy, Question, Result, Server, Site
 from ood.detect.core.project import PACKAGE, Project
+from ood.detect.hosting.analysis import PUBLIC, analyse_hosting
+from ood.detect.hosting.pages import moved_pages
 from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.source.imports import hashes_with_md4
 from ood.model.plan import DECLARED, EDIT, INFERRED
@@ -34,7 +36,7 @@ def analyse_serving(project: Project, request: AnalysisRequest) -> tuple[Project
 
     :return: the project, with ood's start script added if it needs one, and the facts.
     """
-    facts = _described(project, _result(project, request))
+    facts = _with_hosting(_described(project, _result(project, request)), project, request)
     if (server := facts.server) is None:
         return project, facts
     if BUILD_COMMAND not in request.commands:
@@ -52,6 +54,19 @@ def expected_serving(project: Project, request: AnalysisRequest, *, builds: bool
 
     :param builds: whether a build will run, and so may create files that are missing now.
     """
+    return _with_hosting(_expected(project, request, builds=builds), project, request)
+
+
+def _with_hosting(facts: ServingFacts, project: Project, request: AnalysisRequest) -> ServingFacts:
+    root = facts.site.directory if facts.site else None
+    if not (facts.site or facts.server) and frontends.is_frontend(project, detection.detectors()):
+        root = PUBLIC  # until it is built
+    if request.only_files and request.site_root:
+        root = request.site_root
+    return replace(facts, hosting=analyse_hosting(project, facts.server, root))
+
+
+def _expected(project: Project, request: AnalysisRequest, *, builds: bool) -> ServingFacts:
     detector = serving.detector_of(project, detection.detectors())
     title, found = serving.title_of(project, detector), _result(project, request)
     is_chosen = request.start or SCRIPT in request.answers or START_COMMAND in request.commands
@@ -132,5 +147,7 @@ def _with_pages(
     if source and f"{EDIT}:pages" not in request.skipped:
         target, sends_all = frontends.missing_static_directory(project, server)
         pages, handed = "" if sends_all else pages, Copy(source, target) if target else None
+    if request.hosting_files and f"{EDIT}:pages" not in request.skipped:
+        handed = moved_pages(project, server)[0] or handed
     pages = pages or frontends.unserved_frontend_directory(project, server, detection.detectors())
     return replace(facts, pages=pages, handed_pages=handed)

@@ -115,6 +115,7 @@ class PackageManager:
     :ivar file: its own program in the sources, if there is one.
     :ivar all_scripts: whether all packages may run install scripts, because the project has no
         policy of its own.
+    :ivar required: the range of npm's versions that can install the project; empty: any.
     """
 
     name: str
@@ -122,6 +123,7 @@ class PackageManager:
     because: str = "package.json"
     file: str = ""
     all_scripts: bool = True
+    required: str = ""
 
 
 @dataclass(frozen=True)

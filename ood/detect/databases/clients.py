@@ -30,7 +30,7 @@ TOKEN = "token"  # noqa: S105 - libsql's part of a login
 _CONNECTS = re.compile(
     r"|Pool|(?:Mongo)?Client|connect|create(?:Pool|Connection|Client)?|Sequelize|[kK]nex|Redis"
     r"|DataSource|forRoot(?:Async)?|init|defineConfig|drizzle|Prisma\w+|LibsqlDialect"
-    r"|db|MongoStore|mongooseAdapter"
+    r"|db|MongoStore|mongooseAdapter|neon"
 )
 """Members of these packages that take a login; the empty one is the package itself."""
 _KEYS: Mapping[str, str] = {

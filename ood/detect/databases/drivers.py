@@ -10,6 +10,11 @@ from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQLITE
 ANY_SERVER, LIBSQL = "sql", "libsql"
 """Engines of a library that works with any SQL server, and of SQLite behind a URL."""
 
+NEON = "@neondatabase/serverless"
+WITH_NEON = (NEON, "@prisma/adapter-neon")
+"""The packages that bring Neon's driver, which needs an edit to reach a local database."""
+NEON_MODULES = (*WITH_NEON, "drizzle-orm/neon-http", "drizzle-orm/neon-serverless")
+
 DRIVERS: Mapping[str, frozenset[str]] = {
     POSTGRES: frozenset(
         {"pg", "pg-promise", "postgres", "slonik", "@prisma/adapter-pg", "@mikro-orm/postgresql"}
@@ -25,6 +30,7 @@ SQLITE_DRIVER = re.compile(r"sqlite|libsql|^sql\.js$")
 """Matches the many SQLite packages."""
 _PACKAGES: Mapping[str, str] = {
     POSTGRES: "pg pg-pool pg-promise postgres slonik connect-pg-simple @fastify/postgres "
+    f"{' '.join(NEON_MODULES)} "
     "@prisma/adapter-pg @mikro-orm/postgresql drizzle-orm/node-postgres drizzle-orm/postgres-js",
     MARIADB: "mysql mysql2 mysql2/promise mariadb promise-mysql serverless-mysql @fastify/mysql "
     "express-mysql-session @prisma/adapter-mariadb @mikro-orm/mysql @mikro-orm/mariadb "

@@ -8,23 +8,27 @@ from collections.abc import Container, Iterator, Sequence
 from ood.detect.building.examples import missing_settings
 from ood.detect.core.project import PACKAGE, string_entries
 from ood.detect.databases.clients import Connection
-from ood.detect.databases.drivers import DRIVERS, LIKE_MONGODB, NAMED, SQLITE_DRIVER
+from ood.detect.databases.drivers import (
+    DRIVERS,
+    LIKE_MONGODB,
+    NAMED,
+    NEON_MODULES,
+    SQLITE_DRIVER,
+    WITH_NEON,
+)
 from ood.detect.databases.facts import DatabaseNeed
 from ood.detect.databases.names import WORDS
+from ood.detect.hosting.compose import USUAL_FILES, applied_compose
+from ood.detect.hosting.compose_file import parse_compose
+from ood.detect.hosting.services import engine_of, used_services
 from ood.detect.orms.facts import Orm
 from ood.detect.source.environment import reads_in
 from ood.detect.source.index import SourceIndex
-from ood.model.data.engines import MONGODB, REDIS, SQL, SQLITE
+from ood.model.data.engines import MONGODB, POSTGRES, REDIS, SQL, SQLITE
 from ood.model.plan import DECLARED
 
 SERVER_DIRECTORIES = ("server", "backend")
 """Where an app whose scripts are at the top may have its server, as a package of its own."""
-COMPOSE = ("docker-compose.yml", "docker-compose.yaml", "compose.yml", "compose.yaml")
-_IMAGE = re.compile(
-    r"^[ \t]*(?:-[ \t]*)?image:[ \t]*[\"']?(?:[\w.:-]+/)*"
-    r"(postg\w+|mariadb|mysql|redis|valkey|mongo)\b",
-    re.MULTILINE,
-)
 _CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
 """The database type in a configuration file."""
 
@@ -34,7 +38,11 @@ def find_needs(
 ) -> Iterator[DatabaseNeed]:
     """Yield the databases that an app uses: its main one (perhaps SQLite), then Redis."""
     project, drivers = index.project, _drivers(index)
-    beside = {NAMED.get(image) for name in COMPOSE for image in _IMAGE.findall(project.text(name))}
+    compose = applied_compose(project)
+    usual = (each for name in USUAL_FILES for each in parse_compose(name, project.text(name)))
+    beside = {*map(engine_of, compose.services or usual)}
+    used = {engine_of(each): each.place for each in used_services(project, compose)}
+    drivers = {engine: place for engine, place in used.items() if engine} | drivers
     if {MONGODB, REDIS} <= drivers.keys() and drivers.keys() & {*SQL}:  # it supports any
         drivers = {engine: drivers[engine] for engine in drivers if engine in {*beside, SQLITE}}
     of_orms = (orm.engine for orm in orms if orm.engine)
@@ -48,19 +56,31 @@ def find_needs(
         yield _inferred(REDIS, drivers[REDIS], connections, is_tested=_tests_for_redis(index))
 
 
-def _drivers(index: SourceIndex) -> dict[str, str]:
-    """Return the engines for which an app has a driver, each with the file that names it."""
-    found: dict[str, str] = {}
+def _dependencies(index: SourceIndex) -> Iterator[tuple[str, set[str]]]:
+    """Yield each package.json that may be the server's, with its dependencies."""
     for directory in (".", *SERVER_DIRECTORIES, *index.resolver.workspace.values()):
         path = f"{directory}/{PACKAGE}"
         package = index.project.settings(path)
-        names = {
-            *string_entries(package.get("dependencies")),
-            *string_entries(package.get("optionalDependencies")),
-        }
+        tables = (package.get("dependencies"), package.get("optionalDependencies"))
+        yield index.project.path(path), {name for each in tables for name in string_entries(each)}
+
+
+def neon_manifest(index: SourceIndex) -> str:
+    """Return the package.json that brings Neon's driver; empty if there is none."""
+    if index.project.uses(*WITH_NEON):
+        return index.project.path(PACKAGE)
+    return next((path for path, names in _dependencies(index) if names & {*WITH_NEON}), "")
+
+
+def _drivers(index: SourceIndex) -> dict[str, str]:
+    """Return the engines for which an app has a driver, each with the file that names it."""
+    found: dict[str, str] = {}
+    for path, names in _dependencies(index):
         engines = [engine for engine, drivers in DRIVERS.items() if drivers & names]
         engines += [SQLITE] if any(map(SQLITE_DRIVER.search, names)) else []
-        found = dict.fromkeys(engines, index.project.path(path)) | found
+        found = dict.fromkeys(engines, path) | found
+    if neon := next(index.imports(*NEON_MODULES), None):  # templates list it without using it
+        found.setdefault(POSTGRES, neon.node.place)
     built_in = None if found else next(index.imports("node:sqlite"), None)
     return {SQLITE: built_in.node.place} if built_in else found
 
@@ -68,7 +88,7 @@ def _drivers(index: SourceIndex) -> dict[str, str]:
 def _main(
     index: SourceIndex,
     drivers: Container[str],
-    beside: Container[str | None],
+    beside: Container[str],
     connections: Sequence[Connection],
 ) -> str:
     """Choose among several drivers; an app that can do with SQLite needs no server.

@@ -103,6 +103,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar development_settings: the file in which it finds no database for production.
     :ivar start_loads_env: whether its start command replaces its variables by those in ``.env``.
     :ivar env_files: the other env files that its code names, relative to its directory.
+    :ivar neon: the package.json that brings Neon's driver.
     :ivar words: those in its code, in lower case and without underscores, to look up columns.
     """
 
@@ -115,6 +116,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     development_settings: str = ""
     start_loads_env: bool = False
     env_files: tuple[str, ...] = ()
+    neon: str = ""
     words: str = ""
 
     def access(self, engine: str) -> DatabaseAccess:

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import dataclass
 
 from ood.detect.core.project import PACKAGE, Project
@@ -16,6 +19,8 @@ FILES = tuple(
     for extension in ("yaml", "yml")
 )
 """In order of preference. Overrides, and files for other stages, are for developers."""
+USUAL_FILES = tuple(name for name in FILES if "prod" not in name)
+_is_applied = ContextVar("is_applied", default=False)
 _DEVELOPMENT = re.compile(r"\b(?:dev|develop|development|debug|watch|nodemon|test)\b")
 
 
@@ -38,10 +43,7 @@ class Compose:
 
     def service_in(self, variable: ComposeVariable) -> Service | None:
         """Return the service whose address a variable has, which only resolves under Compose."""
-        found = re.match(r"([\w+]+://(?:[^/@]*@)?)?([\w-]+)(:\d+)?(?:[/?,]|$)", variable.value)
-        if found and (found[1] or found[3] or re.search("HOST|SERVER|END_?POINT", variable.name)):
-            return next((each for each in self.services if each.name == found[2]), None)
-        return None
+        return next((each for each in self.services if each.name == variable.host), None)
 
 
 def find_compose(project: Project) -> Compose:
@@ -57,14 +59,30 @@ def find_compose(project: Project) -> Compose:
     return Compose(tuple(others))
 
 
+@contextmanager
+def compose_mode(*, is_applied: bool) -> Iterator[None]:
+    """Set whether :func:`applied_compose` finds anything."""
+    token = _is_applied.set(is_applied)
+    try:
+        yield
+    finally:
+        _is_applied.reset(token)
+
+
+def applied_compose(project: Project) -> Compose:
+    """Return the Compose file to act on: one for production, if the app has ``hostingFiles``."""
+    compose = find_compose(project) if _is_applied.get() else Compose()
+    return compose if compose.is_for_production else Compose()
+
+
 def _app_among(services: tuple[Service, ...], project: Project) -> Service | None:
     directory = project.path("")
     candidates = [
         service
         for service in services
-        if directory == _package_of(service, project)
+        if directory == package_of(service, project)
         or (posixpath.basename(service.image) == "node" and _mounts(service, directory))
-    ] or [service for service in services if _package_of(service, project) == ""]
+    ] or [service for service in services if package_of(service, project) == ""]
     return min(
         candidates,
         key=lambda service: (
@@ -77,7 +95,7 @@ def _app_among(services: tuple[Service, ...], project: Project) -> Service | Non
     )
 
 
-def _package_of(service: Service, project: Project) -> str | None:
+def package_of(service: Service, project: Project) -> str | None:
     """Return the directory that a service is built from; in a workspace, its Dockerfile's."""
     beside = posixpath.dirname(service.dockerfile)
     return beside if beside and project.files.has(f"{beside}/{PACKAGE}") else service.context

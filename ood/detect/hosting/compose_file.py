@@ -19,6 +19,7 @@ NESTING_MAX = 4
 """Levels of defaults, as in ``${A:-${B:-c}}``; real files have two."""
 
 _REFERENCE = re.compile(r"\$(?:[A-Za-z_]\w*|\{\w+(?::?([-?+])([^${}]*))?\})")
+_ADDRESS = re.compile(r"([\w+]+://(?:[^/@]*@)?)?([\w-]+)(:[\d\0]+)?(?:[/?,]|$)")
 _UNKNOWN, _DOLLAR = "\0", "\1"
 
 
@@ -28,6 +29,7 @@ class ComposeVariable:
 
     :ivar value: with the defaults of ``${NAME:-default}``; empty if the host must supply any of it.
     :ivar is_required: whether Compose refuses to start without it, as with ``${NAME:?}``.
+    :ivar host: the host name without dots that it points at, if any.
     """
 
     name: str
@@ -35,6 +37,7 @@ class ComposeVariable:
     place: str
     comment: str
     is_required: bool
+    host: str
 
 
 @dataclass(frozen=True)
@@ -61,7 +64,7 @@ class Service:
     """
 
     name: str
-    place: str
+    file: str
     image: str
     context: str | None
     dockerfile: str
@@ -73,6 +76,11 @@ class Service:
     mounts: tuple[Mount, ...]
     has_ports: bool
     is_optional: bool
+    restarts: bool
+
+    @property
+    def place(self) -> str:
+        return f'{self.file}, "{self.name}"'
 
 
 @lru_cache(maxsize=8)
@@ -83,7 +91,7 @@ def parse_compose(path: str, text: str) -> tuple[Service, ...]:
     except (yaml.YAMLError, RecursionError, ValueError):
         return ()
     file = _File(path, text.splitlines())
-    services = _mapping(_mapping(root).get("services"))
+    services = _mapping(_mapping(root).get("services", root))  # version 1 has them at the top
     return tuple(file.service(name, node) for name, node in services.items())
 
 
@@ -100,7 +108,7 @@ class _File:
         image = _interpolate(_raw(keys.get("image"))).replace(_UNKNOWN, "")
         return Service(
             name=name,
-            place=f'{self.path}, "{name}"',
+            file=self.path,
             image=re.sub(r":[^/:]*$", "", image.partition("@")[0]),
             context=self._resolve(context) if "build" in keys else None,
             dockerfile=self._resolve(dockerfile) if "build" in keys else "",
@@ -115,6 +123,7 @@ class _File:
             mounts=tuple(filter(None, map(self._mount, _items(keys.get("volumes"))))),
             has_ports="ports" in keys or "expose" in keys,
             is_optional="profiles" in keys,
+            restarts=_text(keys.get("restart")) in {"always", "unless-stopped"},
         )
 
     def _resolve(self, path: str) -> str:
@@ -130,7 +139,9 @@ class _File:
             if name.isidentifier():
                 place = f"{self.path}:{value.start_mark.line + 1}"
                 is_required = re.search(r"(?<!\$)\$\{\w+:?\?", text) is not None
-                yield ComposeVariable(name, _known(text), place, self._comment(value), is_required)
+                yield ComposeVariable(
+                    name, _known(text), place, self._comment(value), is_required, _host(name, text)
+                )
 
     def _comment(self, node: yaml.Node) -> str:
         """Return the comment after a value, or else the line above, unless that is an entry."""
@@ -186,6 +197,12 @@ def _text(node: yaml.Node | None) -> str:
 def _command(node: yaml.Node | None) -> str:
     """Return a command as one line; empty if it depends on the host's variables."""
     return _known(shlex.join(map(_raw, _items(node))) or _raw(node)).strip()
+
+
+def _host(name: str, text: str) -> str:
+    found = _ADDRESS.match(_interpolate(text))
+    is_address = found and (found[1] or found[3] or re.search("HOST|SERVER|END_?POINT", name))
+    return found[2] if found and is_address else ""
 
 
 def _known(text: str) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Container, Iterator
 from ood.detect.building.dockerfile import parse_dockerfile
 from ood.detect.core.project import PACKAGE, Project, string_entries
 from ood.detect.frameworks.fullstack import nextjs
+from ood.detect.hosting.services import paths_in_volumes
 from ood.detect.variables.facts import Variable
 from ood.model.apps.variables import ACTIONS_KEY, GENERATED_BASE64
 from ood.model.values.placeholders import DATA, URL
@@ -41,6 +42,8 @@ def declared_variables(project: Project, mentioned: Container[str]) -> Iterator[
     """
     yield from _of_app_json(project)
     yield from _of_volumes(project)
+    for name, value, place in paths_in_volumes(project):
+        yield Variable(name=name, evidence=place, declared=True, required=False, value=value)
     manifest = project.path(PACKAGE)
     for package in filter(project.uses, {**_SECRETS, **_VALUES}):
         evidence = f'{manifest}, "{package}"'

@@ -22,7 +22,7 @@ _UNCHANGED = frozenset(
             "dismissedSteps",
             "schemaChange",
         ),
-        *("systemPackages", "postgresExtensions", "recipe", "verifyPaths"),
+        *("systemPackages", "postgresExtensions", "recipe", "verifyPaths", "hostingFiles"),
         *("balance", "healthInterval", "maxFails", "failTimeout", "sticky", "https", "tls"),
         *("root", "index", "fallback", "precompressed", "cacheControl", "compress", "cache"),
         *("frontend", "redirectsFile", "rewrites", "errorPages", "requestId", "requestBuffering"),

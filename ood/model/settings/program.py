@@ -971,3 +971,15 @@ class ProgramSettings(
             group=Group.HEALTH,
         ),
     ] = True
+    hosting_files: Annotated[
+        bool | None,
+        Key(
+            kinds.BOOLEAN,
+            "Whether ood applies the project's files for Docker Compose, Netlify and Vercel.",
+            default_doc="true if the first deployment found any",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.SOURCE,
+        ),
+    ] = None

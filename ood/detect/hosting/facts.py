@@ -1,0 +1,44 @@
+"""Facts from a project's files for other hosts."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Literal
+
+import msgspec
+
+HOSTING_FILES = "hostingFiles"
+"""The setting that says whether ood applies them."""
+RULE_KEYS = ("redirects", "rewrites", "fallback", "errorPages", "headers", "rules")
+"""The settings that their request rules become."""
+
+
+class Unsupported(msgspec.Struct, frozen=True):
+    """Something that another host did for an app, and that ood doesn't do.
+
+    :ivar name: of the form, function or service, or a rule's path.
+    :ivar variable: the one from which the app reads a service's address in production.
+    """
+
+    kind: Literal["file", "rule", "proxy", "login", "form", "function", "service"]
+    name: str
+    evidence: str
+    variable: str = ""
+
+
+class HostingFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """What a project tells Docker, Netlify and Vercel.
+
+    :ivar files: those that have something for ood to apply.
+    :ivar settings: their request rules, as in ``ood.json``.
+    :ivar evidence: the files that each of these settings comes from.
+    :ivar volumes: maps directories that exist only as volumes to where they are declared.
+    :ivar pages: the Dockerfile, if it moves a built front end.
+    """
+
+    files: tuple[str, ...] = ()
+    settings: Mapping[str, Any] = {}
+    evidence: Mapping[str, str] = {}
+    volumes: Mapping[str, str] = {}
+    pages: str = ""
+    unsupported: tuple[Unsupported, ...] = ()
