@@ -179,9 +179,11 @@ class KeySurvey:
             return False
         if written := self._written(name):
             return written in self._public_values(name)
-        # Without a fallback, a test of the key turns a feature on.
-        has_fallback = usage.has_fallback or name in self.signing.defaults
-        return has_fallback or not usage.is_tested
+        if usage.has_fallback or name in self.signing.defaults:
+            # A name alone is no reason to replace a key that the app makes or stores itself.
+            is_traced = name in {*self.signing.secrets, *self.signing.of_hmacs}
+            return is_traced or self._default(name) is not None
+        return not usage.is_tested  # a value would turn a feature on
 
     def _public_values(self, name: str) -> dict[str, str]:
         """Return the values that a project suggests for a key, with their places."""
