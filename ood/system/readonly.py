@@ -71,6 +71,12 @@ def has_read_only_files(top: os.stat_result) -> bool:
     return bool(top.st_mode & stat.S_ISVTX)
 
 
+def is_data_directory(path: str, status: os.stat_result) -> bool:
+    """Whether a path in a release is a directory that ood leaves to the app."""
+    has_code = has_read_only_files(status) or PACKAGES in path.split("/")
+    return stat.S_ISDIR(status.st_mode) and not has_code
+
+
 def is_read_only_file(status: os.stat_result, gid: int = -1) -> bool:
     """Whether only root can change a file, and everybody or the group ``gid`` can read it."""
     mode = status.st_mode

@@ -49,7 +49,8 @@ class AppFacts:
     :ivar newer_node: value of the setting ``node`` for a newer version than the current one.
     :ivar released: whether it runs from a release.
     :ivar prebuilt: whether that release was installed and built elsewhere.
-    :ivar read_only: whether root owns the code of that release.
+    :ivar read_only: whether ``denied_path`` is in a release whose code root owns.
+    :ivar is_code_denied: whether that path is a file, or a directory with code.
     :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
         after a database's error.
     :ivar extra_packages: the app's setting ``extraPackages``.
@@ -91,6 +92,7 @@ class AppFacts:
     released: bool = False
     prebuilt: bool = False
     read_only: bool = False
+    is_code_denied: bool = False
     serves: bool = False
     fixed_login: tuple[str, str] | None = None
     extra_packages: tuple[str, ...] = ()
@@ -338,9 +340,7 @@ def advise_on_permissions(facts: AppFacts, subject: str) -> Hint:
     """Suggest how to give the app's user access."""
     if facts.missing_directory and not facts.denied_path:
         return advise_on_missing_file(facts, subject)
-    if (
-        facts.read_only and facts.denied_path
-    ):  # releases share these files, so they must stay root's
+    if facts.read_only and facts.is_code_denied:  # releases share it, so it must stay root's
         return (
             "the app is sandboxed, and its code is read-only except for the paths in the shared "
             "setting"
@@ -351,10 +351,10 @@ def advise_on_permissions(facts: AppFacts, subject: str) -> Hint:
             "ood config -a {app} -g user",
         )
     path = PurePath(facts.denied_path)
-    quoted = shlex.join((facts.user, f"./{path.name}"))
+    quoted = shlex.join(("-h" if facts.read_only else "-R", facts.user, f"./{path.name}"))
     return Remedy(
         "give the files to the app's user",
-        f"{enter_command(str(path.parent))} && sudo chown -R {quoted}{RESTART}",
+        f"{enter_command(str(path.parent))} && sudo chown {quoted}{RESTART}",
     )
 
 

@@ -27,6 +27,7 @@ from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
 from ood.system.accounts import find_account, name_of
 from ood.system.command import OWN_PROGRAMS, read_manifest
 from ood.system.machine import total_bytes
+from ood.system.readonly import is_data_directory
 from ood.system.sandbox.refusals import existing_parent, is_for_data
 
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
@@ -91,6 +92,7 @@ def collect_app_facts(
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     ports = database_ports(app, logins or {})
     missing = _missing_directory("\n".join(output), app, facts)
+    denied = _denied_path("\n".join(output), app)
     return AppFacts(
         handed=app.handoff != "never",
         user=name_of(app.user, app.group),
@@ -100,7 +102,8 @@ def collect_app_facts(
         scripts=frozenset(scripts),
         commands=tuple(name for name in TYPESCRIPT_RUNNERS if userfiles.is_file(programs / name)),
         windows_file=next(_windows_files(app, scripts), ""),
-        denied_path=_denied_path("\n".join(output), app),
+        denied_path=denied,
+        is_code_denied=bool(denied) and not _is_data_directory(app, denied),
         persistent=app.shared,
         missing_directory=missing,
         mkdir_command=missing and _mkdir_command(app, missing),
@@ -118,7 +121,7 @@ def collect_app_facts(
         newer_node=_newer_node(node),
         released=app.release is not None,
         prebuilt=facts.build.is_prebuilt,
-        read_only=app.release is not None and app.confine,
+        read_only=app.release is not None and app.confine and _is_in_release(app, denied),
         fixed_login=_login_in_code(facts.databases, output, ports),
         extra_packages=app.extra_packages,
         system_packages=app.system_packages,
@@ -268,9 +271,24 @@ def _missing_directory(output: str, app: App, facts: Facts) -> str:
     with _as_app_user(app):
         if os.path.lexists(directory):
             return ""
-    release = cwd.parents[len(Path(app.directory).parts) - 1] if app.directory else cwd
-    inside = Path(directory).is_relative_to(release)
+    inside = Path(directory).is_relative_to(_release_path(app))
     return os.path.relpath(directory, cwd) if inside else directory
+
+
+def _release_path(app: App) -> Path:
+    cwd = Path(app.cwd)
+    return cwd.parents[len(Path(app.directory).parts) - 1] if app.directory else cwd
+
+
+def _is_in_release(app: App, real_path: str) -> bool:
+    """Whether a path is in any release of an app."""
+    return Path(real_path).is_relative_to(os.path.realpath(_release_path(app).parent))
+
+
+def _is_data_directory(app: App, path: str) -> bool:
+    with suppress(OSError), _as_app_user(app):
+        return is_data_directory(path, os.stat(path))
+    return False
 
 
 def _mkdir_command(app: App, directory: str) -> str:

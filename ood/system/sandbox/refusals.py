@@ -20,6 +20,7 @@ from ood.model.remedies import advice_text
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.values.placeholders import DATA
 from ood.system.accounts import SystemUser
+from ood.system.readonly import is_data_directory
 from ood.system.sandbox import messages
 from ood.system.sandbox.messages import FailedAttempt
 from ood.system.sandbox.policy import Sandbox, host_path, is_within
@@ -151,6 +152,8 @@ class RefusalExaminer:
         if self.app.release is None or not is_within(path, (self.code,)) or not owned:
             return None
         if owned.st_uid != 0 or not is_within(path, (self.app.cwd,)):
+            return None
+        if is_data_directory(path, owned):  # an admin has given it to root
             return None
         persistent = (*self.app.shared, os.path.relpath(path, self.app.cwd))
         return _refusal(

@@ -13,8 +13,10 @@ from tests.support.ood import OOD, wait_until
 HOST = f"cut-{os.getpid()}.test"
 SERVER = """
 const fs = require('fs');
+const FAULT = 'SQLITE_CANTOPEN';
 const server = require('http').createServer((request, response) => {
   fs.appendFileSync('schema.db', request.url === '/' ? '' : '1');
+  if (request.url === '/orders') response.statusCode = 500, console.error(new Error(FAULT));
   response.end(JSON.stringify([VERSION, fs.readFileSync('schema.db', 'utf8')]));
 });
 (function listen() {
@@ -74,6 +76,19 @@ class InterruptionTests(WatchedTests):
         self.follow(mail)
         self.assertEqual(self.state()[0], 2)
         self.told(OVER, "was interrupted")
+
+    def test_errors_after_an_interrupted_migration_share_its_problem_and_remedy(self) -> None:
+        self.cut("migration", lambda: self.state() == [1, "12"], self.service.stop)
+
+        def diagnosed() -> list[str]:
+            for _ in range(10):
+                get(self.service.http_port, HOST, "/orders")
+            return [each["command"] for each in self.service.json("why", HOST)["diagnoses"]]
+
+        self.told("after its migration", meanwhile=diagnosed)
+        wait_until(diagnosed, "the route has a diagnosis")
+        [problem] = self.service.json("problems")["problems"]
+        self.assertEqual((problem["kind"], diagnosed()), ("deployment", [problem["command"]]))
 
     def test_rollback_undoes_a_migration_during_which_ood_was_stopped(self) -> None:
         self.cut("migration", lambda: self.state() == [1, "12"], self.service.stop)

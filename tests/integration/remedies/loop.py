@@ -26,6 +26,7 @@ SERVER = """
 require('http').createServer((request, response) => {
   const fs = require('fs'), file = process.env.ORDERS || '/dev/null';
   if (request.url === '/buy') fs.appendFileSync(file, 'a book');
+  if (request.url === '/avatar') response.statusCode = 500, console.error(new Error('old bug'));
   if (request.url === '/missing') response.statusCode = 404;
   response.end(request.url === '/orders' ? fs.readFileSync(file) : 'repaired');
 }).listen(process.env.PORT);
@@ -130,6 +131,9 @@ class FaultCase(SynchronousTestCase):
         if self._has_data:
             self.assertEqual(self.page("/orders"), "a book")
         wait_until(lambda: not self.problems(), "the problem ends")
+        self.check_status()
+
+    def check_status(self) -> None:
         self.service.ood("status", self.app)
 
     def _check_error(self, fault: Fault, failed: Result) -> str:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import os
 import socket
 from collections.abc import Callable
+from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
@@ -54,6 +56,14 @@ def never_works(code: str, *options: str) -> Callable[[FaultCase], None]:
     return cause
 
 
+def directory_of_root(case: FaultCase) -> None:
+    if os.geteuid() != 0:
+        raise SkipTest("only root runs apps as another user")
+    case.serve(site(UPLOAD, "/cart") | {"public/a.css": ""})
+    Path(case.service.json("status", case.app)["cwd"], "public/pictures").mkdir()
+    visit_until_listed(case)
+
+
 def harmful_rollback(case: FaultCase) -> None:
     case.serve(site("null.price", "/cart"))
     case.write(site())
@@ -92,6 +102,9 @@ class RequestTests(FaultCase):
         ),
         "missing_upload_directory": Fault(
             never_works(UPLOAD), "public/pictures", "errors", works=has_cart
+        ),
+        "directory_of_root": Fault(
+            directory_of_root, "Permission denied", "errors", works=has_cart
         ),
         "variable_on_the_failing_line": Fault(
             never_works("process.env.PAYMENT_KEY.trim()"),
