@@ -125,10 +125,6 @@ class OldBugTests(FaultCase):
         for name in ("forced_update", "harmful_variable", "stuck_worker")
     }
 
-    def write(self, files: Mapping[str, Any]) -> None:
-        bug = "if (request.url === '/avatar') response.statusCode = 500; const fs"
-        super().write({**files, "server.js": files["server.js"].replace("const fs", bug)})
-
     def serve(self, files: Mapping[str, Any], *options: str) -> None:
         super().serve(files, *options)
         wait_until(lambda: self.page("/avatar") and self.problems(), "the bug is a problem")

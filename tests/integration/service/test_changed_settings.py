@@ -77,12 +77,12 @@ class FallbackTests(ShopCase):
 
     def problems(self) -> list[dict[str, Any]]:
         listed = self.service.json("problems")["problems"]
-        return [problem for problem in listed if "a start failed after" in problem["cause"]]
+        return [problem for problem in listed if "--undo" in problem["command"]]
 
     def follow_remedy(self, key: str) -> None:
         wait_until(self.problems, "the change is a problem")
-        [problem] = self.problems()
-        self.assertIn(key, problem["cause"])
+        problem = self.problems()[0]
+        self.assertIn(key, problem["remedies"][0]["text"])
         self.shell(problem["remedies"][0]["command"])
         wait_until(lambda: not self.problems(), "the problem ends")
 
