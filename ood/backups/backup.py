@@ -45,8 +45,8 @@ async def create_backup(context: BackupContext, progress: StepReporter) -> None:
         )
     if context.is_out():
         raise BackupError(
-            "this server was removed from its cluster and has no apps to back up",
-            Remedy("to recover its apps and their data", "sudo ood cluster leave --force"),
+            "this server is no longer active in its cluster, and has no apps to back up",
+            Remedy("to see how to get them back", "ood cluster"),
         )
     record = context.record
     now = record.record.unused_time(context.wall())

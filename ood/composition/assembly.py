@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from ood.api.publiclistener import PublicListener
 from ood.api.site import Api
 from ood.common.home import StateDirectory
-from ood.common.paths import MEMBER_FILE, NOTIFY_DIRECTORY
+from ood.common.paths import MEMBER_FILE, NOTIFY_DIRECTORY, PASSIVE_FILE
 from ood.composition.app_state import AppStateSubsystem
 from ood.composition.backups import make_backups, make_moves
 from ood.composition.clones import CloneSubsystem
@@ -41,7 +41,7 @@ from ood.store.config_file import LastGoodDocument
 from ood.system.runner import Runner
 
 if TYPE_CHECKING:
-    from ood.cluster.features.lifecycle.damaged import DamagedCluster
+    from ood.cluster.features.lifecycle.detached import DetachedMember
     from ood.cluster.features.subsystem import ClusterSubsystem
 
 
@@ -226,9 +226,9 @@ class Subsystems:
             is_cloning=lambda: bool(self.records.unfinished_clones.names),
         )
 
-    def _find_cluster(self) -> ClusterSubsystem | DamagedCluster | None:
+    def _find_cluster(self) -> ClusterSubsystem | DetachedMember | None:
         base = self.base
-        if not (base.home.path / MEMBER_FILE).exists():
+        if not any((base.home.path / name).exists() for name in (MEMBER_FILE, PASSIVE_FILE)):
             return None
         from ood.cluster.features.subsystem import make_cluster_subsystem  # noqa: PLC0415 - only members load it
 

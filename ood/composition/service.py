@@ -36,7 +36,7 @@ from ood.store.config_file import LastGoodDocument
 from ood.system.process import RootProcess, kill_remaining, watch_child
 
 if TYPE_CHECKING:
-    from ood.cluster.features.lifecycle.damaged import DamagedCluster
+    from ood.cluster.features.lifecycle.detached import DetachedMember
     from ood.cluster.features.subsystem import ClusterSubsystem
 
 
@@ -340,7 +340,7 @@ def _last(
 
 def _connect(
     subsystems: Subsystems,
-    cluster: ClusterSubsystem | DamagedCluster,
+    cluster: ClusterSubsystem | DetachedMember,
     service: OodService,
     first: list[Callable[[], Awaitable[None]]],
     diagnostics: DiagnosticsSubsystem,

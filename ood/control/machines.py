@@ -8,7 +8,7 @@ from signal import Signals
 from typing import Any, TypeVar
 
 import msgspec
-from twisted.internet.defer import succeed
+from twisted.internet.defer import Deferred, succeed
 
 from ood.common.locks import check_locks_held, hold_lock
 from ood.control.cluster import ClusterOperations, RemoteRequest
@@ -43,6 +43,7 @@ class Machines:
 
     :ivar cluster: None if there is only this machine.
     :ivar fault: why this machine can't take part in its cluster; normally empty.
+    :ivar refusal: on a passive member, the error for any work on an app.
     :ivar check_startable: raises an error if an app would stay stopped.
     :ivar standby_warning: given an app before its update, says what its standby now misses.
     """
@@ -53,6 +54,7 @@ class Machines:
         self._caches = deps.caches
         self.cluster: ClusterOperations | None = None
         self.fault = ""
+        self.refusal: OodError | None = None
         self.standby: Callable[[str], StandbyStatus | None] = lambda _: None
         self.check_startable: Callable[[str], None] = lambda _: None
         self.standby_warning: Callable[[str, App], Awaitable[str]] = lambda *_: succeed("")
@@ -144,11 +146,15 @@ class Machines:
 
         :raises ConflictError: another machine already holds the lock.
         """
+        if self.refusal:
+            raise self.refusal
         with nullcontext() if self.cluster is None else hold_lock(await self.cluster.lock(name)):
             yield
 
     async def until_member(self) -> None:
         """Wait until this machine's data is known not to be left over from a cluster."""
+        if self.refusal:
+            await Deferred[None]()  # ood restarts when that ends
         if self.cluster is not None:
             await self.cluster.until_member()
 
@@ -277,7 +283,7 @@ class Machines:
 
     def leads(self, app: App) -> bool:
         """Whether this machine runs the app's tasks that only one machine may run."""
-        return self.cluster is None or self.cluster.leads(app)
+        return not self.refusal if self.cluster is None else self.cluster.leads(app)
 
     def pinned(self, app: App) -> App:
         """Restrict a new app to this machine, unless it specifies machines."""
@@ -315,6 +321,8 @@ class Machines:
 
         :raises OodError: it doesn't.
         """
+        if self.refusal:
+            raise self.refusal
         if self.cluster is not None:
             self.cluster.placement.check_here(name)
 
@@ -351,7 +359,9 @@ class Machines:
 
     def updates_here(self, name: str) -> bool:
         """Whether this is the one machine that updates an app automatically."""
-        return self.cluster is None or self.cluster.placement.updates_here(name)
+        if self.cluster is None:
+            return not self.refusal
+        return self.cluster.placement.updates_here(name)
 
     async def files_elsewhere(self, name: str) -> list[DataGap]:
         """Return an app's files on other machines, which replacing its data here doesn't reach."""

@@ -10,6 +10,7 @@ from unittest import mock
 
 from twisted.internet.defer import succeed
 
+from ood.api.operations.backups import BackupHandlers
 from ood.cli.cluster import membership
 from ood.cli.console import prompts
 from ood.errors import Choice, OodError, QuestionError
@@ -116,7 +117,21 @@ class RecoveryTests(CliCase):
         self.patch(membership, "_is_member", bool)
         result = self.ood("cluster", "recover", "--yes")
         self.assertEqual((result.status, self.cluster.orders[-1].name), (3, "server1"))
-        self.assertIn("ood restore wiki --machine server2", result.out)
+        self.assertTrue(self.cluster.orders[-1].recover)
+        self.assertIn("wiki is down until server2 is back", result.out)
+        self.assertNotIn("ood restore", result.out)
+        self.assertIn("203.0.113.10", self.ood("cluster", "address").out)
+
+    def test_repeated_recovery_restores_the_floating_ip_and_offers_a_backup(self) -> None:
+        self.cluster.machines, self.cluster.majority = (HERE,), True
+        self.plan = RecoveryPlan(
+            lost={"wiki": "server2"}, floating=("203.0.113.10",), recovered=True
+        )
+        self.api.address_handlers.addresses = MemoryAddresses()
+        self.patch(BackupHandlers, "_backups", mock.Mock(plan=lambda _: succeed({})))
+        text = self.ood("cluster", "recover", "--yes").out
+        self.assertRegex(text, "(?s)ood restore wiki --machine server2.*ood cluster readmit")
+        self.assertEqual(self.cluster.orders, [])
         self.assertIn("203.0.113.10", self.ood("cluster", "address").out)
 
     def test_forced_leave_names_the_way_to_the_local_copy(self) -> None:

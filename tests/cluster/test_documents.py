@@ -13,6 +13,7 @@ from ood.cluster.features.lifecycle.documents import (
     document_after_quorum_loss,
     document_after_removal,
     new_cluster_document,
+    readmitted_document,
     standalone_document,
     with_local_apps,
     without_apps,
@@ -114,6 +115,28 @@ class OwnAppsTests(SynchronousTestCase):
         shop = App(running=True, background_workers={"mailer": "node mailer.js"})
         left = document_after_removal(document(shop=shop), ONE).apps["shop"]
         self.assertEqual((left.running, left.run_tasks), (True, False))
+
+
+class ReadmissionTests(SynchronousTestCase):
+    """The machine ``one`` returns to the cluster that ``two`` has recovered."""
+
+    OLD = App(port=3001, machines=("one",), release="r1", running=True)
+
+    def merged(self, shared: Document, **local: App) -> Document:
+        return readmitted_document(shared, document(**local), ONE, {"two"}, {"shop"}, root=True)
+
+    def test_changes_in_the_new_cluster_stay(self) -> None:
+        moved, stopped = replace(self.OLD, machines=("two",)), replace(self.OLD, running=False)
+        for shared in (document(shop=moved), document(shop=stopped), document()):
+            self.assertEqual(self.merged(shared, shop=self.OLD), shared)
+
+    def test_waiting_app_gets_the_release_and_server_that_have_its_data(self) -> None:
+        for stale in (replace(self.OLD, release="r0"), replace(self.OLD, machines=("three",))):
+            merged = self.merged(document(shop=stale), shop=self.OLD)
+            self.assertEqual(merged, document(shop=self.OLD))
+
+    def test_app_that_the_old_side_has_added_comes_along(self) -> None:
+        self.assertEqual(self.merged(document(), blog=self.OLD), document(blog=self.OLD))
 
 
 class SurvivorTests(SynchronousTestCase):

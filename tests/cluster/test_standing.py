@@ -2,13 +2,28 @@
 
 from __future__ import annotations
 
+import socket
+from collections.abc import Callable
+
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 
+from ood.api.router import Route, Router
+from ood.cluster.membership import probe
 from ood.cluster.membership import standing as module
 from ood.cluster.membership.probe import ProbeVerdict
+from ood.cluster.membership.recovery_proof import PROOFS_PATH, Recovery, RecoveryProof
 from ood.cluster.membership.standing import MemberState, StandingMonitor
+from ood.common.clock import wall_time
+from ood.errors import OodError
 from tests.cluster.support import ChannelCase, Member, until
 from tests.support.cluster import SharedValues
+
+Prove = Callable[[Member, Member], object]
+
+
+def signed_by(member: Member) -> RecoveryProof:
+    return RecoveryProof.sign(Recovery("one", wall_time()), member.identity.key)
 
 
 class StandingTests(ChannelCase):
@@ -88,6 +103,55 @@ class StandingTests(ChannelCase):
         standing = self.without_majority(two, "second")
         self.assertIs(await self.returned.members.probe("one"), ProbeVerdict.STRANGER)
         await self.assertBecomes(standing, MemberState.WAITING)
+
+    async def returning_with_a_quorum(self, prove: Prove) -> StandingMonitor:
+        """Boot a member while a new cluster at the first one's address offers it a proof."""
+        one, _, three = await self.stopped_member("one", "two", "three")
+        await one.stop()
+        old, self.shared = self.shared, SharedValues()
+        other = self.make("other", one.machine)
+
+        async def proofs(_: object) -> object:
+            return [prove(one, other)]
+
+        other.channel.guests[three.identity.pin] = Router([(Route("GET", PROOFS_PATH), proofs)])
+        other.start()
+        self.shared = old
+        return self.standing(self.again(three), old, "second")
+
+    async def test_quorum_does_not_outweigh_a_recovery(self) -> None:
+        standing = await self.returning_with_a_quorum(lambda member, _: signed_by(member))
+        await self.assertBecomes(standing, MemberState.REMOVED)
+
+    async def test_reinstalled_server_does_not_stop_a_majority(self) -> None:
+        standing = await self.returning_with_a_quorum(lambda _, other: signed_by(other))
+        await self.assertBecomes(standing, MemberState.MEMBER)
+
+    async def test_proof_needs_more_than_a_members_public_key(self) -> None:
+        standing = await self.returning_with_a_quorum(
+            lambda member, other: replace(signed_by(other), signer=signed_by(member).signer)
+        )
+        await self.assertBecomes(standing, MemberState.MEMBER)
+
+    async def test_malformed_proof_does_not_stop_a_majority(self) -> None:
+        standing = await self.returning_with_a_quorum(lambda *_: {"signer": 1})
+        await self.assertBecomes(standing, MemberState.MEMBER)
+
+    async def test_silent_member_does_not_stop_a_majority(self) -> None:
+        self.patch(probe, "ANSWER_SECONDS", 0.1)
+        one, _, three = await self.stopped_member("one", "two", "three")
+        await one.stop()
+        with socket.create_server((one.machine.address, one.machine.port)):
+            standing = self.standing(self.again(three), self.shared, "second")
+            await self.assertBecomes(standing, MemberState.MEMBER)
+
+    async def test_guest_reaches_only_its_own_routes(self) -> None:
+        one, two = await self.start("one", "two")
+        await one.channel.roster.remove("two")
+        one.channel.guests[two.identity.pin] = Router([])
+        for path in ("/api/v1/apps", "/cluster/join"):
+            error = await self.fails(OodError, two.members.ask("one", "GET", path))
+            self.assertEqual(error.http_status, 404)
 
     async def test_removed_machine_is_told_by_one_other_and_remembers_it(self) -> None:
         one, two, three = await self.stopped_member("one", "two", "three")

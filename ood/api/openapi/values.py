@@ -24,7 +24,7 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
-from ood.model.cluster.recovery import RecoveryPlan
+from ood.model.cluster.recovery import MergedFiles, RecoveryPlan
 from ood.model.cluster.risks import LossRiskList
 from ood.model.data.backups import (
     BACKUP_STATES,
@@ -110,6 +110,7 @@ def struct_schemas() -> Schema:
             NewCluster,
             NewMember,
             RecoveryPlan,
+            MergedFiles,
             NodeUpdate,
             NodeUse,
             CatalogApp,

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass
+from typing import Any, NoReturn
 
 from twisted.internet.defer import Deferred
 
@@ -19,7 +20,7 @@ from ood.model.cluster.members import (
     NewCluster,
     NewMember,
 )
-from ood.model.cluster.recovery import RecoveryPlan
+from ood.model.cluster.recovery import MergedFiles, RecoveryPlan
 from ood.model.cluster.risks import LossRiskList
 
 FORCE_QUERY = (
@@ -64,7 +65,13 @@ class ClusterHandlers(OperationGroup):
         self.refreshed: Callable[[ClusterStatus], Awaitable[ClusterStatus]] = _as_known
         self.risks: Callable[[], Awaitable[LossRiskList]] | None = None
         self.recovery: Callable[[], RecoveryPlan] = RecoveryPlan
+        self.readmit: Callable[[str], Coroutine[Any, Any, None]] = self._refuse
+        self.merge: Callable[[str], Coroutine[Any, Any, MergedFiles]] = self._refuse
         self._changing = False
+
+    def _refuse(self, _name: str) -> NoReturn:
+        successor = self._admin.status().successor or "an active member"
+        raise ConflictError("this server is passive", f"repeat the command on {successor}")
 
     @property
     def _admin(self) -> IClusterAdmin:
@@ -198,6 +205,30 @@ class ClusterHandlers(OperationGroup):
     async def remove_machine(self, _request: WebRequest, machine: str) -> None:
         """Remove a cluster member that is permanently gone."""
         await self._admin.remove(machine)
+
+    @operation(
+        "POST /cluster/machines/{machine}/readmit",
+        status=204,
+        errors=(409,),
+        place=RunsOn.THIS,
+        propagates=False,
+        action=ActionTemplate("Readmit the cluster member {machine}"),
+    )
+    async def readmit_machine(self, _request: WebRequest, machine: str) -> None:
+        """Take back a member of the cluster from which this server has recovered."""
+        await self._run(lambda: Deferred.fromCoroutine(self.readmit(machine)))
+
+    @operation(
+        "POST /apps/{app}/unsynced/merge",
+        "MergedFiles",
+        errors=(409,),
+        place=RunsOn.DATA,
+        propagates=False,
+        action=ActionTemplate("Merge the unsynced files of {app}"),
+    )
+    async def merge_unsynced_files(self, _request: WebRequest, app: str) -> object:
+        """Add the files that an app wrote on other members before a failover or recovery."""
+        return await self._run(lambda: Deferred.fromCoroutine(self.merge(app)))
 
     @operation("GET /cluster/backup", "Backup", errors=(404, 503), place=RunsOn.ANY)
     async def get_cluster_backup(self, _request: WebRequest) -> object:

@@ -18,6 +18,7 @@ from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_file, read_line, read_text
 from ood.cli.console.output import Output
 from ood.cli.console.text import pluralize
+from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError, Invocation
 from ood.common.atomic import replace_file, write_error_remedy
@@ -84,7 +85,9 @@ async def status(session: CommandContext) -> None:
         if costs:
             output.table(risks.COLUMNS, [risks.risk_row(risk, wall_time()) for risk in costs])
             output.say()
-        if status["majority"] or status["removed"]:
+        if successor := status.get("successor"):
+            _explain_passivity(output, status, successor)
+        elif status["majority"] or status["removed"]:
             _explain_status(output, status, costs)
         else:
             await _explain_outage(session)
@@ -97,9 +100,20 @@ def _row(one: responses.MachineStatus, status: responses.ClusterStatus) -> list[
     state = "online" if one["answering"] else "unreachable"
     if status["removed"] and one["here"]:
         state = "removed"
+    elif status.get("successor") and one["here"]:
+        state = "passive"
     elif not status["majority"]:  # then the others' state is unknown
         state = "no quorum" if one["here"] else "unknown"
     return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
+
+
+def _explain_passivity(output: Output, status: responses.ClusterStatus, successor: str) -> None:
+    from ood.model.cluster.recovery import readmit_remedy
+
+    me = next(machine["name"] for machine in status["machines"] if machine["here"])
+    remedy = readmit_remedy(me, successor)
+    text = f"This server runs no apps, because {successor} has recovered without it"
+    output.sentence(f"{text}; {remedy.text}", remedy.command)
 
 
 async def _explain_outage(session: CommandContext) -> None:
@@ -264,11 +278,45 @@ async def recover_command(session: CommandContext, address: str | None, yes: boo
     """Continue on this server after the others are gone for good.
 
     Shows the age of this server's standby copies, creates a new cluster, and starts the apps on
-    them. The other servers must stay off.
+    them. Servers that return stay passive until you readmit them.
     """
     from ood.cli.cluster.recovery import recover
 
     await recover(session, address, yes=yes)
+
+
+@subcommand("readmit", "sudo ood cluster readmit server1")
+@click.argument("machine", metavar="SERVER")
+async def readmit(session: CommandContext, machine: str) -> None:
+    """Take back a server that has returned after a recovery.
+
+    Run it on the server that has recovered. No data is deleted.
+    """
+    with session.waiting(f"taking back {machine}"):
+        await session.client.ask(routes.readmit_machine(machine))
+    session.output.result({"name": machine}, f"{machine} is a member again.")
+    if not session.output.json:
+        session.output.advise("Any data that only it has will be listed in", "ood problems")
+
+
+@subcommand("merge", "sudo ood cluster merge shop.example")
+@click.argument("app", type=APP)
+async def merge(session: CommandContext, app: str) -> None:
+    """Bring back files that a failover or recovery left on another server.
+
+    It never replaces a file that the app has.
+    """
+    output = session.output
+    with session.waiting(f"adding the unsynced files of {app}"):
+        result = await session.client.ask(routes.merge_unsynced_files(app))
+    output.result(result, f"Added {pluralize(result['added'], 'file')} to {app}.")
+    if result["missed"] and not output.json:
+        output.sentence(f"Unreachable, and not searched: {', '.join(result['missed'])}.")
+    if result["conflicts"] and not output.json:
+        kept = pluralize(result["conflicts"], "conflicting file")
+        output.sentence(f"Kept {kept} aside. For details", "ood problems")
+    if result["missed"] or result["conflicts"]:
+        raise DegradedError
 
 
 @subcommand("remove", "ood cluster remove server2")

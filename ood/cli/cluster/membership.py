@@ -113,7 +113,7 @@ async def leave_cluster(session: CommandContext, *, force: bool) -> None:
     with session.waiting("leaving the cluster"):
         floating = await floating_addresses(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
-        was_removed = await _is_removed(session)
+        before = await _status(session)
         await become_standalone(session, force=force)
     held = await local_copies(session)
     apps = (await session.client.ask(routes.list_apps()))["apps"] if elsewhere or lacking else ()
@@ -122,7 +122,12 @@ async def leave_cluster(session: CommandContext, *, force: bool) -> None:
     if session.output.json:
         session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
     else:
-        if was_removed:
+        if before and (successor := before.get("successor")):
+            session.output.sentence(
+                f"This server is standalone, and starts its apps although {successor} may run "
+                "them too."
+            )
+        elif before and before.get("removed"):
             session.output.sentence(
                 "This server is standalone and runs its apps with their previous data. Jobs and "
                 "apps of type worker stay stopped until you start them. Cron jobs and background "
@@ -168,10 +173,10 @@ async def local_copies(session: CommandContext) -> dict[str, str]:
     return {}
 
 
-async def _is_removed(session: CommandContext) -> bool:
+async def _status(session: CommandContext) -> responses.ClusterStatus | None:
     with suppress(ApiError):
-        return bool((await session.client.ask(routes.get_cluster())).get("removed"))
-    return False
+        return await session.client.ask(routes.get_cluster())
+    return None
 
 
 async def database_machines(session: CommandContext) -> list[tuple[str, str]]:

@@ -13,7 +13,7 @@ from ood.cli.session import CommandContext, DegradedError
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, OodError, Remedy
 from ood.model.cluster.advice import restore_databases_command
-from ood.model.cluster.recovery import LEAVE, describe_age, rejoin_command
+from ood.model.cluster.recovery import LEAVE, describe_age, readmit_command, rejoin_command
 
 
 async def recover(session: CommandContext, address: str | None, *, yes: bool) -> None:
@@ -21,44 +21,62 @@ async def recover(session: CommandContext, address: str | None, *, yes: bool) ->
     output, status = session.output, await _cluster(session)
     plan = await session.client.ask(routes.plan_recovery())
     _check(status, plan)
-    covered = {*plan["lost"], *(copy["app"] for copy in plan["copies"])}
-    restores = {
-        app: restore_databases_command(app, machine)
-        for app, machine in await membership.database_machines(session)
-        if machine and app not in covered
-    } | {app: join(("ood", "restore", app, "--machine", on)) for app, on in plan["lost"].items()}
-    for line in _consequences(plan, sorted(restores)):
+    covered = {copy["app"] for copy in plan["copies"]}
+    hosts = await membership.database_machines(session)
+    lost = {app: machine for app, machine in hosts if machine and app not in covered} | plan["lost"]
+    for line in _consequences(plan, sorted(lost)):
         (output.remark if output.json else output.sentence)(line)
     if not yes:
         output.flush()
         again = join(("ood", "cluster", "recover", *(("--address", address) if address else ())))
-        require_confirmation(output, "Are the other servers off, and will they stay off?", again)
-    floating = []
-    if status is None or not status["majority"]:
+        require_confirmation(output, "Continue without the other servers?", again)
+    floating = [*plan.get("floating", ())] or await membership.floating_addresses(session)
+    if status is None or not (status["majority"] or plan.get("recovered")):
         with session.waiting("creating a new cluster"):
             if status is not None:
-                floating = await membership.floating_addresses(session)
                 await membership.become_standalone(session, force=True)
             place = {"name": plan["machine"] or None, "address": address or plan["address"] or None}
-            await membership.become_member(session, routes.create_cluster(), place)
+            order = {**place, "recover": True} if "recovered" in plan else place
+            await membership.become_member(session, routes.create_cluster(), order)
     errors = await _resume(session, plan, floating)
     recovered = [copy["app"] for copy in plan["copies"] if copy["app"] not in errors]
     output.result(
-        {"recovered": recovered, "down": sorted({*restores, *errors})},
+        {"recovered": recovered, "down": sorted({*lost, *errors})},
         "This server is now a cluster of its own.",
         *(f"{app} uses the copy here, and no longer has a standby." for app in recovered),
     )
     for subject, error in errors.items():
         output.error(error, f"{subject}: ")
     if not output.json:
-        for app, command in restores.items():
-            output.sentence(f"To restore {app} from its backup", command)
-        output.sentence(
-            "To take the old servers back, start only one at a time, invite it, and run there",
-            rejoin_command(address or plan["address"]),
-        )
-    if errors or restores:
+        await _advise(session, plan, lost)
+    if errors or lost:
         raise DegradedError
+
+
+async def _advise(
+    session: CommandContext, plan: responses.RecoveryPlan, lost: dict[str, str]
+) -> None:
+    """Print how to get back the other servers, and the apps whose data they have."""
+    output = session.output
+    for app, machine in lost.items():
+        try:
+            await session.client.ask(routes.plan_restore(), {"sites": [app], "machine": machine})
+        except ApiError as error:
+            output.sentence(
+                f"{app} is down until {machine} is back. It can't be restored: {error.message}."
+            )
+        else:
+            whole = join(("ood", "restore", app, "--machine", machine))
+            command = whole if app in plan["lost"] else restore_databases_command(app, machine)
+            output.sentence(f"To restore {app} from its backup", command)
+    if (await session.client.ask(routes.plan_recovery())).get("recovered"):
+        output.sentence("To take back a server that returns, run here", readmit_command("SERVER"))
+    else:  # an older service, or a cluster that was created by hand
+        output.sentence(
+            "The old servers won't learn of this recovery. To take them back, start only one at "
+            "a time, invite it, and run there",
+            rejoin_command(plan["address"]),
+        )
 
 
 async def _cluster(session: CommandContext) -> responses.ClusterStatus | None:
@@ -76,10 +94,12 @@ def _check(status: responses.ClusterStatus | None, plan: responses.RecoveryPlan)
     if status is None:
         if not (plan["machine"] or plan["copies"]):
             raise ConflictError("this server has no cluster to recover")
+    elif successor := status.get("successor"):
+        raise ConflictError(f"{successor} has already recovered this cluster", see)
     elif status["removed"]:
         raise ConflictError("the cluster has removed this server, and continues without it", see)
     elif status["majority"]:
-        if len(status["machines"]) > 1 or not plan["copies"]:
+        if len(status["machines"]) > 1 or not (plan["copies"] or plan.get("recovered")):
             raise ConflictError("the cluster has a quorum, so it needs no recovery", see)
     elif plan["responding"]:
         raise ConflictError(
@@ -98,8 +118,8 @@ def _consequences(plan: responses.RecoveryPlan, lost: list[str]) -> Iterator[str
     if lost:
         yield f"Not on this server, and down until restored: {', '.join(lost)}."
     yield (
-        "The other servers must stay off. Together, they would resume the old cluster, and run "
-        "the same apps on other data."
+        "The other servers must stay off unless they can reach this one. Otherwise they would "
+        "resume the old cluster, and run the same apps on other data."
     )
 
 

@@ -1298,6 +1298,7 @@ if TYPE_CHECKING:
         machines: list[MachineStatus]
         removed: bool
         waiting: NotRequired[bool]
+        successor: NotRequired[str]
 
     class MachineStatus(TypedDict):
         name: str
@@ -1333,6 +1334,8 @@ if TYPE_CHECKING:
         responding: list[str]
         copies: list[LocalCopy]
         lost: dict[str, str]
+        floating: NotRequired[list[str]]
+        recovered: NotRequired[bool]
 
     class LocalCopy(TypedDict):
         app: str
@@ -1343,6 +1346,11 @@ if TYPE_CHECKING:
         host: str
         token: str
         expires: str
+
+    class MergedFiles(TypedDict):
+        added: int
+        conflicts: int
+        missed: list[str]
 
     class Backup(TypedDict):
         version: str

@@ -507,6 +507,14 @@ def remove_machine(machine: str) -> Request[None]:
     return Request("DELETE", f"/cluster/machines/{segment(machine)}")
 
 
+def readmit_machine(machine: str) -> Request[None]:
+    return Request("POST", f"/cluster/machines/{segment(machine)}/readmit")
+
+
+def merge_unsynced_files(app: str) -> Request[responses.MergedFiles]:
+    return Request("POST", app_path(app, "unsynced/merge"))
+
+
 def get_cluster_backup() -> Request[responses.Backup]:
     return Request("GET", "/cluster/backup")
 

@@ -31,6 +31,7 @@ from ood.cluster.address.configuration import (
 from ood.cluster.address.keepalived import Keepalived, find_keepalived, only_root_can_change
 from ood.common.background import BackgroundService, deferred
 from ood.common.clock import PeriodicCall
+from ood.common.recordfile import RecordFile
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.addresses import ADDRESSES, FLOATING, AddressFault, FloatingAddress
@@ -51,6 +52,20 @@ class StoredAddress(msgspec.Struct, frozen=True):
 
     floating: FloatingAddress
     router: int
+
+    def as_values(self) -> dict[str, bytes]:
+        return {f"{FLOATING}{self.floating.address}": msgspec.msgpack.encode(self)}
+
+
+class KnownAddresses(msgspec.Struct, frozen=True):
+    """The floating IPs as of this machine's last contact with a quorum."""
+
+    addresses: tuple[StoredAddress, ...] = ()
+
+
+def address_file(directory: Path) -> RecordFile[KnownAddresses]:
+    """Open the record in keepalived's directory, which a recovery needs after a reboot."""
+    return RecordFile(directory / "addresses.json", KnownAddresses)
 
 
 class VrrpPeer(msgspec.Struct, frozen=True):
@@ -108,6 +123,7 @@ class FloatingAddresses(BackgroundService):
         self._host = f"{address}:{port}" if port else ""
         self._belongs = belongs
         self._keepalived = Keepalived(reactor, clock, directory)
+        self._file = address_file(directory)
         self._stored: dict[str, StoredAddress] = {}
         self._peers: dict[str, VrrpPeer] = {}
         self._known = self._is_removed = False
@@ -154,6 +170,7 @@ class FloatingAddresses(BackgroundService):
             else:
                 known[name] = msgspec.msgpack.decode(value, type=kind)
         self._known = True
+        self._file.change(addresses=tuple(self._stored.values()))
         self.converge()
 
     # -- this machine's part
@@ -271,8 +288,7 @@ class FloatingAddresses(BackgroundService):
             router = (
                 known.router if known else _free_router_id({one.router for one in stored.values()})
             )
-            value = msgspec.msgpack.encode(StoredAddress(floating, router))
-            await self._shared.put({f"{FLOATING}{floating.address}": value})
+            await self._shared.put(StoredAddress(floating, router).as_values())
         finally:
             lease.release()
 

@@ -124,8 +124,8 @@ class Keepalived:
     async def end(self) -> None:
         """Stop keepalived; another machine takes over its addresses at once."""
         await self._background.stop()
-        if self._process is not None:
-            await self._process.end(self._clock)
+        if process := self._process or self._adopt():
+            await process.end(self._clock)
 
     def configure(self, text: str) -> None:
         """Set the configuration; an empty configuration stops keepalived."""

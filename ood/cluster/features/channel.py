@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -38,6 +39,12 @@ from ood.net.httpsclient import SILENT_SECONDS
 from ood.net.listen import bind
 
 
+def bind_members_port(me: Machine) -> socket.socket:
+    sock = bind(me.address, me.port, what="the port for other servers", early=True)
+    enable_tcp_keepalive(sock, SILENT_SECONDS)  # connections inherit it
+    return sock
+
+
 class MemberChannel:
     """This machine's communication with the other members: client, listener and roster.
 
@@ -48,6 +55,7 @@ class MemberChannel:
     :ivar routes: for requests of others, besides the API.
     :ivar roster: the list of machines.
     :ivar invitations: creates the tokens for joining.
+    :ivar guests: the only routes for certain keys that aren't members', by pin.
     """
 
     def __init__(
@@ -67,6 +75,7 @@ class MemberChannel:
         self.members = Members(reactor, clock, shared, identity, self.roster)
         self.invitations = Invitations(shared, identity)
         self.routes = MemberRoutes()
+        self.guests: dict[str, IResource] = {}
 
     def services(self, api: Api, prepare_join: PrepareJoin) -> tuple[IService, ...]:
         """Return the services to start and stop with the other subsystems.
@@ -76,7 +85,11 @@ class MemberChannel:
         :raises StartupError: the port for members can't be bound.
         """
         join_handler = JoinHandler(self._identity, self.roster, self.invitations, prepare_join)
-        tls = ServerTls(self._identity, self.roster.is_member, self.invitations.is_open)
+        tls = ServerTls(
+            self._identity,
+            self.roster.is_member,
+            lambda pin: pin in self.guests or self.invitations.is_open(pin),
+        )
         port = _MembersPort(
             self._reactor, self._clock, self, api=api, join_handler=join_handler, tls=tls
         )
@@ -98,6 +111,7 @@ class _MembersPort(ApiService):
     ) -> None:
         self._members = channel.members
         self._roster = channel.roster
+        self._guests = channel.guests
         self._invitations = channel.invitations
         self._join_handler = join_handler
         self._pins = self._roster.pins
@@ -107,9 +121,7 @@ class _MembersPort(ApiService):
             [(Route("GET", JOIN_PATH), self._greet), (Route("POST", JOIN_PATH), self._join)]
         )
         root = MembersRoot(api.root, channel.routes, self._resource_for_guest)
-        me = self._roster.me
-        sock = bind(me.address, me.port, what="the port for other servers", early=True)
-        enable_tcp_keepalive(sock, SILENT_SECONDS)  # connections inherit it
+        sock = bind_members_port(self._roster.me)
         super().__init__(ApiSite(api, clock, root=root), sock, reactor, clock, tls=tls)
 
     def startService(self) -> None:
@@ -132,8 +144,8 @@ class _MembersPort(ApiService):
 
     def _resource_for_guest(self, request: WebRequest) -> IResource | None:
         """Return the resource for a client that is not a member."""
-        is_member = self._roster.is_member(pin_of_peer(request.channel.transport))
-        return None if is_member else self._join_routes
+        pin = pin_of_peer(request.channel.transport)
+        return None if self._roster.is_member(pin) else self._guests.get(pin, self._join_routes)
 
     async def _greet(self, request: WebRequest) -> bytes:
         return json_response(request, 200, self._join_handler.greet())

@@ -39,12 +39,16 @@ from ood.cluster.features.dependencies import ClusterContext, FeatureDependencie
 from ood.cluster.features.lifecycle.admin import ClusterAdmin
 from ood.cluster.features.lifecycle.admission import prepare_join
 from ood.cluster.features.lifecycle.damaged import DamagedCluster
-from ood.cluster.features.lifecycle.documents import document_after_quorum_loss
+from ood.cluster.features.lifecycle.detached import DetachedMember
 from ood.cluster.features.lifecycle.former_cluster import NO_FORMER
 from ood.cluster.features.lifecycle.link import EtcdLink, etcd_endpoints, make_etcd_process
+from ood.cluster.features.lifecycle.old_members import OldMembers
 from ood.cluster.features.lifecycle.recovery import plan_recovery
+from ood.cluster.features.lifecycle.retirement import Retirement
 from ood.cluster.features.lifecycle.rollover import CaRollover
+from ood.cluster.features.lifecycle.superseded import read_passive, read_superseded
 from ood.cluster.features.moves import service as moves
+from ood.cluster.features.unsynced import service as unsynced
 from ood.cluster.features.view import api, problems, risks
 from ood.cluster.membership.memberfile import read_membership
 from ood.cluster.membership.probe import ProbeVerdict
@@ -79,6 +83,7 @@ FEATURES = (
     settings_records,
     split_uploads,
     standbys,
+    unsynced,
     visitors,
 )
 """Modules with a function ``connect(cluster, deps)``."""
@@ -99,8 +104,12 @@ def make_cluster_subsystem(
     file: FileStore,
     *,
     restart_service: Callable[[], Deferred[None]],
-) -> ClusterSubsystem | DamagedCluster:
-    """Return the cluster subsystem, or a stand-in if its files are damaged."""
+) -> ClusterSubsystem | DetachedMember:
+    """Return the cluster subsystem, or a stand-in if it is superseded or its files are damaged."""
+    if record := read_passive(home):
+        from ood.cluster.features.lifecycle.passive import PassiveMember  # noqa: PLC0415 - few servers need it
+
+        return PassiveMember(reactor, clock, home, file, record, restart_service=restart_service)
     try:
         return ClusterSubsystem(reactor, clock, home, file, restart_service=restart_service)
     except StartupError as error:  # a cluster must not cost a machine its apps
@@ -134,6 +143,7 @@ class ClusterSubsystem(Service):
         membership = read_membership(home.path)
         machine = membership.machine
         self.machine_name = machine.name
+        self._restart_service = restart_service
         self._link = link = EtcdLink(reactor, clock, home, membership)
         self.store = ClusterStore(file, link.values, link.directory, deferToThread)
         self._channel = channel = MemberChannel(
@@ -187,6 +197,7 @@ class ClusterSubsystem(Service):
             services = (*services, self._rollover)
         for service in (self, self._link.values, *services, self._standing):
             service.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+        self._connect_recovery(deps)
         members, routes = self._channel.members, self._channel.routes
         cluster = ClusterContext(
             members,
@@ -202,19 +213,29 @@ class ClusterSubsystem(Service):
                 feature.connect(cluster, deps)
             except Exception:  # apps continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
-        deps.api.cluster_handlers.recovery = partial(self._plan_recovery, deps.home)
         records = permits.JobRecordCleaner(cluster, self.store, self._has_app)
         records.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
         propagation.connect(
             cluster, deps, self.store
         )  # last, to see requests before other features
 
+    def _connect_recovery(self, deps: FeatureDependencies) -> None:
+        channel, standing, identity = self._channel, self._standing, self._link.identity
+        retirement = Retirement(deps, standing, channel.roster, identity, self._restart_service)
+        old_members = OldMembers(deps, channel, standing, self.admin)
+        deps.problems.add("the recovery", retirement)
+        deps.problems.add("the old members", old_members)
+        deps.api.cluster_handlers.readmit = old_members.readmit
+        deps.api.cluster_handlers.recovery = partial(self._plan_recovery, deps.home)
+
     def _plan_recovery(self, home: StateDirectory) -> RecoveryPlan:
         document, records = self.store.document, self._standbys
+        alone, former = self.admin.after_quorum_loss()
+        if len(former.members) == 1 and read_superseded(home):
+            return replace(plan_recovery(home, alone, former), recovered=True)
         if self._link.shared.quorum:
             led = [app for app, standby in records.by_app.items() if records.leader(standby)]
             return plan_recovery(home, document, NO_FORMER, led)
-        alone, former = document_after_quorum_loss(document, self._link.membership.machine)
         responding = self._standing.peers(*{*ProbeVerdict} - {ProbeVerdict.SILENT})
         return replace(plan_recovery(home, alone, former), responding=tuple(responding))
 

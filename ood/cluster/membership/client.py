@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Mapping
+from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 from urllib.parse import quote
 
@@ -208,6 +209,21 @@ class MemberClient:
     async def close(self) -> None:
         """Abort all connections and wait until they are closed."""
         await self._connections.close()
+
+
+@asynccontextmanager
+async def temporary_client(
+    reactor: Any,
+    clock: IReactorTime,
+    tcp: IStreamClientEndpoint,
+    tls: IOpenSSLClientConnectionCreator,
+) -> AsyncIterator[MemberClient]:
+    """Provide a client for one server outside the cluster."""
+    client = MemberClient(reactor, clock, lambda _: (tcp, tls))
+    try:
+        yield client
+    finally:
+        await client.close()
 
 
 def _unreachable(machine: str, error: Exception) -> UnreachableError:

@@ -111,10 +111,10 @@ class MemberIdentity:
         ]
         self._now = now
         self._signer_file = directory / AUTHORITY_KEY_FILE
-        self._signer = _read(self._signer_file, _load_key)
+        self._signer = _read(self._signer_file, load_key)
         self._trusted: list[x509.Certificate] = []
         self.authority = self._read_authorities()
-        self.key = _read(self.machine_file, _load_key)
+        self.key = _read(self.machine_file, load_key)
         found = _read(self.machine_file, _certificate_if_any)
         self.certificate = found or self._make_certificate()
         self.renew()
@@ -165,7 +165,7 @@ class MemberIdentity:
         self._write_authorities([*before, *after])
         replace_file(self._signer_file, authority.key.encode())
         self._write_authorities(after)
-        self._signer = _load_key(authority.key.encode())
+        self._signer = load_key(authority.key.encode())
         self.authority, *self._trusted = after
         if not self._is_issued():
             self.certificate = self._make_certificate()
@@ -281,7 +281,7 @@ def _pem(certificate: x509.Certificate) -> str:
     return certificate.public_bytes(serialization.Encoding.PEM).decode()
 
 
-def _load_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
+def load_key(pem: bytes) -> ec.EllipticCurvePrivateKey:
     key = serialization.load_pem_private_key(pem, None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError("the key is not of the type that ood creates")

@@ -6,8 +6,10 @@ The value ``alive/NAME`` exists while a machine is connected to the quorum.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any, TypeVar
 
+import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.interfaces import (
@@ -19,14 +21,15 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.cluster.membership.client import MemberClient
+from ood.cluster.membership.client import MemberClient, temporary_client
 from ood.cluster.membership.identity import MemberIdentity
 from ood.cluster.membership.probe import ProbeVerdict, probe_membership
+from ood.cluster.membership.recovery_proof import PROOFS_PATH, RecoveryProof
 from ood.cluster.membership.roster import Roster, RosterEntry
-from ood.cluster.membership.tls import ClientTls
+from ood.cluster.membership.tls import ClientTls, KeyTls
 from ood.common.background import TaskService, deferred
 from ood.common.clock import PeriodicCall
-from ood.errors import NotFoundError, Remedy, UnavailableError
+from ood.errors import NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces import IMembers, IReplicatedStore
 from ood.model.cluster.members import Machine
 from ood.net.relay import RelayEnd
@@ -43,6 +46,11 @@ RENEWAL_SECONDS = 12 * 3600.0
 """Interval of checks whether certificates are due for renewal."""
 
 T = TypeVar("T")
+
+
+def member_endpoint(reactor: Any, machine: Machine) -> IStreamClientEndpoint:
+    endpoint = TCP6ClientEndpoint if ":" in machine.address else TCP4ClientEndpoint
+    return endpoint(reactor, machine.address, machine.port, timeout=CONNECT_SECONDS)
 
 
 async def wait_until_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
@@ -172,16 +180,23 @@ class Members(TaskService):
         """Find out whether a machine accepts this one."""
         return self.tracked(lambda: probe_membership(self._clock, *self._connector(machine)))
 
+    async def fetch_proofs(self, machine: str) -> list[RecoveryProof]:
+        """Ask whoever has a machine's address for proofs of recoveries; they are unverified."""
+        with suppress(OodError, ValueError, RecursionError, msgspec.MsgspecError):
+            tcp, _ = self._connector(machine)
+            tls = KeyTls(self._identity.key, lambda _: True)
+            async with temporary_client(self._reactor, self._clock, tcp, tls) as client:
+                answer = await client.ask(machine, "GET", PROOFS_PATH, None, CONNECT_SECONDS)
+            return msgspec.convert(answer, list[RecoveryProof])
+        return []
+
     def _connector(
         self, host: str
     ) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         entry = self._roster.entries.get(host)
         if entry is None:
             raise NotFoundError(f"the cluster has no server {host}", Remedy("see", "ood cluster"))
-        machine = entry.machine
-        endpoint = TCP6ClientEndpoint if ":" in machine.address else TCP4ClientEndpoint
-        tcp = endpoint(self._reactor, machine.address, machine.port, timeout=CONNECT_SECONDS)
-        return tcp, ClientTls(self._identity, entry.pin)
+        return member_endpoint(self._reactor, entry.machine), ClientTls(self._identity, entry.pin)
 
     # -- events
 

@@ -1,25 +1,26 @@
 """Whether this server may act as a member; distinguishes lost quorum from removal.
 
 A member stays one through a loss of quorum. But while a machine was off, the others may have
-removed it, or given its apps to another one. So it has to hear from them first.
+removed it, given its apps to another one, or recovered without it. So it asks them first.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from enum import Enum
 from math import inf
 from pathlib import Path
 from typing import cast
 
 import msgspec
-from twisted.internet.defer import Deferred, FirstError, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.membership.members import Members
 from ood.cluster.membership.probe import ProbeVerdict
+from ood.cluster.membership.recovery_proof import RecoveryProof
 from ood.cluster.membership.roster import MACHINES, Roster, decode_roster
 from ood.common.background import BackgroundService, wait_shielded
 from ood.common.clock import Condition
@@ -49,6 +50,7 @@ class MemberState(Enum):
 
     :cvar ASKING: ood has just started, and no attempt to hear from the others has ended yet.
     :cvar WAITING: it hasn't heard from a quorum since the machine booted.
+    :cvar REMOVED: the others have removed it, or one of them has recovered without it.
     """
 
     ASKING = "asking"
@@ -58,10 +60,14 @@ class MemberState(Enum):
 
 
 class MemberStanding:
-    """Holds this machine's cluster membership state, and notifies subscribers of changes."""
+    """Holds this machine's cluster membership state, and notifies subscribers of changes.
+
+    :ivar proof: shows that the cluster is superseded; the state then never changes again.
+    """
 
     def __init__(self, state: MemberState = MemberState.MEMBER) -> None:
         self.state = state
+        self.proof: RecoveryProof | None = None
         self.verdicts: Mapping[str, ProbeVerdict] = {}
         self._subscribers: list[Callable[[], None]] = []
         self._changed = Waiters()
@@ -91,7 +97,7 @@ class MemberStanding:
         return sorted(name for name, verdict in self.verdicts.items() if verdict in verdicts)
 
     def problems(self) -> Iterator[Finding]:
-        if self.state is MemberState.REMOVED:
+        if self.state is MemberState.REMOVED and not self.proof:
             yield REMOVED
 
 
@@ -152,8 +158,15 @@ class StandingMonitor(MemberStanding, BackgroundService):
         self._background.run("confirming this server's membership", self._keep_confirming())
         self._background.run("asking the other servers", self._keep_asking())
 
+    def consider(self, proof: RecoveryProof) -> None:
+        """Stop acting as a member if one of this cluster's members has signed the proof."""
+        if not (self.proof or self._is_leaving()) and proof.is_signed_by(self._roster.pins):
+            self.log.warn("{name} has recovered without this server", name=proof.recovery.machine)
+            self.proof = proof
+            self.set(MemberState.REMOVED)
+
     def _become(self, state: MemberState) -> None:
-        if state is self.state or self._is_leaving():
+        if state is self.state or self.proof or self._is_leaving():
             return
         if state is MemberState.MEMBER:
             self._file.change(boot=self._boot, removed=False)
@@ -186,9 +199,10 @@ class StandingMonitor(MemberStanding, BackgroundService):
             is_listed = not self._roster.excludes_me(self._roster.entries)
             return self.state is not MemberState.MEMBER and self._shared.quorum and is_listed
 
-        while True:
+        while not self.proof:
             await self._changes.until(is_due, inf, PATIENCE_SECONDS)
             try:
+                await self._ask()  # a quorum doesn't show that nobody has recovered
                 await self.confirm()
                 self._become(MemberState.MEMBER)
             except UnavailableError as error:
@@ -197,28 +211,41 @@ class StandingMonitor(MemberStanding, BackgroundService):
                 self._become(MemberState.MEMBER)
             await deferLater(self._clock, PAUSE_SECONDS)
 
-    # -- without one
+    # -- while members are missing
 
     async def _keep_asking(self) -> None:
+        def is_due() -> bool:
+            return not self._shared.quorum or self._members.answering != {*self._roster.entries}
+
         patient_until = self._clock.seconds() + PATIENCE_SECONDS
-        while True:
-            await self._changes.until(lambda: not self._shared.quorum, inf, PATIENCE_SECONDS)
-            verdicts = await self._ask()
-            if not self._shared.quorum:
-                self._conclude(verdicts, is_patient=self._clock.seconds() < patient_until)
+        while not self.proof:
+            await self._changes.until(is_due, inf, PATIENCE_SECONDS)
+            entries, present = self._roster.entries, self._members.answering
+            verdicts = await self._ask(present)
+            if not (present or self._shared.quorum):
+                self.verdicts = verdicts
+                by_pin = {entries[name].pin: verdict for name, verdict in verdicts.items()}
+                self._conclude(by_pin, is_patient=self._clock.seconds() < patient_until)
             await deferLater(self._clock, PAUSE_SECONDS)
 
-    async def _ask(self) -> Mapping[str, ProbeVerdict]:
-        """Return the other machines' verdicts by their pins."""
-        entries = self._roster.entries
-        others = {entry.pin: name for name, entry in entries.items() if name != self._members.me}
-        asked = [self._members.probe(name) for name in others.values()]
+    async def _ask(self, skipped: Collection[str] = ()) -> Mapping[str, ProbeVerdict]:
+        """Return the other machines' verdicts by name, and consider their proofs."""
+        names = [*self._roster.entries.keys() - {self._members.me, *skipped}]
+        asked = [Deferred.fromCoroutine(self._ask_one(name)) for name in names]
         try:
             verdicts = await gatherResults(asked, consumeErrors=True)
         except FirstError as error:
             raise cast(Exception, error.subFailure.value) from None
-        self.verdicts = dict(zip(others.values(), verdicts, strict=True))
-        return dict(zip(others, verdicts, strict=True))
+        if not self.running:  # a cancelled request looks like silence
+            raise CancelledError
+        return dict(zip(names, verdicts, strict=True))
+
+    async def _ask_one(self, name: str) -> ProbeVerdict:
+        verdict = await self._members.probe(name)
+        if verdict in {ProbeVerdict.ACCEPTS, ProbeVerdict.STRANGER}:
+            for proof in await self._members.fetch_proofs(name):
+                self.consider(proof)
+        return verdict
 
     def _conclude(self, verdicts: Mapping[str, ProbeVerdict], *, is_patient: bool) -> None:
         refusing = {pin for pin, verdict in verdicts.items() if verdict is ProbeVerdict.REFUSES}

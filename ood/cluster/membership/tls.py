@@ -8,15 +8,19 @@ with a wrong clock must be able to report it.
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import timedelta
 from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.hashes import SHA256
 from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator, IOpenSSLContextFactory
 from zope.interface import implementer
 
 from ood.cluster.membership.identity import MemberIdentity, public_key_pin
+from ood.common.clock import wall_time
+from ood.common.signing import certificate_builder
 
 DATE_ERRORS = frozenset(
     {
@@ -53,6 +57,31 @@ def pin_of_peer(transport: Any) -> str:
     return "" if certificate is None else public_key_pin(certificate.to_cryptography().public_key())
 
 
+def _pinned(accepts: Callable[[str], bool]) -> VerifyCallback:
+    def verify(_: Any, certificate: crypto.X509, _error: int, depth: int, _good: int) -> bool:
+        return depth > 0 or accepts(public_key_pin(certificate.to_cryptography().public_key()))
+
+    return verify
+
+
+@implementer(IOpenSSLContextFactory, IOpenSSLClientConnectionCreator)
+class KeyTls:
+    """TLS for either side with only a key, between servers that no longer share a CA.
+
+    :param accepts: whether the peer may have the key with this pin.
+    """
+
+    def __init__(self, key: ec.EllipticCurvePrivateKey, accepts: Callable[[str], bool]) -> None:
+        unsigned = certificate_builder("ood", "ood", key, wall_time(), timedelta(days=1))
+        self._context = mutual_tls_context(unsigned.sign(key, SHA256()), key, _pinned(accepts))
+
+    def getContext(self) -> SSL.Context:
+        return self._context
+
+    def clientConnectionForTLS(self, _tls_protocol: object) -> SSL.Connection:
+        return client_connection(self._context)
+
+
 class _MemberTls:
     """This machine's certificate as client or server, reloaded after renewals."""
 
@@ -65,7 +94,9 @@ class _MemberTls:
         identity = self._identity
         if self._context is None or self._certificate is not identity.certificate:
             self._certificate = identity.certificate
-            self._context = mutual_tls_context(identity.certificate, identity.key, self._verify)
+            self._context = mutual_tls_context(
+                identity.certificate, identity.key, _pinned(self._accepts)
+            )
             authority = crypto.X509.from_cryptography(identity.authority)
             store = self._context.get_cert_store()
             assert store is not None, "a new context has one"
@@ -73,13 +104,6 @@ class _MemberTls:
             # A joining machine only knows the CA's hash, so it needs the certificate.
             self._context.add_extra_chain_cert(identity.authority)
         return self._context
-
-    def _verify(
-        self, _connection: Any, certificate: crypto.X509, _error: int, depth: int, _good: int
-    ) -> bool:
-        return depth > 0 or self._accepts(
-            public_key_pin(certificate.to_cryptography().public_key())
-        )
 
     def _accepts(self, pin: str) -> bool:
         raise NotImplementedError
@@ -90,7 +114,7 @@ class ServerTls(_MemberTls):
     """Server-side TLS that accepts only the keys of cluster members and invited machines.
 
     :param is_member: whether a pin belongs to a machine of the cluster.
-    :param is_invited: whether it belongs to an open invitation.
+    :param is_invited: whether it belongs to an open invitation, or to another guest.
     """
 
     def __init__(

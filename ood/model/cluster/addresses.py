@@ -25,6 +25,10 @@ class FloatingAddress(msgspec.Struct, frozen=True, kw_only=True, rename="camel")
     address: str
     length: int | None = None
 
+    def __str__(self) -> str:
+        """Return the address as :func:`parse_address` reads it."""
+        return self.address if self.length is None else f"{self.address}/{self.length}"
+
 
 class AddressFault(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """The reason why a machine can't take a floating IP.

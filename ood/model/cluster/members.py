@@ -63,12 +63,14 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar machines: all members, by name.
     :ivar removed: whether the others have removed the machine that was asked.
     :ivar waiting: whether it has reached no quorum since it booted, so that some apps wait.
+    :ivar successor: the member that has recovered without it, so that it is passive; or empty.
     """
 
     majority: bool
     machines: tuple[MachineStatus, ...]
     removed: bool = False
     waiting: bool = False
+    successor: str = ""
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -102,12 +104,15 @@ class NewCluster(MachineOptions, frozen=True, kw_only=True, rename="camel"):
     :ivar etcd_ca: CA certificates for verifying etcd, as PEM; the system's if absent.
     :ivar etcd_cert: the client certificate for it, with its key, as PEM.
     :ivar etcd_login: user and password for it, as ``NAME:PASSWORD``.
+    :ivar recover: whether it supersedes the cluster that this server has left without a quorum:
+        it gets the floating IPs, and the other members become passive.
     """
 
     etcd: tuple[str, ...] = ()
     etcd_ca: str = ""
     etcd_cert: str = ""
     etcd_login: str = ""
+    recover: bool = False
 
 
 class JoiningMachine(MachineOptions, frozen=True, kw_only=True, rename="camel"):

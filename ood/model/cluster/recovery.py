@@ -38,6 +38,8 @@ class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar responding: the members that it can reach although it has no quorum.
     :ivar copies: its copies of the apps that have no leader.
     :ivar lost: for each app that it can't run without a backup, the member that had it.
+    :ivar floating: the cluster's floating IPs.
+    :ivar recovered: whether it has already created the new cluster, and is its only member.
     """
 
     machine: str = ""
@@ -45,10 +47,34 @@ class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     responding: tuple[str, ...] = ()
     copies: tuple[LocalCopy, ...] = ()
     lost: dict[str, str] = {}
+    floating: tuple[str, ...] = ()
+    recovered: bool = False
+
+
+class MergedFiles(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The result of adding unsynced files to an app.
+
+    :ivar added: the number of files that it lacked.
+    :ivar conflicts: the number of those that are kept aside instead.
+    :ivar missed: the members that don't respond, and may have more.
+    """
+
+    added: int = 0
+    conflicts: int = 0
+    missed: tuple[str, ...] = ()
+
+
+def readmit_command(machine: str) -> str:
+    return f"sudo ood cluster readmit {quote(machine)}"
+
+
+def readmit_remedy(machine: str, successor: str) -> Remedy:
+    text = f"to take {machine} back with its data, run on {successor}"
+    return Remedy(text, readmit_command(machine))
 
 
 def rejoin_command(host: str) -> str:
-    """Return the command with which an old member joins the recovered cluster at ``host``."""
+    """Return the command with which an old member joins a new cluster at ``host``."""
     return f"{LEAVE} && {JOIN.replace('HOST', quote(host or 'HOST'))}"
 
 

@@ -106,6 +106,10 @@ class UploadTests(SynchronousTestCase):
             (top / name).touch()
         return digest_uploads([str(top)], find_account(None, None), before)
 
+    def test_uploads_count_whatever_their_directory_is_called(self):
+        self.assertNotEqual(self.digest("belege/1.pdf"), self.digest())
+        self.assertEqual(self.digest("public/sitemap.xml", "run/app.pid"), self.digest())
+
     def test_only_lasting_uploads_make_members_differ(self):
         harmless = ("logs/a.log", "uploads/tmp/a", ".next/media/a", "media/cache/a.png")
         self.assertEqual(self.digest(*harmless), self.digest())

@@ -89,6 +89,23 @@ class DatabaseTests(ClusterCase):
         self.assertEqual(one.json("database")["databases"], [])
 
 
+class SplitUploadTests(MachinesCase):
+    def test_split_uploads_are_a_problem_while_the_first_member_is_away(self) -> None:
+        one, two, _ = self.machines.values()
+        two.environment[SPEED] = "30"
+        self.machines.start()
+        source = two.directory / "source"
+        source.mkdir()
+        (source / "server.js").write_text(UPLOADER)
+        everywhere = ("-s", "machines", ",".join(self.names))
+        two.ood("init", "wiki", str(source), "--user", "nobody", *everywhere)
+        two.ood("start", "wiki")
+        one.stop()
+        with self.machines.client.network(), Client(80, "wiki", two.address) as client:
+            client.ask("/upload")
+        wait_until(lambda: "split_uploads" in str(two.api("/problems")), "the uploads are split")
+
+
 class FoundingTests(MachinesCase):
     skip = NO_POSTGRES or None
     names = ("server1", "server2")

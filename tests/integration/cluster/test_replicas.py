@@ -14,6 +14,8 @@ from ood.cluster.features.standby.replica import ReplicaContext
 from ood.cluster.features.standby.replicas import mirror
 from ood.cluster.features.standby.replicas.files import FileReplica
 from ood.cluster.features.standby.replicas.redis import RedisReplica
+from ood.cluster.features.unsynced.keeping import list_batches
+from ood.cluster.features.unsynced.merging import merge_batch
 from ood.common.userfiles import acting_as
 from ood.databases.service import Databases
 from ood.deploy.releases.files import ReleaseFiles
@@ -177,7 +179,7 @@ class FileTests(ReplicaCase):
         await one.replica.flush()
         self.assertEqual(two.path("server.js").read_text(), "restored")
 
-    async def test_returning_leader_keeps_and_reports_only_what_was_never_copied(self):
+    async def test_returning_leader_keeps_only_what_was_never_copied(self):
         one, two = await self.begin()
         await one.replica.flush()
         one.write("uploads/late")
@@ -187,8 +189,42 @@ class FileTests(ReplicaCase):
         await self.elect(two, one)
         self.assertEqual(one.uploads(), {"new"})
         self.assertEqual([path.read_text() for path in one.unsynced()], ["uploads/late"])
-        (problems,) = one.context.cluster.problem_sources
-        self.assertIn(str(one.home / "unsynced"), str(*problems()))
+
+    async def merged_after_failover(self, *names, meanwhile):
+        one, two = await self.begin()
+        await one.replica.flush()
+        for name in names:
+            one.write(name)
+        await self.elect(two)
+        await meanwhile(two)
+        await self.elect(two, one)
+        await self.elect(one, two)
+        (batch,) = list_batches(one.home)
+        result = merge_batch(one.home, self.apps["shop"], batch)
+        await one.replica.flush()
+        return one, (result.added, result.conflicts)
+
+    async def test_merged_files_reach_a_later_release_and_belong_to_the_app(self):
+        one, counts = await self.merged_after_failover(
+            "uploads/new/late", meanwhile=lambda two: two.deploy(SECOND)
+        )
+        self.assertEqual((counts, one.unsynced()), ((1, 0), []))
+        for name in ("uploads/new", "uploads/new/late"):
+            self.assertEqual(one.path(name).owner(), USER)
+
+    async def test_merge_replaces_no_file_follows_no_link_and_adds_no_journal(self):
+        outside = server_directory(self)
+
+        async def write(two):
+            two.write("uploads/both", "newer")
+            two.write("uploads/same")
+            two.path("uploads/link").symlink_to(outside)
+
+        names = ("uploads/both", "uploads/same", "uploads/link/a", "uploads/a.db-wal")
+        one, counts = await self.merged_after_failover(*names, meanwhile=write)
+        self.assertEqual((counts, os.listdir(outside)), ((0, 3), []))
+        self.assertEqual(one.path("uploads/both").read_text(), "newer")
+        self.assertEqual({path.name for path in one.unsynced()}, {"both", "a", "a.db-wal"})
 
     async def test_deposed_leader_cannot_send(self):
         one, two = await self.begin()

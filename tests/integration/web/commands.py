@@ -137,6 +137,8 @@ ELSEWHERE = {
     "cluster join": "",
     "cluster leave": "",
     "cluster recover": "",
+    "cluster readmit": "",
+    "cluster merge": "is part of repairing servers, which takes a terminal",
     "cluster restore": "",
     "cluster backup": "writes a file on the server",
     "lb set-services": "for scripts, as the next one",

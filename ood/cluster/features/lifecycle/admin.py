@@ -15,6 +15,7 @@ from zope.interface import implementer
 import ood
 from ood.api.types import PREFIX
 from ood.certs.replication.files import import_peer_certificates
+from ood.cluster.address.floating import address_file
 from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.channel import MemberChannel
 from ood.cluster.features.command_queue import QUEUES
@@ -25,9 +26,10 @@ from ood.cluster.features.lifecycle.documents import (
     standalone_document,
     without_machine,
 )
-from ood.cluster.features.lifecycle.former_cluster import write_former_cluster
+from ood.cluster.features.lifecycle.former_cluster import FormerCluster, write_former_cluster
 from ood.cluster.features.lifecycle.link import EtcdLink, change_document
 from ood.cluster.features.lifecycle.rollover import CURRENT_CA_KEY, CaRollover
+from ood.cluster.features.lifecycle.superseded import end_passive
 from ood.cluster.features.permits import JOBS
 from ood.cluster.features.visitors import MACHINE_STATES
 from ood.cluster.membership.invitations import INVITATIONS
@@ -41,7 +43,14 @@ from ood.common.atomic import replace_file
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.home import StateDirectory
-from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
+from ood.common.paths import (
+    CERTS_DIRECTORY,
+    CLUSTER_DIRECTORY,
+    DOCUMENT_FILE,
+    KEEPALIVED_DIRECTORY,
+    MEMBER_FILE,
+)
+from ood.common.signing import key_pem
 from ood.errors import ConflictError, LossyRemedy, NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin
 from ood.model.cluster.members import (
@@ -109,13 +118,15 @@ class ClusterAdmin:
     @property
     def _removed(self) -> bool:
         """Whether this machine is known to have been removed from the cluster."""
-        return self._standing.state is MemberState.REMOVED
+        return self._standing.state is MemberState.REMOVED and not self._standing.proof
 
     def status(self) -> ClusterStatus:
         answering, here = self._channel.members.answering, self._me.name
+        proof = self._standing.proof
         return ClusterStatus(
-            majority=self._link.values.mirror.has_quorum,
+            majority=self._link.values.mirror.has_quorum and not proof,
             removed=self._removed,
+            successor=proof.recovery.machine if proof else "",
             waiting=self._standing.state is MemberState.WAITING,
             machines=tuple(
                 MachineStatus(
@@ -193,11 +204,21 @@ class ClusterAdmin:
         except OodError as error:
             log.warn("apps of {name} stay listed: {error}", name=machine.name, error=error)
 
+    def after_quorum_loss(self) -> tuple[Document, FormerCluster]:
+        """Return this machine's document without the others, and all that a recovery needs."""
+        document, former = document_after_quorum_loss(self._store.document, self._me)
+        return document, msgspec.structs.replace(
+            former,
+            key=key_pem(self._link.identity.key),
+            members={**self._channel.roster.entries},
+            floating=address_file(self._home.path / KEEPALIVED_DIRECTORY).record.addresses,
+        )
+
     @deferred
     async def leave(self, *, force: bool) -> bool:
         machine = self._me
         removed = self._removed
-        has_quorum = self._link.values.mirror.has_quorum and not removed
+        has_quorum = self.status().majority and not removed
         if not (has_quorum or removed or force):
             raise UnavailableError(
                 "the cluster has no quorum, so the other servers would still count this one as a "
@@ -208,7 +229,7 @@ class ClusterAdmin:
             self._store.document, machine
         )
         if not (has_quorum or removed):
-            document, former = document_after_quorum_loss(self._store.document, machine)
+            document, former = self.after_quorum_loss()
             await deferToThread(write_former_cluster, self._home, former)
         if has_quorum and len(self._machines) > 1:
             self.leaving = True
@@ -272,7 +293,8 @@ async def become_standalone(
     """
     await deferToThread(import_peer_certificates, home.path / CERTS_DIRECTORY, machine)
     await deferToThread(replace_file, home.path / DOCUMENT_FILE, encode(document))
-    await deferToThread((home.path / MEMBER_FILE).unlink)
+    await deferToThread((home.path / MEMBER_FILE).unlink, missing_ok=True)
+    await deferToThread(end_passive, home)
     await close()
     await deferToThread(shutil.rmtree, home.path / CLUSTER_DIRECTORY, ignore_errors=True)
     log.info("this server is no longer in a cluster")

@@ -89,7 +89,7 @@ def with_local_apps(
         for name in sorted(common)
     }
     before, shared = shared, msgspec.structs.replace(shared, apps={**shared.apps, **reunited})
-    local, absent = without_apps(local, common), _absent(local, former)
+    local, absent = without_apps(local, common), absent_apps(local, former)
     known = {one.id for one in shared.services}
     services = tuple(one for one in local.services if one.id not in known)
     new = msgspec.structs.replace(
@@ -127,7 +127,42 @@ def _reunited(name: str, shared: App, local: App, machine: Machine, former: Form
     )
 
 
-def _absent(document: Document, former: FormerCluster) -> dict[str, App]:
+def readmitted_document(
+    shared: Document,
+    local: Document,
+    machine: Machine,
+    others: Collection[str],
+    known: Collection[str],
+    *,
+    root: bool,
+) -> Document:
+    """Add a passive member's apps to the document of the recovered cluster.
+
+    The cluster's settings win, unless an app waits for old members that have since updated or
+    moved it.
+
+    :param others: the cluster's members.
+    :param known: the apps at the recovery. Those that ``shared`` lacks were deleted since.
+    """
+    own = {name: app for name, app in local.apps.items() if runs_on(app, machine)}
+    for name in own.keys() & shared.apps.keys():
+        ours, theirs = own[name], shared.apps[name]
+        is_waiting = theirs.machines and {*theirs.machines}.isdisjoint(others)
+        if is_waiting and (ours.release, ours.machines) != (theirs.release, theirs.machines):
+            shared = shared.with_app(name, msgspec.structs.replace(ours, port=theirs.port))
+    added = without_apps(Document(apps=own), {*known, *shared.apps})
+    return with_local_apps(shared, added, machine, root=root)
+
+
+def with_absent_apps_running(document: Document, former: FormerCluster) -> Document:
+    """Undo the stop of other machines' apps, so that they count as down until they run again."""
+    for name, app in absent_apps(document, former).items():
+        if name not in former.stopped:
+            document = document.with_app(name, msgspec.structs.replace(app, running=True))
+    return document
+
+
+def absent_apps(document: Document, former: FormerCluster) -> dict[str, App]:
     """Return the apps that are still waiting for the other machines of a former cluster."""
     apps = document.apps.items()
     return {name: app for name, app in apps if name in former.elsewhere and not app.running}
@@ -141,7 +176,7 @@ def without_deleted_apps(
     These apps were kept, stopped, for other machines of a former cluster. Those machines have since
     joined the new cluster without them.
     """
-    absent = _absent(local, former).items()
+    absent = absent_apps(local, former).items()
     back = (name for name, app in absent if app.machines and {*app.machines} <= {*members})
     return without_apps(local, [name for name in back if name not in shared.apps])
 
@@ -183,7 +218,7 @@ def new_cluster_document(
         reason = single_machine_reason(app, facts.get(name, RuntimeFacts()))
         return app.release is None or name in writing or bool(reason)
 
-    absent = _absent(document, former)
+    absent = absent_apps(document, former)
     document = with_apps_pinned_to(without_apps(document, absent), machine)
     apps = {
         name: msgspec.structs.replace(app, machines=(machine.name,)) if stays(name, app) else app

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 import msgspec
 
+from ood.cluster.address.floating import StoredAddress
+from ood.cluster.membership.roster import RosterEntry
 from ood.common.atomic import replace_file
 from ood.common.home import StateDirectory
 from ood.common.paths import FORMER_CLUSTER_FILE
@@ -20,6 +22,8 @@ class FormerCluster(msgspec.Struct, frozen=True):
     :ivar elsewhere: those that ran only on other machines, and were stopped here.
     :ivar stopped: those that were stopped already.
     :ivar address: this machine's address in that cluster.
+    :ivar key: its private key there, as PEM, with which it can prove a recovery.
+    :ivar floating: the floating IPs.
     """
 
     machine: str = ""
@@ -27,6 +31,12 @@ class FormerCluster(msgspec.Struct, frozen=True):
     elsewhere: frozenset[str] = frozenset()
     stopped: frozenset[str] = frozenset()
     address: str = ""
+    key: bytes = b""
+    members: dict[str, RosterEntry] = {}
+    floating: tuple[StoredAddress, ...] = ()
+
+    def __repr__(self) -> str:
+        return f"<former cluster of {self.machine}>"
 
 
 NO_FORMER = FormerCluster()

@@ -34,9 +34,11 @@ from ood.cluster.features.accounts.replica import record_join
 from ood.cluster.features.lifecycle.admission import JoinData, remove_etcd_member
 from ood.cluster.features.lifecycle.documents import (
     KEEP,
+    absent_apps,
     check_apps_choice,
     check_name_reuse,
     new_cluster_document,
+    with_absent_apps_running,
     with_local_apps,
     without_apps,
     without_deleted_apps,
@@ -61,15 +63,18 @@ from ood.cluster.features.lifecycle.machine import (
     parse_member_address,
     source_address_for,
 )
+from ood.cluster.features.lifecycle.superseded import SupersededCluster, add_superseded, end_passive
 from ood.cluster.membership.identity import (
     CertificateAuthority,
     MemberIdentity,
+    load_key,
     new_key,
     public_key_pin,
 )
 from ood.cluster.membership.invitations import Invitations, JoinToken, OpenInvitation
 from ood.cluster.membership.join import request_admission
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership, write_membership
+from ood.cluster.membership.recovery_proof import Recovery, RecoveryProof
 from ood.cluster.membership.roster import MACHINES_FILE, Roster, RosterEntry
 from ood.cluster.store.codec import DocumentCodec
 from ood.cluster.store.document import DOCUMENT
@@ -78,7 +83,7 @@ from ood.cluster.store.values import new_key as new_secret
 from ood.cluster.versions import check_all_can_read
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
-from ood.common.clock import to_rfc3339
+from ood.common.clock import to_rfc3339, wall_time
 from ood.common.daemons import find_daemon
 from ood.common.home import StateDirectory
 from ood.common.paths import CLUSTER_DIRECTORY
@@ -99,7 +104,7 @@ from ood.model.cluster.members import (
     NewMember,
 )
 from ood.model.cluster.merge import without_machine_settings
-from ood.model.deployment.release import data_directory
+from ood.model.deployment.release import data_directory, release_directory
 from ood.model.document import App, Document
 from ood.model.schema import parse_document
 from ood.net.listen import port_is_free
@@ -110,6 +115,8 @@ READY_SECONDS = 30.0
 POLL_SECONDS = 0.2
 
 RestartService = Callable[[], "Deferred[None]"]
+BringApps = Callable[[EtcdLink, Machine, list[Machine]], Awaitable[None]]
+"""Given the joining machine and all members, adds that machine's apps to the cluster."""
 
 
 @implementer(IClusterFounder)
@@ -152,17 +159,29 @@ class ClusterFounder:
     @deferred
     async def create(self, order: NewCluster) -> bool:
         machine, document = _machine(order), self._store.document
-        writing = [name for name, app in document.apps.items() if await self._writes(name, app)]
         former = read_former_cluster(self._home)
-        return await self._create(order, machine, document, {}, writing=writing, former=former)
+        own = without_apps(document, absent_apps(document, former)).apps
+        writing = [name for name, app in own.items() if await self._writes(name, app)]
+        values: dict[str, bytes] = {}
+        for address in former.floating if order.recover else ():
+            values |= {SHARED + key: value for key, value in address.as_values().items()}
+        return await self._create(order, machine, document, values, writing=writing, former=former)
+
+    def _has_release(self, name: str, app: App) -> bool:
+        """Whether an app's code is here; if it isn't, its user may be missing too."""
+        return app.release is not None and os.path.isdir(
+            release_directory(str(self._home.apps), name, app.release)
+        )
 
     async def _writes(self, name: str, app: App) -> bool:
         """Whether a released app has a database, or keeps files in its own directory."""
         if not app.is_program or app.release is None:
             return False
-        if self._databases.of(name):
+        if self._databases.of(name) or app.shared:
             return True
-        return bool(app.shared or (await self._data.written(name, app)).persistent)
+        return self._has_release(name, app) and bool(
+            (await self._data.written(name, app)).persistent
+        )
 
     @deferred
     async def restore(self, place: JoiningMachine, backup: ClusterBackup) -> bool:
@@ -203,9 +222,11 @@ class ClusterFounder:
         facts = {
             name: (await self._facts(name, app)).runtime
             for name, app in document.apps.items()
-            if app.release is not None and app.is_program
+            if app.is_program and self._has_release(name, app)
         }
         document = new_cluster_document(document, machine, facts, writing, former)
+        if order.recover:
+            document = with_absent_apps_running(document, former)
         membership = Membership(
             machine=machine,
             etcd=parse_endpoints(order.etcd) or (endpoint_url(machine.address, ETCD_CLIENTS_PORT),),
@@ -230,6 +251,8 @@ class ClusterFounder:
             await link.values.change(
                 {DOCUMENT: DocumentCodec().encode(without_machine_settings(document))}
             )
+            if order.recover and former.key:
+                await deferToThread(add_superseded, self._home, _superseded(former, machine))
             machines = {machine.name: RosterEntry(machine, link.identity.pin)}
             return await self._become_member(membership, machines)
 
@@ -238,11 +261,20 @@ class ClusterFounder:
     @deferred
     async def join(self, order: NewMember) -> bool:
         check_apps_choice(self._store.document, order.apps, witness=order.witness)
+        return await self.enter(order, partial(self._bring_apps, order))
+
+    async def enter(
+        self, order: NewMember, bring_apps: BringApps, *, is_listening: bool = False
+    ) -> bool:
+        """Join a cluster; return whether ood restarts itself.
+
+        :param is_listening: whether this service already has the members' port.
+        """
         host, port = parse_member_address(order.host)
         source = await deferToThread(source_address_for, host, port)
         machine = _machine(msgspec.structs.replace(order, address=order.address or source))
         machine = msgspec.structs.replace(machine, witness=order.witness)
-        await self._check(runs_etcd=True)
+        await self._check(runs_etcd=True, is_listening=is_listening)
         key = new_key()
         pin = public_key_pin(key.public_key())
         admission = await request_admission(
@@ -274,16 +306,21 @@ class ClusterFounder:
                 if data.peers:
                     check_source_address(machine, source, members)
                 await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
-                _, shared, _ = await read_document(link.values)
-                check_name_reuse(shared, machine, self._has_data)
-                brought = self._store.document if order.apps == KEEP else Document()
-                record_join(self._directory, brought, shared)
-                if order.apps == KEEP:
-                    await change_document(link.values, partial(self._add_apps, machine, members))
+                await bring_apps(link, machine, members)
                 return await self._become_member(membership, data.machines)
             except BaseException:
                 await self._withdraw(link, machine, pin, JoinToken.parse(order.token))
                 raise
+
+    async def _bring_apps(
+        self, order: NewMember, link: EtcdLink, machine: Machine, members: list[Machine]
+    ) -> None:
+        _, shared, _ = await read_document(link.values)
+        check_name_reuse(shared, machine, self._has_data)
+        brought = self._store.document if order.apps == KEEP else Document()
+        record_join(self._directory, brought, shared)
+        if order.apps == KEEP:
+            await change_document(link.values, partial(self._add_apps, machine, members))
 
     def _has_data(self, name: str) -> bool:
         is_kept = name in self._store.document.apps
@@ -329,7 +366,7 @@ class ClusterFounder:
 
     # -- steps, each of which is undone after a failure
 
-    async def _check(self, *, runs_etcd: bool) -> None:
+    async def _check(self, *, runs_etcd: bool, is_listening: bool = False) -> None:
         """Check that this machine has the required programs and free ports.
 
         :raises OodError: something is missing.
@@ -337,7 +374,7 @@ class ClusterFounder:
         left = find_daemon(self._reactor, self._directory / ETCD_DIRECTORY)
         if left is not None:  # left by an interrupted attempt
             await left.end(self._clock)
-        ports = [MEMBERS_PORT]
+        ports = [] if is_listening else [MEMBERS_PORT]
         if runs_etcd:
             await deferToThread(check_version, find_etcd())
             ports += [ETCD_CLIENTS_PORT, ETCD_PEERS_PORT]
@@ -436,14 +473,22 @@ class ClusterFounder:
         await deferToThread(replace_file, self._directory / MACHINES_FILE, content)
         await deferToThread(write_membership, self._directory, membership)
         await deferToThread(forget_former_cluster, self._home)
+        restarts = True
         try:
             await self._restart_service()
         except NewVersionError:
             raise
         except UnavailableError as error:
             self.log.warn("{error}", error=str(error))
-            return False
-        return True
+            restarts = False
+        end_passive(self._home)  # last, because a failure undoes the membership
+        return restarts
+
+
+def _superseded(former: FormerCluster, machine: Machine) -> SupersededCluster:
+    recovery = Recovery(machine.name, wall_time(), former.apps)
+    proof = RecoveryProof.sign(recovery, load_key(former.key))
+    return SupersededCluster(proof, former.key, former.members)
 
 
 def _machine(order: MachineOptions) -> Machine:

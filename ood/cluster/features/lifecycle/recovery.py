@@ -39,6 +39,7 @@ def plan_recovery(
     return RecoveryPlan(
         machine=former.machine,
         address=former.address,
+        floating=tuple(str(stored.floating) for stored in former.floating),
         copies=tuple(copies.values()),
         lost={
             name: min(app.machines)

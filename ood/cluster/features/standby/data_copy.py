@@ -24,6 +24,7 @@ from ood.cluster.features.standby.requests import Delete
 from ood.cluster.features.standby.requirements import RequirementError, find_gap
 from ood.cluster.features.standby.watchdog import kill_app
 from ood.cluster.features.standby_files import RECORD_FILE, CopyRecord, mark_current
+from ood.cluster.membership.standing import MemberState
 from ood.cluster.store.standbys import APPS, LAGS, PATRONI, REMOVALS, LagReport, StandbyRecords
 from ood.common.atomic import replace_file, sync_directory
 from ood.common.background import Background, with_timeout
@@ -234,10 +235,14 @@ class DataCopy:
             await self._changes.until(lambda: self._is_due, self._clock.seconds() + CHECK_SECONDS)
 
     async def _converge(self) -> None:
-        records = self._records
+        records, standing = self._records, self._cluster.standing
+        if standing.state is MemberState.REMOVED:
+            self._step_down()
+            await self.patroni.process.end()
+            return
         if not self._has_lease:
             self._step_down()
-        if not records.known:
+        if not records.known or not (self._has_lease or standing.state is MemberState.MEMBER):
             return
         if records.is_forgotten(self.standby):
             await self._await_removal()
@@ -368,6 +373,8 @@ class DataCopy:
                 await replica.lead()
         await self._close()
         for replica in self.replicas:
+            if removal.forced and not is_kept:
+                await replica.keep_unsynced()
             await replica.dissolve(keep=is_kept or removal.forced)
         await self._release_databases(removal)
         if is_kept:

@@ -59,6 +59,9 @@ class Replica(Protocol):
     async def close(self) -> None:
         """End all background work, because ood stops or the standby is being removed."""
 
+    async def keep_unsynced(self) -> None:
+        """After :meth:`close`, keep what the peer never got, because its copy was chosen."""
+
     async def dissolve(self, *, keep: bool) -> None:
         """After :meth:`close`, undo the replication for good.
 

@@ -98,12 +98,11 @@ def lose_quorum(scenario: Scenario, *, leaves_first: bool = False) -> None:
 def take_back_old_leader(scenario: Scenario) -> None:
     survivor, old = scenario.leader, scenario.standby
     old.boot()
-    (rejoin,) = remedies(old, "is in a new cluster")
+    (readmit,) = remedies(old, "is passive")
     assert old.attempt(f"{PSQL} -c 'SELECT 1'").returncode, "the old copy was started"
-    assert "still responds" in old.run("ood cluster recover --yes", 1)
+    assert "already recovered" in old.run("ood cluster recover --yes", 1)
     assert not problems(old, "fails to restart")
-    token = json.loads(survivor.run("ood cluster invite --json"))["token"]
-    old.run(rejoin.replace("TOKEN", token))
+    survivor.run(readmit)
     save_replaced_databases(old, "last")
     assert "recovered" in old.run(f"{CURL} {VISITOR} localhost/orders")
 
@@ -114,6 +113,7 @@ def join_unrelated_cluster(scenario: Scenario) -> None:
     other.run(f"ood cluster leave; ood cluster create --address {other.address}")
     (join,) = re.findall(r"ood cluster join .*--token \S+", other.run("ood cluster invite"))
     old.boot()
+    remedies(other, f"{old.name} is back")
     old.run(f"ood cluster leave --force; {join} --apps remove")
     save_replaced_databases(old, "last")
     assert not problems(old, "is down")

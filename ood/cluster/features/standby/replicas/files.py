@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
@@ -17,20 +17,18 @@ from ood.cluster.features.standby.replica import ReplicaContext
 from ood.cluster.features.standby.replicas import rsync
 from ood.cluster.features.standby.replicas.link import ReplicaLink
 from ood.cluster.features.standby.replicas.mirror import (
-    DATA,
     SPARE,
-    UNSYNCED,
     Layout,
     Mirror,
     MirrorState,
     Records,
     file_time_ns,
 )
+from ood.cluster.features.unsynced.keeping import DATA
 from ood.common.background import run_shielded, wait_shielded
 from ood.databases.clients import DatabaseError
-from ood.errors import ConflictError, NotFoundError, Remedy, UnavailableError
+from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.model.document import App
-from ood.model.monitoring.findings import Finding
 from ood.system.accounts import find_account, owner_of
 
 T = TypeVar("T")
@@ -67,7 +65,6 @@ class FileReplica:
                 (Route("POST", "/records"), self._records),
             ],
         )
-        context.cluster.problem_sources.append(self._problems)
 
     @property
     def _app(self) -> App:
@@ -99,9 +96,11 @@ class FileReplica:
         return self._link.lag()
 
     async def close(self) -> None:
-        with suppress(ValueError):
-            self._context.cluster.problem_sources.remove(self._problems)
         await self._link.close()
+
+    async def keep_unsynced(self) -> None:
+        if (self._home / DATA).exists():
+            await _in_thread(self._mirror.keep_unsynced)
 
     async def dissolve(self, *, keep: bool) -> None:
         if not (self._home / DATA).exists():
@@ -112,18 +111,6 @@ class FileReplica:
         else:
             await _in_thread(self._mirror.remove)
         await _in_thread(self._mirror.discard_spare)
-
-    def _problems(self) -> Iterator[Finding]:
-        cause = f"{self._name} has data here that {self._context.peer} lacked when it took over"
-        if paths := sorted(self._home.glob(f"{UNSYNCED}/*")):
-            remedies = (Remedy(f"copy what you need from {path}, then delete it") for path in paths)
-            yield Finding(
-                kind="cluster",
-                code="unsynced_data",
-                subject=self._name,
-                cause=cause,
-                remedies=tuple(remedies),
-            )
 
     async def _take_over(self) -> None:
         """Make the last copy the app's own, and finish an update that it has missed."""

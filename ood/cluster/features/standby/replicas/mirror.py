@@ -8,7 +8,6 @@ which share their files with the app's by hard links, and a complete copy trades
 from __future__ import annotations
 
 import errno
-import os
 import shutil
 import stat
 import time
@@ -21,6 +20,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
+from ood.cluster.features.unsynced.keeping import DATA, keep_written_files, trees_in
 from ood.common import userfiles
 from ood.common.atomic import replace_file, sync_directory
 from ood.deploy.releases.files import PASSAGE_MODE, RELEASE_MODE, make_owned_directory
@@ -29,14 +29,12 @@ from ood.model.deployment.release import FACTS
 from ood.model.document import App
 from ood.persistent_files import records
 from ood.persistent_files.parking import lock_parked_files
-from ood.persistent_files.release_tree import create_data_directory, unchanged_shipped_files
+from ood.persistent_files.release_tree import create_data_directory
 from ood.system.accounts import SystemUser
 from ood.system.filecopy import sync_disk
-from ood.system.usertree import PUBLIC_MODE, UserTree, exchange
+from ood.system.usertree import PUBLIC_MODE, exchange
 
-DATA, SPARE, BASIS = "data", "standby", "basis"
-UNSYNCED = "unsynced"
-"""Directory below ``apps/APP`` for the data that a new leader never got."""
+SPARE, BASIS = "standby", "basis"
 MANIFESTS = (".json", ".handover", ".created", ".programs")
 CLOCK_REALTIME_COARSE = 5
 """The clock of files' timestamps, which is some milliseconds behind the usual one."""
@@ -87,12 +85,6 @@ class MirrorState(msgspec.Struct, frozen=True, kw_only=True):
 
 def file_time_ns() -> int:
     return time.clock_gettime_ns(CLOCK_REALTIME_COARSE)
-
-
-def unsynced_directory(home: Path) -> Path:
-    """Create an app's directory for the data that a new leader never got; only root can enter."""
-    (home / UNSYNCED).mkdir(mode=0o700, exist_ok=True)
-    return home / UNSYNCED
 
 
 @dataclass(frozen=True)
@@ -153,7 +145,7 @@ class Mirror:
         for passage in (self.home / "releases", spare, spare / "releases"):
             passage.mkdir(exist_ok=True)
             passage.chmod(PASSAGE_MODE)
-        for tree in {*_trees_in(spare)} - {*trees}:
+        for tree in {*trees_in(spare)} - {*trees}:
             self.discard_spare(tree)
         for tree in trees:
             if not (spare / tree).exists():
@@ -194,7 +186,7 @@ class Mirror:
         """Make a complete copy the app's files."""
         for tree in filter(self.is_read_only_spare, layout.trees()):
             (self.home / SPARE / tree).chmod(userfiles.READ_ONLY_MODE)
-        self._keep_unsynced(self.home / SPARE / tree for tree in layout.trees())
+        self.keep_unsynced(self.home / SPARE / tree for tree in layout.trees())
         with userfiles.open_directory(self.home) as handle:
             sync_disk(handle)
         inodes = {tree: (self.home / SPARE / tree).stat().st_ino for tree in layout.trees()}
@@ -230,53 +222,17 @@ class Mirror:
 
     def remove(self) -> None:
         """Delete the app's files here, except for those that the other member never got."""
-        self._keep_unsynced(())
+        self.keep_unsynced()
         self.save(MirrorState(is_copy=True))
         names = tuple(path.name for path in self.home.glob("releases/*") if path.is_dir())
         for path in reversed(Layout(names).records()):
             (self.home / path).unlink(missing_ok=True)
-        for tree in _trees_in(self.home):
+        for tree in trees_in(self.home):
             shutil.rmtree(self.home / tree)
         create_data_directory(self.home, self.account)  # its owner is the user to remove later
 
-    def _keep_unsynced(self, copy: Iterable[Path]) -> None:
+    def keep_unsynced(self, copy: Iterable[Path] = ()) -> None:
         """Keep the files that the app wrote here after the last sync, unless ``copy`` has them."""
         state = self.state()
-        if state.is_copy:
-            return
-        written = {
-            inode: (tree, path)
-            for tree in _trees_in(self.home)
-            for path, inode in self._written_since(tree, state.synced_ns).items()
-        }
-        for top in copy if written else ():
-            with UserTree(top, self.account) as files:
-                for entry in files.entries():
-                    written.pop(entry.status.st_ino, None)
-        name = time.strftime("files-%Y%m%d-%H%M%S", time.gmtime())
-        for tree, path in written.values():
-            with (
-                UserTree(self.home / tree, self.account) as source,
-                UserTree(unsynced_directory(self.home), self.account) as kept,
-            ):
-                kept.hard_link(source, path, kept.unused_path(f"{name}/{tree}/{path}"))
-
-    def _written_since(self, tree: str, since_ns: int) -> dict[str, int]:
-        """Return the inodes of the files that the app has changed in a tree, by path."""
-        with UserTree(self.home / tree, self.account) as files:
-            found = {
-                path: status.st_ino
-                for path, _, _, status in files.entries()
-                if stat.S_ISREG(status.st_mode) and status.st_ctime_ns >= since_ns
-            }
-        if found and tree != DATA:
-            for path in unchanged_shipped_files(
-                self.home, self.account, os.path.basename(tree), found
-            ):
-                del found[path]
-        return found
-
-
-def _trees_in(top: Path) -> list[str]:
-    paths = (*top.glob("releases/*"), top / DATA)
-    return [str(path.relative_to(top)) for path in paths if path.is_dir()]
+        if not state.is_copy:
+            keep_written_files(self.home, self.account, state.synced_ns, copy)

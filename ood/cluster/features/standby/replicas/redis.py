@@ -22,7 +22,7 @@ from ood.api.router import Route
 from ood.cluster.features.databases import DatabaseTunnelPort
 from ood.cluster.features.standby.replica import ReplicaContext
 from ood.cluster.features.standby.replicas.link import LAG_SECONDS_MAX, SYNC_SECONDS, ReplicaLink
-from ood.cluster.features.standby.replicas.mirror import unsynced_directory
+from ood.cluster.features.unsynced.keeping import unsynced_directory
 from ood.common.atomic import replace_file
 from ood.databases.redis.engine import RedisEngine
 from ood.errors import UnavailableError
@@ -123,6 +123,9 @@ class RedisReplica:
     async def close(self) -> None:
         await self._link.close()
         await self._stop()
+
+    async def keep_unsynced(self) -> None:
+        """Do nothing: the whole database is set aside."""
 
     async def dissolve(self, *, keep: bool) -> None:
         if keep and managed_login(self._context):
