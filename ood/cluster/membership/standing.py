@@ -199,7 +199,7 @@ class StandingMonitor(MemberStanding, BackgroundService):
             is_listed = not self._roster.excludes_me(self._roster.entries)
             return self.state is not MemberState.MEMBER and self._shared.quorum and is_listed
 
-        while not self.proof:
+        while self.running and not self.proof:
             await self._changes.until(is_due, inf, PATIENCE_SECONDS)
             try:
                 await self._ask()  # a quorum doesn't show that nobody has recovered
@@ -218,7 +218,7 @@ class StandingMonitor(MemberStanding, BackgroundService):
             return not self._shared.quorum or self._members.answering != {*self._roster.entries}
 
         patient_until = self._clock.seconds() + PATIENCE_SECONDS
-        while not self.proof:
+        while self.running and not self.proof:
             await self._changes.until(is_due, inf, PATIENCE_SECONDS)
             entries, present = self._roster.entries, self._members.answering
             verdicts = await self._ask(present)

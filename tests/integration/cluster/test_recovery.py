@@ -126,6 +126,7 @@ class StandbyTests(RecoveryCase):
 
         self.assertNotIn("ood restore", self.recover())
         self.assertIn("crm is down until server1 is back", self.recover())
+        self.assertIn("readmit", self.remedy(two, "No server runs crm"))
         self.assertEqual(self.get(two.address, "shop", "/orders"), "first")
         self.assertEqual(self.get(two.address, "shop", "/upload/new"), "new")
 

@@ -32,7 +32,7 @@ from ood.system.requirements import admin_extensions
 from ood.system.users.usernames import PREFIX as OWN_USERS
 
 ENGINES = ("postgres", "redis")
-MANUAL = Remedy("see", "ood help failover")
+MANUAL = Remedy("read the requirements", "ood help failover")
 
 
 class ServerNeeds(msgspec.Struct, frozen=True):

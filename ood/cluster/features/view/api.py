@@ -23,6 +23,7 @@ from ood.api.router import Handler, Route, Router
 from ood.api.streams import ResponseStream
 from ood.api.types import app_path
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.lifecycle.superseded import read_superseded
 from ood.cluster.features.view.checkup import MachineCheckup
 from ood.cluster.features.view.events import ClusterEvents
 from ood.cluster.features.view.fanout import TOPIC, FanoutClient
@@ -214,6 +215,32 @@ async def _get_diagnostics(
     return merge_machines({others.me: here, **msgspec.convert(answers, dict[str, AppDiagnostics])})
 
 
+def _monitor_machines(
+    cluster: ClusterContext, deps: FeatureDependencies, others: FanoutClient
+) -> None:
+    def unreachable() -> Iterator[Trouble]:
+        if not cluster.shared.quorum:
+            yield quorum_trouble(cluster, deps)
+            yield from still_absent(cluster, deps.problems.unresolved())
+            return
+        is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
+        records = cluster.standbys
+        standbys = [*map(records.describe, records.by_app.values())] if records else []
+        down = apps_of_absent_members(cluster, deps)
+        yield from find_unreachable_machines(others.summary(), down, standbys, is_member=is_member)
+        yield from explain_unreachable_apps(cluster.members, deps.store.document.apps)
+
+    old = {name for superseded in read_superseded(deps.home) for name in superseded.members}
+
+    def stranded() -> Iterator[Trouble]:
+        apps = deps.store.document.apps.items()
+        without_copy = {name: app for name, app in apps if not cluster.holds(name)}
+        return find_stranded_apps(cluster.members, without_copy, deps.problems.unresolved(), old)
+
+    deps.problems.add("the machines", unreachable)
+    deps.problems.add("the apps' machines", stranded)
+
+
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Extend this machine's API to all machines."""
     clock, controller = deps.clock, deps.controller
@@ -227,25 +254,7 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     events.bus.subscribe(deps.proxies.caches.follow)  # visitors of all machines see a new release
     problems = ClusterProblems(deps.problems, others)
 
-    def unreachable() -> Iterator[Trouble]:
-        if not cluster.shared.quorum:
-            yield quorum_trouble(cluster, deps)
-            yield from still_absent(cluster, deps.problems.unresolved())
-            return
-        is_member = cluster.standing.state not in {MemberState.WAITING, MemberState.REMOVED}
-        records = cluster.standbys
-        standbys = [*map(records.describe, records.by_app.values())] if records else []
-        down = apps_of_absent_members(cluster, deps)
-        yield from find_unreachable_machines(others.summary(), down, standbys, is_member=is_member)
-        yield from explain_unreachable_apps(cluster.members, deps.store.document.apps)
-
-    deps.problems.add("the machines", unreachable)
-    deps.problems.add(
-        "the apps' machines",
-        lambda: find_stranded_apps(
-            cluster.members, deps.store.document.apps, deps.problems.unresolved()
-        ),
-    )
+    _monitor_machines(cluster, deps, others)
 
     async def read_states() -> list[Plain]:
         await problems.refresh()

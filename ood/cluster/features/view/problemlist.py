@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 import msgspec
@@ -67,7 +67,10 @@ def find_unreachable_machines(
             kind="machine",
             subject=subject,
             cause=" ".join((cause, *exposed)),
-            remedies=(Remedy(f"start or reconnect {subject}"), Remedy("see", "ood cluster")),
+            remedies=(
+                Remedy(f"start or reconnect {subject}"),
+                Remedy("check what its loss would cost", "ood cluster"),
+            ),
             after_seconds=AWAY_SECONDS,
             apps=apps,
             condition=DOWN if apps else SERVING,
@@ -95,11 +98,12 @@ def explain_unreachable_apps(members: IMembers, apps: Mapping[str, App]) -> Iter
 
 
 def find_stranded_apps(
-    members: IMembers, apps: Mapping[str, App], known: Iterable[Problem]
+    members: IMembers, apps: Mapping[str, App], known: Iterable[Problem], old: Container[str] = ()
 ) -> Iterator[Trouble]:
     """Report apps that should run, but only on machines that are no longer in the cluster.
 
     :param known: the open problems. A recovery stops the apps that it can't run, which stay down.
+    :param old: the servers that can be readmitted.
     """
     were_down = {app for problem in known if problem.kind == "machine" for app in problem.apps}
     is_reporter = choose_coordinator(members) == members.me
@@ -109,7 +113,8 @@ def find_stranded_apps(
             for name, app in apps.items()
             if app.machines and members.machines.keys().isdisjoint(app.machines)
             if (is_reporter if app.running else name in were_down)
-        }
+        },
+        old,
     )
 
 
