@@ -80,13 +80,13 @@ from ood.model.deployment.release import (
     Release,
 )
 from ood.model.deployment.source_errors import UnknownRefError
-from ood.model.deployment.variable_table import new_unset_variables
 from ood.model.document import App, to_plain
 from ood.model.plan import NONE, Plan, merge_plans
 from ood.model.plan_findings import plan_advice
 from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
 from ood.model.values.revisions import ResolvedRef
 from ood.model.values.tags import TAGS
+from ood.model.variable_table import new_unset_variables
 from ood.system.command import NodeRuntime
 from ood.system.machine import free_bytes
 from ood.system.redaction import (

@@ -6,8 +6,8 @@ import re
 
 import msgspec
 
-from ood.model.deployment.variable_table import VariableRow
 from ood.model.plan_findings import PlanFinding, plan_advice
+from ood.model.variable_table import VariableRow
 
 DECLARED = "declared"
 """Stated by a setting, or by a file that exists to configure the project."""

@@ -42,7 +42,6 @@ from ood.model.death import DeathList
 from ood.model.deployment.clones import CloneOrder, CloneResult, RehearsalResult
 from ood.model.deployment.release import BUILD_STATES, Build, DeployOrder, Release, Step
 from ood.model.deployment.renames import RenameResult
-from ood.model.deployment.variable_table import VariableTable
 from ood.model.logins import ClientProgram, ConnectionUsage, Database
 from ood.model.monitoring.actions import CHANNELS, OUTCOMES, Action
 from ood.model.monitoring.diagnostics import AppDiagnostics
@@ -67,6 +66,7 @@ from ood.model.status import (
     StatsHistory,
 )
 from ood.model.values.node_versions import NodeUpdate, NodeUse
+from ood.model.variable_table import VariableTable
 
 
 def struct_schemas() -> Schema:

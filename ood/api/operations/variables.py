@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from ood.api.operation import OperationGroup, Role, RunsOn, Scope, operation, require_subsystem
 from ood.api.responses import WebRequest
 from ood.interfaces import IController
-from ood.model.deployment.variable_table import VariableTable
+from ood.model.variable_table import VariableTable
 
 FindVariables = Callable[[str], Awaitable[VariableTable]]
 

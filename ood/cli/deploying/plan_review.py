@@ -22,7 +22,6 @@ from ood.cli.deploying.source_options import with_setting
 from ood.cli.deploying.variable_table import ask_for_values, show_variables
 from ood.cli.session import CommandContext
 from ood.model import logins
-from ood.model.deployment.variable_table import VariableRow
 from ood.model.plan import (
     ADVICE_PRINTED,
     COMMANDS,
@@ -36,6 +35,7 @@ from ood.model.plan import (
     PlanEntry,
 )
 from ood.model.schema import APP_KEYS, parse_value
+from ood.model.variable_table import VariableRow
 
 UNATTENDED_SECONDS = 30
 """Wait for the first answer: a script may have a terminal, too, and must not hang."""

@@ -8,8 +8,8 @@ from ood.cli.console.output import Output
 from ood.cli.console.prompts import ask_line, ask_secret, interruptible_prompt
 from ood.cli.console.text import escape_controls
 from ood.cli.deploying.plan_text import align_rows
-from ood.model.deployment.variable_table import VariableRow
 from ood.model.secrecy.values import suggests_secret
+from ood.model.variable_table import VariableRow
 
 ROWS_PRINTED = 25
 """Variables that a deployment prints: about a screen. ``ood plan`` has them all."""

@@ -85,7 +85,7 @@ async def _show_table(session: CommandContext, app: str) -> None:
     import msgspec
 
     from ood.cli.deploying.variable_table import table_lines
-    from ood.model.deployment.variable_table import VariableTable
+    from ood.model.variable_table import VariableTable
 
     try:
         answer = await session.client.ask(routes.list_variables(app))

@@ -9,9 +9,9 @@ from ood.detect.analyzer.service import Analyzer
 from ood.detect.variables.advice import public_key_advice
 from ood.detect.variables.facts import SigningKey
 from ood.interfaces import IStore
-from ood.model.deployment.variable_table import VariableTable
 from ood.model.document import FOUND, App, Document
 from ood.model.monitoring.findings import Finding
+from ood.model.variable_table import VariableTable
 
 
 class AppVariables:

@@ -6,8 +6,8 @@ import re
 from collections.abc import Sequence
 
 from ood.errors import WorkerError
-from ood.model.deployment.variable_table import VariableRow, describe_unset, new_unset_variables
 from ood.model.remedies import variables_remedy
+from ood.model.variable_table import VariableRow, describe_unset, new_unset_variables
 from ood.procmon.core.variables import is_unrelated
 from ood.text.encoding import without_colours
 

@@ -8,10 +8,10 @@ from msgspec.structs import replace
 
 from ood.deploy.planning.situation import Situation
 from ood.detect.facts import Facts
-from ood.model.deployment.variable_table import BY_OOD, BY_SETTING, VariableRow
 from ood.model.plan import SECRET, VARIABLE, Plan
 from ood.model.secrecy.settings import mask_comment, mask_setting
 from ood.model.secrecy.values import Form
+from ood.model.variable_table import BY_OOD, BY_SETTING, VariableRow
 
 
 def variable_table(

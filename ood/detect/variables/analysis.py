@@ -37,8 +37,8 @@ from ood.detect.variables.sessions import find_signing
 from ood.detect.variables.signing_keys import KeySurvey
 from ood.detect.variables.usage import VariableUsage, find_usages
 from ood.model.apps.variables import PLACEHOLDER, is_app_variable, is_plain_value
-from ood.model.deployment.variable_table import VariableRow
 from ood.model.values.placeholders import DATA, URL
+from ood.model.variable_table import VariableRow
 
 VARIABLES_MAX = 1_000
 """Variables of each kind to examine; large apps have a few hundred."""

@@ -7,7 +7,7 @@ from enum import Enum
 
 import msgspec
 
-from ood.model.deployment.variable_table import VariableRow
+from ood.model.variable_table import VariableRow
 
 ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 """Files from which apps read variables; later ones take precedence."""

@@ -15,7 +15,7 @@ from ood.detect.source.index import SourceIndex
 from ood.detect.variables.examples import find_examples
 from ood.detect.variables.usage import VariableUsage
 from ood.model.apps.variables import is_app_variable
-from ood.model.deployment.variable_table import BY_ENV_FILE, VariableRow
+from ood.model.variable_table import BY_ENV_FILE, VariableRow
 
 TEXT_LENGTH_MAX = 200
 """Characters of a value or comment: about two lines of a terminal."""

@@ -19,11 +19,11 @@ from ood.diagnostics.releases.core.comparison import (
     unserved_requests,
 )
 from ood.errors import Remedy
-from ood.model.deployment.variable_table import describe_unset
 from ood.model.deployment.verdict import ReleaseVerdict, RollbackState
 from ood.model.monitoring.diagnostics import Diagnosis, DiagnosisEvidence, ErrorGroup
 from ood.model.monitoring.problems import with_full_stop
 from ood.model.remedies import risky_rollback_remedies, variables_remedy
+from ood.model.variable_table import describe_unset
 from ood.text.personal_data import error_signature
 
 WORKED_SHARE_MAX = 0.05

@@ -6,8 +6,6 @@ from collections.abc import Iterable, Sequence
 
 import msgspec
 
-from ood.model.data.tables import abbreviate_names
-
 BY_ENV_FILE = "env file"
 BY_OOD = "ood"
 BY_SETTING = "setting"
@@ -45,4 +43,4 @@ def new_unset_variables(table: Iterable[VariableRow]) -> tuple[str, ...]:
 
 def describe_unset(names: Sequence[str]) -> str:
     """Return the end of a sentence, such as "A, B, which are not set"."""
-    return f"{abbreviate_names(names)}, which {'is' if len(names) == 1 else 'are'} not set"
+    return f"{', '.join(names)}, which {'is' if len(names) == 1 else 'are'} not set"
