@@ -63,6 +63,8 @@ OWN_FILES: Mapping[str, str] = {
     "ood/deploy/releases/deploykeys.py": "keys are root's",
     "ood/deploy/releases/files.py": "names of releases are root's",
     "ood/deploy/releases/installation.py": "Node's headers",
+    "ood/deploy/releases/managers.py": "resolves the link to the system's npm",
+    "ood/deploy/releases/neon.py": "a script in ood's own package",
     "ood/deploy/releases/native_modules.py": "/proc; in releases by open directories",
     "ood/deploy/releases/package_cache.py": "only root may enter; in releases by open directories",
     "ood/deploy/releases/protection.py": "names of releases are root's",
