@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import get
+from tests.support.ood import wait_until
 from tests.support.sharedservice import shared_service
 from tests.support.sources import write_sources
 
@@ -48,7 +50,8 @@ class HostingFileTests(SynchronousTestCase):
         headers = {"public/_headers": "/*\n  X-A: 1\n/*.html\n  X-B: 2"}
         self.start(pages | headers | {"public/_redirects": "/old /\n/* /404.html 404"})
         self.assertEqual(self.statuses("/", "/old", "/_redirects"), [200, 301, 410])
-        self.assertEqual(get(self.service.http_port, HOST, "/cake").body, b"Sold out")
+        visit = partial(get, self.service.http_port, HOST, Accept="text/html")
+        wait_until(lambda: visit("/cake").body == b"Sold out", "the site's own error page")
         self.update({"public/_redirects": "/new /index.html 200"})
         self.assertEqual(self.statuses("/old", "/new"), [404, 200])
         self.service.ood("config", "-a", HOST, "-s", "hostingFiles", "false")
