@@ -7,7 +7,7 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.deploying.variable_table import table_lines
+from ood.cli.console.variable_table import table_lines
 from ood.control.deploying.unset_variables import name_unset_variables
 from ood.errors import ReleaseError
 from tests.plans.deployments import Deployments

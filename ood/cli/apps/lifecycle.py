@@ -58,7 +58,7 @@ async def start_command(session: CommandContext, apps: Sequence[str]) -> None:
     """Start apps and wait until all their workers respond."""
     started = await _each(session, apps, _start)
     if not session.output.json:
-        from ood.cli.apps.reachability import warn_if_unreachable
+        from ood.cli.status.reachability import warn_if_unreachable
 
         await warn_if_unreachable(session, started)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from textwrap import wrap
 
@@ -15,6 +15,8 @@ _CONTROL = re.compile(
     # C0 except tab, DEL, C1, and bidirectional controls.
     "[\x00-\x08\x0a-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028\u2029\u202a-\u202e\u2066-\u2069]"
 )
+CELL_WIDTH_MAX = 44
+"""Characters beyond which a cell shifts only its own line, so that the others fit a terminal."""
 HANG = 4
 """Indentation of continuation lines."""
 _COMMAND = re.compile(
@@ -163,3 +165,13 @@ def format_time(stamp: str) -> str:
 def format_age(stamp: str, now: datetime) -> str:
     """Format the time elapsed since an API timestamp, such as ``2h 5m``."""
     return format_duration(max(round((now - local_time(stamp)).total_seconds() * 1000), 0))
+
+
+def align_rows(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return the lines of a table. Nothing is cut: the end of a command matters, too."""
+    escaped = [list(map(escape_controls, row)) for row in rows]
+    widths = [
+        max((len(cell) for cell in column if len(cell) <= CELL_WIDTH_MAX), default=0)
+        for column in zip(*escaped, strict=True)
+    ]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in escaped]

@@ -19,9 +19,9 @@ from ood.cli.console.input import absolute_source
 from ood.cli.console.progress import StepDisplay
 from ood.cli.console.prompts import ask_question, confirm, is_interactive
 from ood.cli.console.text import escape_controls
+from ood.cli.console.variable_table import show_variables
 from ood.cli.deploying.plan_text import show_changes
 from ood.cli.deploying.source_options import commit_option, prebuilt_option
-from ood.cli.deploying.variable_table import show_variables
 from ood.cli.names import APP
 from ood.cli.packages import install_missing
 from ood.cli.root import command

@@ -17,11 +17,11 @@ from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.output import Output
+from ood.cli.console.variable_table import show_variables
 from ood.cli.deploying.deploy import run_deployment, with_resolved_source
 from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_findings
 from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.deploying.source_options import source_options, variables_from_options, with_setting
-from ood.cli.deploying.variable_table import show_variables
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation

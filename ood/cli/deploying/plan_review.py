@@ -9,17 +9,16 @@ from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.prompts import ask_line, ask_secret, confirm, interruptible_prompt, is_attended
-from ood.cli.console.text import escape_controls
+from ood.cli.console.text import align_rows, escape_controls
+from ood.cli.console.variable_table import ask_for_values, show_variables
 from ood.cli.deploying.deploy import run_deployment
 from ood.cli.deploying.plan_text import (
     INDENT,
-    align_rows,
     dry_run_plans,
     entry_cells,
     show_findings,
 )
 from ood.cli.deploying.source_options import with_setting
-from ood.cli.deploying.variable_table import ask_for_values, show_variables
 from ood.cli.session import CommandContext
 from ood.model import logins
 from ood.model.plan import (

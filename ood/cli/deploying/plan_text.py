@@ -9,7 +9,7 @@ import msgspec
 
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
-from ood.cli.console.text import escape_controls
+from ood.cli.console.text import align_rows
 from ood.model.plan import (
     DATABASE,
     KINDS,
@@ -22,8 +22,6 @@ from ood.model.plan import (
 )
 from ood.model.plan_findings import PlanFinding
 
-CELL_WIDTH_MAX = 44
-"""Characters beyond which a cell shifts only its own line, so that the others fit a terminal."""
 PENDING = "(known after the build)"
 INDENT = "  "
 
@@ -45,16 +43,6 @@ def entry_summary(entry: PlanEntry) -> str:
 def entry_cells(entry: PlanEntry) -> tuple[str, ...]:
     """Return a plan entry's table row: kind, summary and evidence."""
     return entry.kind.ljust(_KIND_WIDTH), entry_summary(entry), entry.evidence
-
-
-def align_rows(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Return the lines of a table. Nothing is cut: the end of a command matters, too."""
-    escaped = [list(map(escape_controls, row)) for row in rows]
-    widths = [
-        max((len(cell) for cell in column if len(cell) <= CELL_WIDTH_MAX), default=0)
-        for column in zip(*escaped, strict=True)
-    ]
-    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in escaped]
 
 
 def show_entries(output: Output, entries: Sequence[PlanEntry], indent: str = "") -> None:

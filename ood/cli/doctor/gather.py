@@ -17,7 +17,6 @@ import msgspec
 import psutil
 
 from ood import __version__
-from ood.cli.apps.reachability import look_up
 from ood.cli.connection import responses
 from ood.cli.connection.access import NoAccessError
 from ood.cli.doctor.facts import (
@@ -29,6 +28,7 @@ from ood.cli.doctor.facts import (
     ServiceAnswers,
     UnitState,
 )
+from ood.cli.status.reachability import look_up
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import (
     ADDRESS_FILE,

@@ -84,7 +84,7 @@ async def _show_table(session: CommandContext, app: str) -> None:
     """Print the variables that an app reads, apart from the output, which is an env file."""
     import msgspec
 
-    from ood.cli.deploying.variable_table import table_lines
+    from ood.cli.console.variable_table import table_lines
     from ood.model.variable_table import VariableTable
 
     try:

@@ -8,7 +8,6 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ood.common.clock import to_rfc3339, wall_time
-from ood.control.apps.open_steps import OpenSteps
 from ood.control.databases.checks import (
     NO_TABLES_YET,
     empty_database_warnings,
@@ -23,6 +22,7 @@ from ood.control.databases.log_errors import (
     logged_error_warnings,
     unresolved_log_errors,
 )
+from ood.control.databases.open_steps import OpenSteps
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.outcome import (

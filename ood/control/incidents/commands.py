@@ -8,8 +8,8 @@ import msgspec
 from zope.interface import implementer
 
 from ood.common.background import deferred
-from ood.control.apps.open_steps import OpenSteps
 from ood.control.cluster import RemoteRequest
+from ood.control.databases.open_steps import OpenSteps
 from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.machines import Machines
 from ood.control.records.losses import LossRecords

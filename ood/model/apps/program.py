@@ -10,6 +10,7 @@ from typing import Any
 from ood.model.apps.schedule import parse_schedule
 from ood.model.plan import SKIPPABLE
 from ood.model.values import tags
+from ood.model.values.arguments import process_text
 from ood.model.values.globs import Globs
 from ood.model.values.kinds import (
     BOOLEAN,
@@ -18,7 +19,6 @@ from ood.model.values.kinds import (
     as_integer,
     as_object,
     as_text,
-    check_no_control_chars,
     checked_text,
     choice,
     list_of,
@@ -81,21 +81,12 @@ def _glob(value: Any) -> str:
     return text
 
 
-def _env_value(value: Any) -> str:
-    if isinstance(value, bool) or not isinstance(value, str | int | float):
-        raise ValueError(f"{show_value(value)} is not a string")
-    text = str(value)
-    if "\0" in text or len(text) > 1 << 17:
-        raise ValueError("contains a NUL character or is longer than 128 KiB")
-    return text
-
-
 def _environment(value: Any) -> dict[str, str]:
     value = as_object(value, "variable: --set env.NAME VALUE")
     for name in value:
         if not _ENV_NAME.fullmatch(name):
             raise ValueError(f"{show_value(name)} is not a valid variable name")
-    return {name: _env_value(text) for name, text in value.items()}
+    return {name: process_text(text) for name, text in value.items()}
 
 
 _paths = list_of(as_text, "files and directories")
@@ -130,9 +121,6 @@ WATCH = ValueType(
     {"anyOf": [{"type": "boolean"}, {"type": "array", "items": STRING}]},
 )
 GLOBS = list_of(_glob, "names or patterns such as uploads, *.json or data/**/cache")
-ARGUMENTS = list_of(
-    lambda value: check_no_control_chars(_env_value(value)), "a list of arguments", shell_words=True
-)
 ENVIRONMENT = ValueType(
     _environment,
     'an object such as {"NAME": "value"}',

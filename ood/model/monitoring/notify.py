@@ -17,9 +17,9 @@ from urllib.parse import SplitResult, urlsplit
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.apps import program
 from ood.model.monitoring.mail import ADDRESS, HIDDEN, SMTP, SmtpServer
 from ood.model.values import kinds as valuetypes
+from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.kinds import ValueType
 from ood.model.values.names import APPS
 
@@ -270,7 +270,7 @@ def _event(value: Any) -> str:
 
 
 _PARSERS: Mapping[str, Callable[[Any], Any]] = {
-    "command": program.ARGUMENTS.parse,
+    "command": ARGUMENTS.parse,
     "webhook": _web_url("webhook"),
     "email": ADDRESS.parse,
     "smtp": SMTP.parse,

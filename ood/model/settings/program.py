@@ -22,6 +22,7 @@ from ood.model.security.outgoing import DESTINATIONS
 from ood.model.security.vulnerabilities import ADVISORIES
 from ood.model.settings.key import BasicRow, Group, Holds, Key, Needs
 from ood.model.values import kinds
+from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
 from ood.model.values.node_versions import NODE_VERSION
 
@@ -102,7 +103,7 @@ class ProgramSettings(
     args: Annotated[
         tuple[str, ...],
         Key(
-            program.ARGUMENTS,
+            ARGUMENTS,
             "Arguments for the script.",
             holds=Holds.ARGUMENTS,
             types=PROGRAMS,
@@ -115,7 +116,7 @@ class ProgramSettings(
     node_args: Annotated[
         tuple[str, ...],
         Key(
-            program.ARGUMENTS,
+            ARGUMENTS,
             "Command-line options for Node.js itself.",
             holds=Holds.ARGUMENTS,
             types=PROGRAMS,
@@ -904,7 +905,7 @@ class ProgramSettings(
     deployed_start: Annotated[
         tuple[str, ...],
         Key(
-            program.ARGUMENTS,
+            ARGUMENTS,
             "The interpreter, script and arguments that the release's `startCommand` runs in place"
             " of your own.",
             holds=Holds.COMMAND,

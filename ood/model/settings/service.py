@@ -13,6 +13,7 @@ from ood.model.monitoring.notify import NOTIFY, NotifyTarget
 from ood.model.settings.dns_options import DNS_OPTIONS
 from ood.model.settings.key import Group, Holds, Key, Needs
 from ood.model.values import kinds
+from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.names import CHALLENGES, DOMAIN, DOMAINS, EMAIL, HTTPS_URL
 
 PROXY_PROCESSES_MAX = 32
@@ -304,7 +305,7 @@ class ServiceSettings(
     acme_dns_hook: Annotated[
         tuple[str, ...],
         Key(
-            program.ARGUMENTS,
+            ARGUMENTS,
             "Command that sets DNS records for dns-01 challenges and wildcard certificates. Its "
             "arguments are add or remove, the record's name, and its value.",
             holds=Holds.COMMAND,

@@ -6,8 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from ood.cli.console.output import Output
 from ood.cli.console.prompts import ask_line, ask_secret, interruptible_prompt
-from ood.cli.console.text import escape_controls
-from ood.cli.deploying.plan_text import align_rows
+from ood.cli.console.text import align_rows, escape_controls
 from ood.model.secrecy.values import suggests_secret
 from ood.model.variable_table import VariableRow
 
