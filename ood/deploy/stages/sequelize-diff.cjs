@@ -32,7 +32,7 @@ function recordChanges(connection) {
   connection.query = async (/** @type {any} */ sql, /** @type {any} */ options) => {
     const text = sql.query || sql;
     if (/^SHOW INDEX/.test(text)) return query(sql, options).catch(() => []); // of a new table
-    if (/^\s*(SELECT|SHOW)\b/i.test(text)) return query(sql, options);
+    if (/^\s*(SELECT|SHOW|WITH ranges)\b/i.test(text)) return query(sql, options);
     statements.push(text);
     return [];
   };
