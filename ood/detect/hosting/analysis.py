@@ -42,7 +42,7 @@ def analyse_hosting(project: Project, server: Server | None, root: str | None) -
 def _rules(project: Project, root: str | None) -> RuleTranslator:
     is_static = root is not None
     published = Project(project.files, project.path(PUBLIC if root is None else root))
-    rules = RuleTranslator(published if is_static else None, root or "")
+    rules = RuleTranslator(published if is_static else None)
     # The other hosts don't serve these files, which may have passwords.
     for name in (netlify.FILE, netlify.REDIRECTS, netlify.HEADERS, vercel.FILE):
         if is_static and published.has(name):

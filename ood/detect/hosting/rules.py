@@ -63,12 +63,11 @@ class RuleTranslator:
     """Collects the settings for another host's rules, which are added in their order.
 
     :param published: a static site's files; None for a server.
-    :param root: their directory, relative to the app's.
     :ivar files: those that each setting comes from.
     """
 
-    def __init__(self, published: Project | None, root: str) -> None:
-        self._published, self._root = published, root
+    def __init__(self, published: Project | None) -> None:
+        self._published = published
         self._earlier: list[HostRedirect] = []
         self.settings: dict[str, Any] = {}
         self.files: dict[str, set[str]] = {}
@@ -154,7 +153,7 @@ class RuleTranslator:
         if rule.status == REWRITE:
             self._set("fallback", page, rule.file)
         else:
-            self._set("errorPages", {"404": f"{self._root}/{page}".lstrip("/")}, rule.file)
+            self._set("errorPages", {"404": page}, rule.file)
 
     def _file_at(self, path: str) -> str:
         stem = unquote(path).strip("/")
