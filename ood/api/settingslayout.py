@@ -6,9 +6,9 @@ from typing import Any
 
 import msgspec
 
-from ood.model.apps.program import ARGUMENTS
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.settings.key import Group
+from ood.model.values.arguments import ARGUMENTS
 
 
 def settings_layout() -> bytes:
