@@ -10,6 +10,7 @@ from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 from ood.model.schema.key import values_with_defaults
+from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.names import APP_NAME_ALLOWED
 
 TEXT_LIKE = ("string", "number")
@@ -35,7 +36,7 @@ def _as_text(entry: Key) -> Schema:
     if schema.get("type") == "string":
         return schema
     for inner in {"items", "additionalProperties"} & set(schema):
-        if entry.kind in (program.ARGUMENTS, program.ENVIRONMENT):
+        if entry.kind in (ARGUMENTS, program.ENVIRONMENT):
             schema[inner] = {"type": list(TEXT_LIKE)}
     text = {"type": "string", "description": f"{entry.kind.allowed}, as text", "x-text-form": True}
     return {"anyOf": [schema, text]}
