@@ -11,6 +11,7 @@ from ood.detect.schema.sqlchanges import (
     is_addition,
     printed_changes,
 )
+from ood.detect.schema.sqltext import client_script
 
 OLD = "DROP TABLE IF EXISTS t; CREATE TABLE t (id int, price numeric(8, 2), UNIQUE (id));"
 
@@ -32,6 +33,16 @@ class ChangeTests(SynchronousTestCase):
         clauses = ("DROP CONSTRAINT c", "ADD CONSTRAINT c UNIQUE (a)", "ADD b int")
         changes = [f"ALTER TABLE t {clause}" for clause in clauses]
         self.assertEqual(independent_additions(changes), changes[2:])
+
+    def test_new_column_is_found_in_scripts_for_the_mariadb_client(self) -> None:
+        old, new = (
+            client_script([f"CREATE TABLE t ({columns})"], "mariadb")
+            for columns in ("id INT", "id INT, a TEXT")
+        )
+        self.assertEqual(
+            changes_between(old, new, "mariadb", ["t"]),
+            ["ALTER TABLE t ADD COLUMN IF NOT EXISTS a TEXT"],
+        )
 
     def test_comments_and_layout_are_no_change(self) -> None:
         self.assertEqual(changes_to(OLD.lower().replace(", ", ", -- why\n")), [])

@@ -54,7 +54,7 @@ def split_statements(text: str, engine: str) -> Iterator[str]:
         pieces: list[str] = []
         special = re.compile(
             rf"(?P<skipped>{_SKIPPED[engine]})|{_QUOTED[engine]}"
-            rf"|(?P<end>{re.escape(delimiter)}|\Z)|(?P<changes>(?i:\bDELIMITER)[ \t]+\S{{1,4}})",
+            rf"|(?P<end>{re.escape(delimiter)}|\Z)|(?P<changes>(?i:\bDELIMITER)[ \t]+\S{{1,15}})",
             re.S,
         )
         for match in special.finditer(text, position):
