@@ -15,7 +15,14 @@ from msgspec import structs
 from ood.deploy.planning.databases import ProvidedDatabases
 from ood.deploy.planning.serving import can_wrap_start
 from ood.deploy.planning.situation import Situation
-from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, SchemaStep
+from ood.detect.schema.facts import (
+    ADAPTS,
+    MIGRATES,
+    RELEASE_COMMAND,
+    SETS_UP,
+    SchemaFacts,
+    SchemaStep,
+)
 from ood.model.data.engines import MONGODB, POSTGRES, SQL, SQLITE
 from ood.model.data.tables import has_own_tables, is_migrations_table
 from ood.model.deployment.release import SchemaSetup
@@ -207,10 +214,22 @@ class _Policy:
             decision = replace(decision, skipped=step, reason=reason)
             return _recording(decision, is_left_to_server=reason == LEFT_TO_SERVER)
         if step.is_declared or not decision.is_empty:
-            decision = replace(decision, steps=(self._built(_unseeded(step)),))
+            push = self._push_after(step, is_empty=decision.is_empty)
+            decision = replace(decision, steps=(self._built(_unseeded(step)), *push))
             return _recording(decision, step=step.kind, origin=step.origin)
         decision = replace(decision, steps=(self._built(step),), is_trial=True)
         return decision if self._is_routine(step) else _recording(decision, step="", origin="")
+
+    def _push_after(self, step: SchemaStep, *, is_empty: bool) -> list[SchemaStep]:
+        """Return the push for new columns that the developer has made no migration for."""
+        now, before = self._situation.facts, self._situation.current_facts
+        columns = {column for orm in now.orms for column in orm.unmigrated}
+        if not is_empty:
+            earlier = before if before and before.orms else now
+            columns -= {column for orm in earlier.orms for column in orm.unmigrated}
+        if not columns or self._database.is_bypassed or "push" in step.expanded:
+            return []
+        return [each for each in self._schema.steps if (each.orm, each.kind) == (step.orm, ADAPTS)]
 
     def _objection(self, step: SchemaStep, *, is_empty: bool) -> str:
         """Return the reason not to run a step; empty if there is none."""

@@ -74,7 +74,10 @@ def push_configurations(situation: Situation) -> Iterator[PushConfiguration]:
     schema = situation.facts.schema
     if situation.commands.get(RELEASE_COMMAND) == NONE:
         return
-    if not any(drizzle.is_push(step.expanded) for step in (*schema.release, *schema.steps[:1])):
+    steps = (
+        schema.steps if any(orm.unmigrated for orm in situation.facts.orms) else schema.steps[:1]
+    )
+    if not any(drizzle.is_push(step.expanded) for step in (*schema.release, *steps)):
         return
     for file in filter(None, (orm.push_configuration for orm in situation.facts.orms)):
         if edits := [edit for edit in file.edits if f"{EDIT}:{edit.name}" not in situation.skipped]:
@@ -214,7 +217,7 @@ def _about_skipped(situation: Situation, decision: MigrationDecision) -> Iterato
         else:
             text, command = f"{text} If it is safe to run every time:", _adopting(situation, step)
     elif decision.reason == LEFT_TO_SERVER:
-        text += " If the database is still empty after the first start:"
+        text = "The app seems to create its own tables. If it has none after the first start:"
         command = f"ood update {quote(situation.name)}"
     elif decision.reason == MAY_REPLACE and schema.needs_tables:
         if not step.title:

@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import posixpath
 import re
+from collections.abc import Iterator
 from hashlib import sha256
+from itertools import islice
 from shlex import join, quote
 
 from msgspec.structs import replace
@@ -17,7 +19,11 @@ from ood.detect.orms.sessions import DEFAULT_TABLES, session_table
 from ood.detect.orms.versions import version_of
 from ood.detect.source.file import SourceFile
 from ood.detect.source.scopes import definition_of
+from ood.detect.source.syntax import Node
 from ood.model.plan import DECLARED, INFERRED
+
+COLUMNS_MAX = 2_000
+"""Columns to report; a large schema has half as many."""
 
 _JOURNAL = "meta/_journal.json"
 _DEFAULTS = ("drizzle.config.ts", "drizzle.config.js", "drizzle.config.json")
@@ -25,6 +31,7 @@ _MIGRATES_SINCE = (0, 21)
 """Before this version, drizzle-kit has no ``migrate``, and one ``push`` for each dialect."""
 _MIGRATOR_MODULE = re.compile(r"drizzle-orm/([\w-]+)/migrator")
 _SCHEMA_MODULE = re.compile(r"drizzle-orm/\w+-core")
+_COLUMN_NAME = re.compile(r"""[\w.]+\(\s*(?:["'](\w+)["']|[){])""")
 _CLIENTS = {
     "postgres-js": "require('postgres')(url, { max: 1 })",
     "node-postgres": "new (require('pg').Pool)({ connectionString: url })",
@@ -63,6 +70,8 @@ def _detect(package: PackageIndex) -> Orm:
     if file is not None and project.uses("drizzle-kit"):
         is_misplaced = bool(out and folder and not configured and "/" not in file.path)
         orm = _with_kit(orm, file, is_old=is_old, can_migrate=not (is_old or is_misplaced))
+        if folder and any("drizzle-kit push" in line for line in project.scripts.values()):
+            orm = replace(orm, unmigrated=tuple(islice(_unmigrated(package, folder), COLUMNS_MAX)))
     return _with_own_migrator(orm, package, folder) if is_old else orm
 
 
@@ -107,6 +116,37 @@ def _schema_files(package: PackageIndex) -> list[SourceFile]:
     ]
 
 
+def _table_calls(files: list[SourceFile]) -> Iterator[Node]:
+    calls = (call for file in files for call in file.root.find("call_expression"))
+    return (call for call in calls if "table" in call.name.lower())
+
+
+def _unmigrated(package: PackageIndex, folder: str) -> Iterator[str]:
+    """Yield the columns that no statement of a migration names together with their table."""
+    project = package.project
+    scripts = [*map(project.text, project.matching(f"{folder}/*.sql"))]
+    if not all(scripts):  # one is too large to read
+        return
+    statements = _any_case(";".join(scripts)).split(";")
+    for call in _table_calls(_schema_files(package)):
+        name, columns = call.argument(0), call.argument(1)
+        if name and columns and (table := name.string):
+            word = _any_case(table)
+            own = " ".join(each for each in statements if word in each)
+            if "rename to" in own or "rename table" in own:
+                continue
+            known = {*re.findall(r"\w+", own)}
+            for key, value in columns.entries.items():
+                written = _COLUMN_NAME.match(value.text)
+                if written and _any_case(written[1] or key) not in known:
+                    yield f"{table}.{written[1] or key}"
+
+
+def _any_case(text: str) -> str:
+    """Make camel case and snake case alike, since the option ``casing`` may convert names."""
+    return text.lower().replace("_", "")
+
+
 def _schema_digest(package: PackageIndex) -> str:
     text = "".join(file.text for file in _schema_files(package))
     return sha256(text.encode(errors="replace")).hexdigest() if text else ""
@@ -133,8 +173,7 @@ def _session_tables(package: PackageIndex) -> list[str]:
     tables = {session_table(package.index, store) for store in stores}
     if not (tables and (files := _schema_files(package))):
         return []
-    calls = (call for file in files for call in file.root.find("call_expression"))
-    names = (call.argument(0) for call in calls if "table" in call.name.lower())
+    names = (call.argument(0) for call in _table_calls(files))
     return sorted(tables - {definition_of(name).string or "" for name in names if name})
 
 

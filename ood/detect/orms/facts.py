@@ -87,6 +87,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     :ivar schema_digest: changes with the files that ``push`` applies; may be empty.
     :ivar migrations: their files.
     :ivar has_migrations: also true if they are configured, but their files aren't known.
+    :ivar unmigrated: the schema's columns that they lack, if the developer has a script to push.
     :ivar migrate: applies the migrations that the tool's migrations table doesn't list yet.
     :ivar prefers_migrate: whether scripts named "migrate" are usually meant for development.
     :ivar refuses_newer_journal: whether ``migrate`` fails once a later release has migrated.
@@ -110,6 +111,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     schema_digest: str = ""
     migrations: tuple[str, ...] = ()
     has_migrations: bool = False
+    unmigrated: tuple[str, ...] = ()
     migrate: OrmCommand | None = None
     prefers_migrate: bool = False
     refuses_newer_journal: bool = False
