@@ -19,7 +19,13 @@ from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.output import Output
 from ood.cli.console.variable_table import show_variables
 from ood.cli.deploying.deploy import run_deployment, with_resolved_source
-from ood.cli.deploying.plan_text import INDENT, dry_run_plans, show_entries, show_findings
+from ood.cli.deploying.plan_text import (
+    INDENT,
+    before_init,
+    dry_run_plans,
+    show_entries,
+    show_findings,
+)
 from ood.cli.deploying.recipe_file import with_local_recipe
 from ood.cli.deploying.source_options import source_options, variables_from_options, with_setting
 from ood.cli.names import APP
@@ -158,6 +164,8 @@ def _show(
         output.value({"app": app, "current": is_current, **by_app.pop(app), "parts": by_app})
         return
     for name, plan in plans.items():
+        is_init = is_new and name == app
+        setter = f"ood init {quote(name)} SOURCE" if is_init else f"ood config -a {quote(name)}"
         if name != app:
             output.say()
             output.say(f"Component {name}:")
@@ -168,10 +176,8 @@ def _show(
         if plan.findings:
             output.say()
             output.say("Not applied:")
-            show_findings(output, plan.findings)
+            show_findings(output, before_init(plan.findings, setter) if is_init else plan.findings)
         if plan.entries:
-            is_init = is_new and name == app
-            setter = f"ood init {quote(name)} SOURCE" if is_init else f"ood config -a {quote(name)}"
             _show_overrides(output, plan, setter)
 
 

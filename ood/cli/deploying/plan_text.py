@@ -10,6 +10,7 @@ import msgspec
 from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import align_rows
+from ood.errors import Remedy
 from ood.model.plan import (
     DATABASE,
     KINDS,
@@ -20,7 +21,7 @@ from ood.model.plan import (
     PlanEntry,
     Suggestion,
 )
-from ood.model.plan_findings import PlanFinding
+from ood.model.plan_findings import MISSING_DATABASE, PlanFinding
 
 PENDING = "(known after the build)"
 INDENT = "  "
@@ -49,6 +50,19 @@ def show_entries(output: Output, entries: Sequence[PlanEntry], indent: str = "")
     """Print plan entries as an aligned table."""
     for line in align_rows([entry_cells(entry) for entry in entries]):
         output.say(indent + line)
+
+
+def before_init(findings: Sequence[PlanFinding], init: str) -> list[PlanFinding]:
+    """Have the command ``init`` create the missing databases of an app that doesn't exist yet."""
+    missing = [each for each in findings if each.kind == MISSING_DATABASE]
+    needed = [each.subject for each in missing if each.warning]
+
+    def with_option(finding: PlanFinding) -> PlanFinding:
+        engines = ",".join(dict.fromkeys((*needed, finding.subject)))
+        remedy = Remedy("", f"{init} --database {quote(engines)}")
+        return msgspec.structs.replace(finding, remedies=(remedy,))
+
+    return [with_option(each) if each in missing else each for each in findings]
 
 
 def show_findings(output: Output, findings: Sequence[PlanFinding]) -> None:
