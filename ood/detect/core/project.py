@@ -133,10 +133,11 @@ class Project:
         return next((self.text(name) for name in names if self.has(name)), "")
 
     def settings(self, name: str) -> Mapping[str, Any]:
-        """Parse a JSON file with comments, such as tsconfig.json."""
+        """Parse a JSON file with comments, such as tsconfig.json; a package.json as npm does."""
+        text = self.text(name)
         try:
-            value = parse_json(self.text(name))
-        except TextError:
+            value = parse_as_node(text) if posixpath.basename(name) == PACKAGE else parse_json(text)
+        except (TextError, ValueError):
             return {}
         return value if isinstance(value, dict) else {}
 

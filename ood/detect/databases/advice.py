@@ -11,7 +11,7 @@ from ood.detect.databases.facts import DatabaseFacts, DatabaseNeed
 from ood.detect.facts import Facts
 from ood.errors import Choice, QuestionError, Remedy
 from ood.model.apps.variables import is_build_time_variable
-from ood.model.data.database_urls import default_login, local_login
+from ood.model.data.database_urls import default_login, local_login, names_host
 from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, default_url_variable
 from ood.model.logins import DATABASE, NONE, Login
 from ood.model.monitoring.findings import Finding, app_fault
@@ -53,12 +53,12 @@ def unmet_needs(
     :param given: the variables that its settings have.
     :param dead: the engines whose :func:`local_logins` don't work.
     """
-    in_file = {
-        name
-        for name, value in facts.variables.files.items()
-        if value and not _PLACEHOLDER.search(value)
-    }
     for need in (need for need in facts.databases.needs if need.engine in TITLES):
+        in_file = {
+            name
+            for name, value in facts.variables.files.items()
+            if value and not (_PLACEHOLDER.search(value) or names_host(value, need.service))
+        }
         locating = _locating(facts.databases, need.engine)
         if locating.isdisjoint(given) and (need.engine in dead or locating.isdisjoint(in_file)):
             yield need
@@ -92,7 +92,8 @@ def unmet_finding(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> PlanFin
     engine, title = need.engine, TITLES[need.engine]
     if facts.access(engine).at_default_address:
         return _default_address(facts, app, engine)
-    verb = "can use" if need.is_optional else "needs" if need.basis == DECLARED else "seems to need"
+    is_certain = need.basis == DECLARED or bool(need.service)
+    verb = "can use" if need.is_optional else "needs" if is_certain else "seems to need"
     finding = plan_advice(
         MISSING_DATABASE,
         f"The app {verb} {title}, but has no database. If you don't want one, set "
@@ -106,7 +107,7 @@ def unmet_finding(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> PlanFin
         evidence=need.evidence,
         warning=not need.is_optional,
     )
-    return as_step(finding, when=need.basis == DECLARED and not need.is_optional)
+    return as_step(finding, when=is_certain and not need.is_optional)
 
 
 def _default_address(facts: DatabaseFacts, app: str, engine: str) -> PlanFinding:

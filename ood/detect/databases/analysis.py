@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from ood.detect.core.project import Project
 from ood.detect.core.scripts import expand_command
 from ood.detect.databases.clients import Connection, find_connections
-from ood.detect.databases.engines import find_needs, neon_manifest
+from ood.detect.databases.engines import find_needs, find_neon
 from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts
 from ood.detect.databases.literals import hard_coded_access
 from ood.detect.databases.logins import LoginVariableFinder
@@ -59,7 +59,7 @@ def analyse_databases(project: Project, request: AnalysisRequest) -> DatabaseFac
         development_settings=next(_development_settings(index, orms), ""),
         start_loads_env=bool(LOADS_ENV_FILE.search(start)),
         env_files=tuple(islice(_env_files(index), ENV_FILES_MAX)),
-        neon=neon_manifest(index),
+        neon=find_neon(index),
         words=_words(index) if main in SQL or connections else "",
     )
 

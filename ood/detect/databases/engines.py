@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Container, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from ood.detect.building.examples import missing_settings
 from ood.detect.core.project import PACKAGE, string_entries
 from ood.detect.databases.clients import Connection
@@ -18,7 +20,7 @@ from ood.detect.databases.drivers import (
 )
 from ood.detect.databases.facts import DatabaseNeed
 from ood.detect.databases.names import WORDS
-from ood.detect.hosting.compose import USUAL_FILES, applied_compose
+from ood.detect.hosting.compose import USUAL_FILES, applied_compose, find_compose
 from ood.detect.hosting.compose_file import parse_compose
 from ood.detect.hosting.services import engine_of, used_services
 from ood.detect.orms.facts import Orm
@@ -45,13 +47,24 @@ def find_needs(
     drivers = {engine: place for engine, place in used.items() if engine} | drivers
     if {MONGODB, REDIS} <= drivers.keys() and drivers.keys() & {*SQL}:  # it supports any
         drivers = {engine: drivers[engine] for engine in drivers if engine in {*beside, SQLITE}}
+    composed = {
+        engine: service.name
+        for service in find_compose(project).services
+        if (engine := engine_of(service))
+        and SQLITE not in drivers
+        and any(
+            each.suits(engine) and not (each.in_script or each.is_optional) for each in connections
+        )
+    }
     of_orms = (orm.engine for orm in orms if orm.engine)
     if named := next(
         (one for one in of_orms if one.basis == DECLARED or one.value in drivers), None
     ):
-        yield DatabaseNeed(named.value, named.evidence, named.basis)
+        yield DatabaseNeed(
+            named.value, named.evidence, named.basis, service=composed.get(named.value, "")
+        )
     elif main := _main(index, drivers, beside, connections):
-        yield _inferred(main, drivers[main], connections)
+        yield replace(_inferred(main, drivers[main], connections), service=composed.get(main, ""))
     if REDIS in drivers:
         yield _inferred(REDIS, drivers[REDIS], connections, is_tested=_tests_for_redis(index))
 
@@ -65,11 +78,13 @@ def _dependencies(index: SourceIndex) -> Iterator[tuple[str, set[str]]]:
         yield index.project.path(path), {name for each in tables for name in string_entries(each)}
 
 
-def neon_manifest(index: SourceIndex) -> str:
-    """Return the package.json that brings Neon's driver; empty if there is none."""
+def find_neon(index: SourceIndex) -> str:
+    """Return where an app lists or imports Neon's driver, which Drizzle may bring as a peer."""
     if index.project.uses(*WITH_NEON):
         return index.project.path(PACKAGE)
-    return next((path for path, names in _dependencies(index) if names & {*WITH_NEON}), "")
+    listed = (path for path, names in _dependencies(index) if names & {*WITH_NEON})
+    imported = (found.node.place for found in index.imports(*NEON_MODULES))
+    return next(listed, "") or next(imported, "")
 
 
 def _drivers(index: SourceIndex) -> dict[str, str]:

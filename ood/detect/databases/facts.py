@@ -15,12 +15,14 @@ class DatabaseNeed(msgspec.Struct, frozen=True):
     """A database server that an app uses.
 
     :ivar is_optional: whether the app only connects if a variable is set.
+    :ivar service: the Compose service that runs it, if the app's code always connects to one.
     """
 
     engine: str
     evidence: str
     basis: str = INFERRED
     is_optional: bool = False
+    service: str = ""
 
 
 class LoginVariable(msgspec.Struct, frozen=True):
@@ -103,7 +105,7 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar development_settings: the file in which it finds no database for production.
     :ivar start_loads_env: whether its start command replaces its variables by those in ``.env``.
     :ivar env_files: the other env files that its code names, relative to its directory.
-    :ivar neon: the package.json that brings Neon's driver.
+    :ivar neon: where it lists or imports Neon's driver.
     :ivar words: those in its code, in lower case and without underscores, to look up columns.
     """
 

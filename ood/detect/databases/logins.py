@@ -33,6 +33,7 @@ from ood.model.data.engines import (
     MARIADB,
     MONGODB,
     POSTGRES,
+    REDIS,
     SQL,
     SQLITE,
     default_url_variable,
@@ -40,6 +41,8 @@ from ood.model.data.engines import (
 from ood.model.plan import DECLARED
 
 _PARTS = ("user", "password", "host", "port", "database")
+REDIS_LOGIN = "REDIS_AUTO_LOGIN"
+"""The URL with which ood's preload logs in for clients that send no password."""
 Variables = dict[str, LoginVariable]
 
 
@@ -78,6 +81,9 @@ class LoginVariableFinder:
             chosen.setdefault(usual, self._variable(engine, usual, "url", ""))
         if engine == POSTGRES:
             chosen = chosen | self._of_postgres(own) | chosen
+        if engine == REDIS and _lacks_password(chosen, own):
+            url = _placeholder(engine, "url")
+            chosen[REDIS_LOGIN] = LoginVariable(REDIS_LOGIN, "", url, basis=DECLARED)
         others = (one for name, one in (named | traced).items() if name not in chosen)
         return tuple(chosen.values()), tuple(others)
 
@@ -188,6 +194,14 @@ class LoginVariableFinder:
 
 def _locates(variables: Variables) -> bool:
     return any(variable.part in LOCATING for variable in variables.values())
+
+
+def _lacks_password(variables: Variables, connections: Sequence[Connection]) -> bool:
+    """Whether an app, or one of its connections, takes a host but no password."""
+    parts = {variable.part for variable in variables.values()}
+    return ("host" in parts and "password" not in parts) or any(
+        each.variables("host") and not each.variables("password") for each in connections
+    )
 
 
 def _plausible(named: Variables, traced: Variables) -> Variables:

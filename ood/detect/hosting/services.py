@@ -50,12 +50,14 @@ def used_services(project: Project, compose: Compose) -> dict[Service, str]:
 
 
 def unprovided_services(project: Project) -> Iterator[Unsupported]:
-    """Yield the services that are no database, web server, developer's tool or Node.js package."""
+    """Yield the services that are no database, web server, developer's tool, package or pages."""
     compose = find_compose(project)
     used = used_services(project, compose) if compose.is_for_production else {}
     for service in compose.services:
         package = package_of(service, project)
-        is_own = package is not None and Project(project.files, package).has(PACKAGE)
+        is_own = package is not None and any(
+            map(Project(project.files, package).has, (PACKAGE, "index.html"))
+        )
         is_provided = service == compose.app or is_own or engine_of(service)
         if not (
             is_provided or service.is_optional or _DISPENSABLE.search(service.image or service.name)

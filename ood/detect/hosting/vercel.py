@@ -80,8 +80,14 @@ def _routes(settings: Mapping[str, Any], file: str) -> Iterator[HostRule]:
         source, target = (string_entries(table).get(key, "") for key in ("src", "dest"))
         if source and table.keys() != {"src", "dest"}:
             yield Unsupported("rule", source, file)
-        elif source and not _FUNCTION_PATH.match(target):
+        elif source and not (_FUNCTION_PATH.match(target) or _keeps_path(source, target)):
             yield _redirect({"source": source, "destination": target}, REWRITE, file)
+
+
+def _keeps_path(source: str, target: str) -> bool:
+    """Whether a route only exempts files from a later one; ood serves existing files first."""
+    before, group, rest = source.partition("(")
+    return target == (f"{before}$1{rest.rpartition(')')[2]}" if group else source)
 
 
 def _redirect(table: Mapping[str, Any], status: object, file: str) -> HostRedirect:

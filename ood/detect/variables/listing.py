@@ -22,7 +22,7 @@ TEXT_LENGTH_MAX = 200
 
 _OF_PLATFORMS = re.compile(
     r"DEV|PROD|SSR|NEXT_(?:RUNTIME|PHASE)|NETLIFY|RENDER|DYNO|VITEST|JEST_WORKER_ID|GITHUB_ACTIONS"
-    r"|VERCEL(?:_ENV|_REGION|_GIT_\w+|\w*_URL)?"
+    r"|VERCEL(?:_ENV|_REGION|_GIT_\w+|\w*_URL)?|REPL_(?:ID|SLUG|OWNER)|__NEXT_\w+"
 )
 """Variables that a framework or another host sets by itself."""
 _OF_VITE = frozenset({"import.meta.env.MODE", "import.meta.env.BASE_URL"})

@@ -45,6 +45,11 @@ def _split(part: str, value: str) -> dict[str, str]:
     return {key: unquote(text) for key, text in url.groupdict().items() if text} if url else {}
 
 
+def names_host(value: str, host: str) -> bool:
+    """Whether a variable's value is ``host``, or a URL with it."""
+    return _split("url", value).get("host", value) == host
+
+
 def remote_host(part: str, value: str) -> str:
     """Return the remote database host in a variable's value; empty if there is none.
 

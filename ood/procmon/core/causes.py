@@ -196,7 +196,7 @@ def _for_lack_of_database(app_facts: AppFacts, cause: CrashCause) -> CrashCause 
         return None
     engine = app_facts.missing_database
     remedies = (
-        advise_new_database(engine, "to create one"),
+        advise_new_database(engine, "to create a database"),
         Remedy("to use an existing database, see", "ood help databases"),
     )
     text = f"it needs {TITLES[engine]}, but has no database"

@@ -444,8 +444,8 @@ class TablesTests(SiteCase):
         output = " ".join(self.ood("why", HOST, "-n", "1").split())
         self.assertIn("it needs PostgreSQL, but has no database", output)
         self.assertNotIn("VALUE", output)
-        remedy = output[output.index("to create one") :].partition(f"restart {HOST}")
-        self.follow("".join(remedy[:2]), "to create one")
+        remedy = output[output.index("to create a database") :].partition(f"restart {HOST}")
+        self.follow("".join(remedy[:2]), "to create a database")
         self.assertEqual(self.users("ada"), ["ada"])
 
 
