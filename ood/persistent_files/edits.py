@@ -141,7 +141,9 @@ class EditCarrier:
     def is_dropped(self, edit: Edit) -> bool:
         """Whether the built release neither has an edit nor can get it."""
         is_generated = edit.original == ADDED and edit.place in self._carried
-        return not (self._has(edit) or self._fits(edit) or is_generated)
+        if is_generated and not (self._new.has_handover and self._new.is_admins_edit(edit.place)):
+            return False
+        return not (self._has(edit) or self._fits(edit))
 
     def _has(self, edit: Edit) -> bool:
         return not edit.source.differs(edit.path, self._new.tree.path / edit.place)
@@ -160,7 +162,10 @@ class EditCarrier:
         if earlier is not None and earlier.digest == present:
             present = earlier.original
         elif self._new.has_handover and self._new.is_admins_edit(place):
-            present = self._new.handover.originals.get(place, present)
+            if place in self._new.shipped and earlier is None:
+                present = self._new.handover.originals.get(place, present)
+            elif place in self._new.files and self._new.is_settled(place):  # so a copy remains
+                present = earlier.original if earlier else ADDED
         return present is not None and present == edit.original
 
     def carry_before_build(self, edits: Iterable[Edit]) -> None:

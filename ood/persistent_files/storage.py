@@ -32,6 +32,7 @@ from ood.persistent_files.core.file_changes import (
 from ood.persistent_files.release_tree import CACHE_SIGNATURE, CACHE_TAG, AppFiles, path_below
 from ood.system.accounts import find_account
 from ood.system.open_files import is_connected_to, writable_files
+from ood.system.redaction import is_env_file
 
 ENTRIES_MAX = 20_000
 """Entries of a release, and of the data directory, to look at: about half a second each."""
@@ -117,7 +118,8 @@ class _Places:
         return name if name.isprintable() else ascii(name)
 
     def is_data(self, path: str) -> bool:
-        name = "" if os.path.basename(path) in PLACEHOLDERS else self.lasting_name(path)
+        is_passive = os.path.basename(path) in PLACEHOLDERS or is_env_file(path)
+        name = "" if is_passive else self.lasting_name(path)
         return bool(name) and (may_be_data(name) or path in self.records) and os.path.isfile(path)
 
 

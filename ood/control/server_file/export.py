@@ -34,6 +34,7 @@ from ood.model.server_file import (
 )
 from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.recipes.format import PREFIX
+from ood.system.redaction import is_env_file
 
 ASSIGNED_PORTS = 999
 """Number of ports that count as ood's choice: up to 3999, which is more than a server has apps."""
@@ -142,6 +143,8 @@ def _settings(name: str, state: AppState, assigned_ports: set[int]) -> Values:
 
 
 def _notes(name: str, state: AppState) -> Iterator[str]:
+    if files := ", ".join(filter(is_env_file, state.app.shared)):
+        yield f"{name} also needs {files}, which backups have but no export"
     if is_upload(state.app.source):
         yield f"{name} was uploaded; to create it on another server, add its source to the file"
     elif state.runs_other_source:

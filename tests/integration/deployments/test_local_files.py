@@ -259,6 +259,22 @@ class ReleaseTests(LocalFilesCase):
             edit(self.release() / ".env", self.expected[".env"])
             self.switch("v1", command)
 
+    def test_rollback_gets_the_newest_version_of_a_file_that_root_added(self) -> None:
+        (self.start(self.url) / ".env").write_text("A=1")
+        self.expected = {".env": "A=1"}
+        self.switch("v1", "deploy")
+        for command in (("rollback",), ("deploy",), ("rollback", self.release().name)):
+            self.expected[".env"] += "0"
+            sed(self.release() / ".env", self.expected[".env"])
+            self.switch("v1", *command)
+
+    def test_env_file_is_no_reason_to_stop_the_old_worker_first(self) -> None:
+        self.commit("v1", ".env.production")
+        self.start(self.url)
+        self.service.ood("config", "-a", HOST, "-s", "shared", ".env.production")
+        self.output("deploy")
+        self.assertNotIn("one worker at a time", self.output("deploy"))
+
     def test_app_can_write_its_env_file_which_stays_if_the_next_version_has_none(self) -> None:
         self.check_out(with_git=False)
         self.start(shutil.make_archive(str(self.cwd), "tar", self.cwd))
