@@ -5,6 +5,7 @@
  */
 const { prototype } = require('net').Socket;
 
+/** @param {string} address */
 function install(address) {
   if (!address.startsWith('redis://')) return;
   const url = new URL(address);
@@ -12,6 +13,7 @@ function install(address) {
   const words = ['AUTH', url.username, url.password].filter(Boolean).map(decodeURIComponent);
   const login = `*${words.length}\r\n${words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`).join('')}`;
   const { connect } = prototype;
+  /** @param {any[]} args */
   prototype.connect = function connectAndLogIn(...args) {
     const result = Reflect.apply(connect, this, args);
     const [first, second] = args.flat(); // net.connect() passes its arguments as one array
@@ -24,11 +26,12 @@ function install(address) {
   };
 }
 
+/** @param {import('net').Socket} socket */
 function skipFirstLine(socket) {
   socket.push = (chunk) => {
     const start = chunk && chunk.indexOf('\n') + 1;
     if (start === 0) return true;
-    delete socket.push;
+    socket.push = prototype.push;
     return socket.push(chunk && chunk.subarray(start));
   };
 }
