@@ -58,6 +58,11 @@ class VariableTableTests(SynchronousTestCase):
             ],
         )
 
+    def test_address_on_the_developers_machine_is_no_example(self) -> None:
+        compose = "services: {web: {build: ., environment: ['CMS_URL=http://localhost:4000']}}"
+        self.write("", {"compose.yml": compose})
+        self.assertEqual(self.lines(), ["CMS_URL not set compose.yml:1"])
+
     def test_table_has_no_secrets(self) -> None:
         example = "# Was hunter2, see https://me:hunter3@a.example\nPIN=hunter4"
         self.write("use(env.PIN || 'hunter2')", {".env.example": example})

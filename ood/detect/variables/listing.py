@@ -93,7 +93,7 @@ def _of_examples(project: Project) -> Iterator[VariableRow]:
 def _of_compose(project: Project) -> Iterator[VariableRow]:
     compose = find_compose(project)
     for each in compose.variables:
-        value = "" if compose.service_in(each) else each.value
+        value = "" if each.host else each.value  # a container, or localhost
         yield VariableRow(name=each.name, example=value, comment=each.comment, evidence=each.place)
 
 
