@@ -14,6 +14,7 @@ TABLE = "table"
 ANY_TABLE = f"{TABLE}:*"
 """In ``done_by``: any table but those of migrations and sessions."""
 MISSING_DATABASE = "missing_database"
+TABLES_NOT_SET_UP = "tables_not_set_up"
 
 
 class PlanFinding(Finding, frozen=True, kw_only=True, rename="camel"):

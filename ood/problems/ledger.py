@@ -386,6 +386,7 @@ class ProblemLedger:
 
     def _leave(self, entry: LedgerEntry, now: ClockReading, *, expired: bool) -> None:
         if entry.problem.ended is None:
+            expired |= entry.problem.kind in FAILED_REQUESTS and self._is_closed(entry.problem)
             entry.problem = replace(entry.problem, ended=to_rfc3339(now.time), expired=expired)
             self._turn(entry.problem.id, now)
 
@@ -442,7 +443,10 @@ class ProblemLedger:
         was_down = entry.told_impact.condition == DOWN
         if self._is_calm(entry, trend.better_seconds, now):
             if was_down and entry.relation is TroubleRelation.SYMPTOM:
-                return None if entry.problem.subject in self._maybe_down else News.CAME_UP
+                # Crashes stay listed for a while after their cure, and then end by themselves.
+                may_end = entry.problem.kind == CRASH and trend.better_seconds < CALM_SECONDS[1]
+                is_unsure = may_end or entry.problem.subject in self._maybe_down
+                return None if is_unsure else News.CAME_UP
             entry.told_impact, self.changed = entry.impact.with_signs_of(entry.told_impact), True
         if self._is_silenced(id_):
             return None

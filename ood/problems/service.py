@@ -36,10 +36,12 @@ from ood.model.monitoring.problems import (
     Trouble,
     TroubleRelation,
 )
+from ood.model.plan_findings import TABLES_NOT_SET_UP
+from ood.model.remarks import UNREADY
 from ood.model.remedies import Reconsider
 from ood.problems.ledger import ClockReading, News, ProblemLedger
 from ood.problems.record import LedgerRecord
-from ood.problems.wording import display_name, resolution_text, still_down_text
+from ood.problems.wording import display_name, resolution_text, step_left_text, still_down_text
 
 LOOK_SECONDS = 5.0
 """Interval between polls of the sources: a small part of the two minutes to an announcement."""
@@ -193,6 +195,9 @@ class ProblemService(MultiService):
             reasons = (one.cause for one in self.listed_for(down[0]) if one.condition == DOWN)
             return still_down_text(problem, down, next(reasons, ""))
         if not self._is_closed(problem):
+            for step in self._ledger.advice if problem.kind == UNREADY else ():
+                if step.kind == TABLES_NOT_SET_UP and step.subject in problem.apps:
+                    return step_left_text(step)
             return resolution_text(problem)
         app, *others = problem.apps
         why = "the apps are out of service" if others else f"{app} {self._closed(app)}"

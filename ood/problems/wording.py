@@ -42,6 +42,11 @@ def still_down_text(problem: Problem, apps: Sequence[str], reason: str) -> str:
     return " ".join(filter(None, sentences))
 
 
+def step_left_text(step: Problem) -> str:
+    """Return the notification for a problem that has ended while its step is still open."""
+    return f"Step left: the setup of {step.subject} is still incomplete. {step.text}"
+
+
 def resolution_text(problem: Problem, caveat: str = "") -> str:
     """Return the notification for a resolved problem; its first sentence is the subject.
 

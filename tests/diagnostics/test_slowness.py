@@ -147,6 +147,12 @@ class LedgerTests(SynchronousTestCase):
         self.ledger = FindingLedger()
         self.ledger.add([Finding(ROUTE, f"{ROUTE} is slow.", (), (ROUTE,))], 0, "")
 
+    def test_an_exhausted_pool_goes_with_its_workers(self) -> None:
+        self.ledger.add([Finding("GET /db", "", (), ("GET /db",), has_lost_pool=True)], 1, "1")
+        self.ledger.review(["GET /db"], [], 3, "3")
+        self.assertEqual(self.ledger.drop_freed_pools(lambda since: since < "0"), [])
+        self.assertEqual(self.ledger.drop_freed_pools(lambda since: since < "2"), ["GET /db"])
+
     def test_a_finding_outlasts_a_pause_in_traffic(self) -> None:
         self.assertEqual(self.ledger.review([], [], 900, ""), [])
         self.assertEqual(self.ledger.review([], [], UNSEEN_SECONDS + 1, ""), [ROUTE])

@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import ood
 from ood.model.monitoring.findings import app_fault
+from ood.model.remarks import UNREADY
 from ood.notify.core.selection import DuplicateDetector
 from ood.problems.sources.core.extent import LastingRoutes, OutageDetector
 from ood.problems.sources.core.failures import ResponseCounts
@@ -115,6 +116,27 @@ class EndingTests(ConditionCase):
         self.have(2 * MINUTE, DATABASE, OUTAGE)
         self.have(3 * MINUTE, OUTAGE)
         self.assertEqual(self.heads()[1:], ["errors", "Still down"])
+
+    def test_failed_setup_of_tables_is_not_resolved_while_its_step_is_open(self) -> None:
+        unready = replace(FORECAST, kind=UNREADY, subject="shop")
+        step = replace(unready, kind="tables_not_set_up", severity="advice", is_step=True)
+        self.have(2 * MINUTE, unready, step)
+        self.have(2 * MINUTE, step)
+        self.assertEqual(self.heads()[1:], ["Step left"])
+
+    def test_stopping_and_starting_an_app_does_not_resolve_its_errors(self) -> None:
+        self.have(2 * MINUTE, BUG)
+        self.closed = "is stopped"
+        self.have(5)
+        self.closed = ""
+        self.have(MINUTE)
+        self.assertEqual(self.heads()[1:], ["Expired"])
+
+    def test_cured_crashes_are_not_called_unresolved(self) -> None:
+        self.have(2 * MINUTE, CRASH)
+        self.have(MINUTE, symptom("crash"))
+        self.have(MINUTE)
+        self.assertEqual(self.heads()[1:], ["Resolved"])
 
     def test_resolution_waits_for_an_app_that_is_slow_to_recover(self) -> None:
         self.have(2 * MINUTE, DATABASE, OUTAGE)

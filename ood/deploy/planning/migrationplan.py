@@ -27,10 +27,18 @@ from ood.model.plan import (
     Plan,
     PlanEntry,
 )
-from ood.model.plan_findings import ANY_TABLE, TABLE, PlanFinding, as_step, plan_advice, plan_step
+from ood.model.plan_findings import (
+    ANY_TABLE,
+    TABLE,
+    TABLES_NOT_SET_UP,
+    PlanFinding,
+    as_step,
+    plan_advice,
+    plan_step,
+)
 from ood.system.command import OWN_PROGRAMS
 
-TABLES_NOT_SET_UP, UNAPPLIED = "tables_not_set_up", "unapplied_changes"
+UNAPPLIED = "unapplied_changes"
 AUTH_TABLES, KNOWN_PASSWORDS = "auth_tables", "known_passwords"
 _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"
 """The sandbox doesn't execute what npx has downloaded, so Node has to read it."""

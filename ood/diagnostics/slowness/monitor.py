@@ -197,6 +197,7 @@ class SlownessMonitor(BackgroundService):
             over = state.ledger.review([*names, EVENT_LOOP], recovered, now, _stamp())
         else:
             over = state.ledger.review(names, [*recovered, EVENT_LOOP], now, _stamp())
+        over += state.ledger.drop_freed_pools(partial(self._monitor.was_restarted, app))
         state.schedule.reset(over)
         if state.given_up:
             recent = self._routes.recent(app, schedule.WINDOW_SECONDS, state.release)

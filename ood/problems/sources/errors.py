@@ -34,6 +34,7 @@ from ood.problems.service import ProblemService
 from ood.problems.sources.checks import ConcurrentChecks, previous_troubles
 from ood.problems.sources.core.extent import LastingRoutes, OutageDetector
 from ood.problems.sources.core.failures import (
+    CALM_SECONDS,
     SERVED_MIN,
     SHARE_MIN,
     WINDOW_SECONDS,
@@ -219,7 +220,12 @@ class HttpErrorProbe(PeriodicProbe):
             self._follow_extent(now, name, suspect)
             if suspect.failures.failing and name not in failing:
                 suspect.routes.begin()
-        expired = (name for name, suspect in earlier.items() if suspect.failures.has_expired)
+        expired = (
+            name
+            for name, suspect in earlier.items()
+            if suspect.failures.has_expired
+            or (suspect.failures.failing and name not in self._suspects)  # as when it is stopped
+        )
         return [*self._troubles(), *(expiry(KIND, name) for name in expired)]
 
     def _count(self, now: float) -> None:
@@ -253,6 +259,8 @@ class HttpErrorProbe(PeriodicProbe):
             suspect = suspect or _Suspect(FailureDetector(now))
             if is_doubted:
                 suspect.failures.doubt()
+            if failed and suspect.hanging and self._responds(name, suspect.hanging):
+                suspect.hanging = ""  # what still fails is something else
             self._follow_route(name, suspect, new)
             suspect.failures.add(now, new, route_works=suspect.route_works)
             suspect.latest = new
@@ -269,6 +277,15 @@ class HttpErrorProbe(PeriodicProbe):
             for name, pages in self._pages.items()
             if name in document.apps and not pages.is_empty(now)
         }
+
+    def _responds(self, name: str, path: str) -> bool:
+        """Whether a path's routes have lately served visitors, none of whom gave up."""
+        own = [
+            stats
+            for stats in self._routes.recent(name, CALM_SECONDS)
+            if stats.route == self._routes.route_of(name, stats.route.split()[0], path)
+        ]
+        return any(stats.served for stats in own) and not any(stats.abandoned for stats in own)
 
     def _follow_route(self, name: str, suspect: _Suspect, new: ResponseCounts) -> None:
         """Find the route that fails most, or else look for a success on it."""

@@ -107,6 +107,7 @@ export function attention(name) {
     draw() {
       const own = problems.filter((problem) => !name || problem.apps.includes(name));
       const open = own.filter((problem) => !problem.silencedUntil);
+      open.sort((a, b) => Number(b.condition === "down") - Number(a.condition === "down"));
       text(trouble.title, open.length ? count(open.length, "problem") : count(own.length, "silenced problem"));
       trouble.node.classList.toggle("calm", !open.length);
       trouble.update([...open, ...own.filter((problem) => problem.silencedUntil)], (problem) => `${problem.machine} ${problem.id}`);

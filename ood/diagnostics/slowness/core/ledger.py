@@ -18,11 +18,15 @@ FINDINGS_MAX = 10
 
 @dataclass
 class LedgerEntry:
-    """A finding, and when its symptom was last seen: in seconds, and as a timestamp."""
+    """A finding, and when its symptom was last seen: in seconds, and as a timestamp.
+
+    :ivar traced: the timestamp of its trace.
+    """
 
     finding: Finding
     seen: float
     time: str
+    traced: str = ""
     misses: int = 0
 
 
@@ -42,7 +46,7 @@ class FindingLedger:
             old = self._entries.pop(finding.subject, LedgerEntry(finding, now, time)).finding
             is_named = any(line.kind == "cpu" and line.location for line in old.evidence)
             best = old if finding.needs_profile and is_named else finding
-            entries[finding.subject] = LedgerEntry(best, now, time)
+            entries[finding.subject] = LedgerEntry(best, now, time, traced=time)
         for subject, entry in self._entries.items():
             entry.misses += now - entry.seen < TRACE_SECONDS
             if entry.misses < UNCONFIRMED_TRACES:
@@ -61,6 +65,14 @@ class FindingLedger:
             elif own.intersection(recovered) or now - entry.seen > UNSEEN_SECONDS:
                 del self._entries[subject]
                 over += own
+        return over
+
+    def drop_freed_pools(self, was_restarted: Callable[[str], bool]) -> list[str]:
+        """Remove the exhausted pools of workers that are gone, and return their suspects."""
+        over: list[str] = []
+        for subject, entry in list(self._entries.items()):
+            if entry.finding.has_lost_pool and was_restarted(entry.traced):
+                over += self._entries.pop(subject).finding.suspects
         return over
 
     def rename(self, current_name: Callable[[str], str]) -> None:
