@@ -27,7 +27,7 @@ from ood.model.values.node_versions import PRELOAD_MAJOR_MIN
 from ood.net.returned import verify_returned_socket
 from ood.procmon.context import MonitorContext
 from ood.procmon.core import join
-from ood.procmon.core.causes import NO_PORT, OF_LOGINS, CrashCause
+from ood.procmon.core.causes import NO_PORT, OF_LOGINS, CrashCause, blame_data
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.remedy_order import Failure, order_remedies
 from ood.procmon.core.restart import LOOP_SECONDS
@@ -270,6 +270,9 @@ class BaseApp(ABC):
         if death.ending is Ending.EXITED and death.uptime_seconds < LOOP_SECONDS:
             self.context.serving.record_output(self.name, death.evidence.log)
         cause = explain_death(self.name, death, self.settings.release or "")
+        failed = death.evidence.settings
+        if failed is not None and not death.was_serving and self.last_good.has_started(failed):
+            cause = blame_data(cause)
         if cause.kind not in OUTSIDE_CAUSES:
             cause = replace(cause, hint=order_remedies(self._failure(death, cause)))
         kind, _, job = self.task.partition(".")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 from collections.abc import Container, Iterable
 from contextlib import suppress
@@ -47,6 +48,12 @@ def listens_on(pid: int, port: int) -> bool:
 def has_listener(port: int) -> bool:
     """Whether any process gets the loopback connections to ``port``."""
     return 0 < port < 1 << 16 and bool(_listening_inodes(port))
+
+
+def loopback_port(address: str) -> int:
+    """Return the port of an address in one of Node's errors; 0 unless it is on this machine."""
+    found = re.fullmatch(r"(.+):(\d{1,5})", address)
+    return int(found[2]) if found and found[1] in (LOOPBACK, LOOPBACK_6) else 0
 
 
 def _listening_inodes(port: int) -> list[int]:

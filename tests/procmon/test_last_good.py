@@ -54,3 +54,11 @@ class WayBackTests(SynchronousTestCase):
         self.assertEqual(self.command(new), "ood rollback shop 1")
         self.history.went_online(GOOD)
         self.assertEqual(self.command(GOOD), "")
+
+    def test_only_a_release_that_got_through_its_startup_has_started(self) -> None:
+        self.assertTrue(self.history.has_started(GOOD))
+        self.assertFalse(self.history.has_started(replace(GOOD, release="2")))
+        self.history.note_uptime(GOOD, 1)
+        self.assertFalse(self.history.has_started(GOOD))
+        self.history.went_online(editable := replace(GOOD, release=None))
+        self.assertFalse(self.history.has_started(editable))

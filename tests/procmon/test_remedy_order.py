@@ -6,10 +6,13 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.facts import Facts
 from ood.errors import Remedy
+from ood.model.document import App
 from ood.procmon.core.advice import AppFacts
 from ood.procmon.core.causes import explain_survived_error
 from ood.procmon.core.remedy_order import Change, Failure, order_remedies
+from ood.procmon.crashes.app_facts import collect_app_facts
 
 RESTART, REPORT = "ood restart shop", "ood report shop"
 UNDO = Change(Remedy("", "undo"), ("env.PAY_KEY",))
@@ -54,3 +57,19 @@ class OrderTests(SynchronousTestCase):
     def test_error_that_a_visitor_can_cause_gets_no_command_of_its_own(self) -> None:
         for error in ("SyntaxError: Unexpected end of JSON input", "Cannot find module 'evil'"):
             self.assertEqual(commands(error), [REPORT])
+
+    def test_random_local_port_is_the_apps_own_unless_a_variable_names_it(self) -> None:
+        error = "Error: connect ECONNREFUSED ::1:35389; connect ECONNREFUSED 127.0.0.1:35389"
+        state = {"has_worked": True, "is_port_assigned": True}
+        self.assertEqual(commands(error, **state), [RESTART, ""])
+        self.assertEqual(commands(error, **state, env={"API": "localhost:35389"})[0], "")
+
+    def test_table_in_a_local_database_of_ood_is_given_back_to_its_user(self) -> None:
+        app = App(cwd=self.mktemp(), env={"DATABASE_URL": "{postgres.url}"})
+        error = "error: permission denied for table tenant"
+        for host, is_local in (("127.0.0.1", True), ("db.example", False)):
+            login = {"url": "", "host": host, "port": "5432", "user": "ann", "database": "shop"}
+            logins = {f"{{postgres.{part}}}": value for part, value in login.items()}
+            facts = collect_app_facts(app, [error], Facts(), logins=logins)
+            advice = explain_survived_error("shop", error, facts).advice
+            self.assertEqual('ALTER TABLE "tenant" OWNER TO "ann"' in advice, is_local)

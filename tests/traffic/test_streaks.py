@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from datetime import datetime, timezone
+
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.traffic.routes import streaks
 from ood.traffic.routes.streaks import FAILURES_MIN, KEPT_SECONDS, FailureStreaks
 
 
@@ -31,3 +34,28 @@ class StreakTests(SynchronousTestCase):
         self.assertTrue(self.streaks.of_release("1", str)["GET /:id"].follows_success)
         self.streaks.add_success(KEPT_SECONDS, "1", "GET /:id", 2)
         self.assertEqual(self.streaks.of_release("1", str), {})
+
+
+class RestartTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.streaks = FailureStreaks()
+
+    def run_worker(self, worker: int, *, serves: int | None, fails: int) -> bool:
+        """Return whether a restart at 600 seconds counts as tried after this worker's failures."""
+        self.patch(streaks, "wall_time", lambda: datetime.fromtimestamp(fails, timezone.utc))
+        if serves is not None:
+            self.streaks.add_success(serves, "1", "GET /", worker)
+        for _ in range(FAILURES_MIN):
+            self.streaks.add_failure(fails, "1", "GET /", worker, path=1, has_worked=True)
+        return self.streaks.of_release("1", str)["GET /"].tried_from < "1970-01-01T00:10:00"
+
+    def test_restart_that_has_helped_does_not_count_for_the_next_outage(self) -> None:
+        self.run_worker(1, serves=0, fails=500)
+        self.assertFalse(self.run_worker(2, serves=601, fails=720))
+
+    def test_restart_counts_after_a_quick_relapse(self) -> None:
+        self.run_worker(1, serves=0, fails=500)
+        self.assertTrue(self.run_worker(2, serves=601, fails=610))
+
+    def test_restart_counts_if_the_failures_began_with_it(self) -> None:
+        self.assertTrue(self.run_worker(2, serves=None, fails=605))

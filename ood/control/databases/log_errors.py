@@ -17,9 +17,11 @@ from ood.model.logins import Login
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import DOUBT, NOT_READY
 from ood.notify.core.secrets import mask_excerpt
+from ood.procmon.core.advice import SERVICES
 from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
 from ood.procmon.core.missing_schema import schema_still_lacks
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
+from ood.system.listeners import has_listener, loopback_port
 from ood.system.requirements import provide_command, unmet_requirement
 
 LOGGED = "it is running, but its log shows that"
@@ -60,9 +62,15 @@ async def logged_error_warnings(deps: Dependencies, name: str, since: str) -> li
         return unusable
     own_ports = tuple(f":{login.port}" for login in deps.databases.of(name))
     is_back = cause.kind == "refused" and cause.text.endswith(own_ports)
-    if is_back or await _is_missing(deps, name, cause, log) is False:
+    if is_back or _is_no_outage(cause) or await _is_missing(deps, name, cause, log) is False:
         return []
     return [app_advice(f"{LOGGED} {cause.text}", *cause.remedies, kind=DOUBT, code="logged_error")]
+
+
+def _is_no_outage(cause: CrashCause) -> bool:
+    """Whether a local port that has refused an app is open now, or isn't a known service's."""
+    port = loopback_port(cause.subject)
+    return bool(port) and (str(port) not in SERVICES or has_listener(port))
 
 
 async def last_logged_error(deps: Dependencies, name: str) -> list[str]:

@@ -18,7 +18,8 @@ from ood.procmon.core.nodeerrors import CONNECTIONS, SERVICE_LOGIN
 from ood.procmon.core.remedy_order import Change, Failure, order_remedies
 from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.monitor import ProcessMonitor
-from ood.system.listeners import has_listener
+from ood.system.listeners import has_listener, loopback_port
+from ood.system.sandbox.outgoing import assigned_ports
 from ood.traffic.routes.statistics import RouteStatistics
 
 
@@ -55,7 +56,8 @@ class RouteAdvisor:
             return UNKNOWN_CAUSE
         settings, context = worker.settings, worker.app.context
         if denial := worker.app.refusals.last_in(settings, [message]):
-            return CrashCause("confined", hint=denial.remedies, error=message, is_certain=True)
+            text = "the app's sandbox has blocked this"
+            return CrashCause("confined", text, denial.remedies, message, is_certain=True)
         self.outages.services.watch_output(app, message)  # the app may not log it
         if (refused := REFUSED_LOCALLY.search(message)) and has_listener(int(refused[1])):
             return CrashCause(CONNECTIONS, "a service that it needs was down, and is back")
@@ -72,7 +74,7 @@ class RouteAdvisor:
         causes = (*self._of_calls(app, failing.calls), *failing.causes)
         cause = next((cause for cause in causes if cause != UNKNOWN_CAUSE), UNKNOWN_CAUSE)
         has_stopped = streak is not None and self.routes.has_served(app, failing.route)
-        began = max(streak.since if streak else failing.began, self.outages.ended_at(app))
+        began = max(streak.tried_from if streak else failing.began, self.outages.ended_at(app))
         is_program = app in self.monitor.apps
         failure = Failure(
             app,
@@ -82,6 +84,7 @@ class RouteAdvisor:
             has_worked=is_program and (has_stopped or cause.kind == CONNECTIONS),
             was_restarted=self.monitor.was_restarted(app, began),
             env=self.store.document.apps[app].env,
+            is_port_assigned=_is_assigned(loopback_port(cause.subject)),
         )
         return order_remedies(failure)
 
@@ -125,3 +128,8 @@ class RouteAdvisor:
             if not app.running and (host in local or host.partition(":")[0] in app.hosts(name)):
                 return name
         return ""
+
+
+def _is_assigned(port: int) -> bool:
+    first, last = assigned_ports()
+    return first <= port <= last

@@ -58,6 +58,7 @@ class AppFacts:
     :ivar postgres_extensions: the app's setting ``postgresExtensions``.
     :ivar database_user: the user in its variables for an SQL database; may be empty.
     :ivar database_name: the database in those variables; may be empty.
+    :ivar postgres_login: its user and database, if ood provides them on the system's PostgreSQL.
     :ivar database_ports: the ports of the databases that ood provides for it, by engine.
     :ivar url_variables: unset variables from which its code reads a database's URL.
     :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
@@ -100,6 +101,7 @@ class AppFacts:
     postgres_extensions: tuple[str, ...] = ()
     database_user: str = ""
     database_name: str = ""
+    postgres_login: tuple[str, str] | None = None
     database_ports: Mapping[str, str] = field(default_factory=dict)
     url_variables: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
@@ -505,13 +507,14 @@ def advise_on_postgres_database(facts: AppFacts, database: str) -> Hint:
 
 def advise_on_postgres_privileges(facts: AppFacts, subject: str) -> Hint:
     """Suggest making the app's user the owner of its PostgreSQL database, or of one table."""
-    if not (facts.database_user and facts.database_name):
+    user, database = facts.postgres_login or (facts.database_user, facts.database_name)
+    if not (user and database):
         return "make that user the owner of the database and its tables"
     kind, _, name = subject.partition(" ")
     if kind != "table":
-        kind, name = "database", facts.database_name
-    change = f'ALTER {kind.upper()} "{name}" OWNER TO "{facts.database_user}"'
-    quoted = shlex.join(("-d", facts.database_name, "-c", change))
+        kind, name = "database", database
+    change = f'ALTER {kind.upper()} "{name}" OWNER TO "{user}"'
+    quoted = shlex.join(("-d", database, "-c", change))
     return Remedy(f"let that user own the {kind}", f"sudo -u postgres psql {quoted}{RESTART}")
 
 

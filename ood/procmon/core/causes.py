@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from shlex import quote
 
-from ood.errors import Hint, Remedy, remedies_of
+from ood.errors import Hint, LossyRemedy, Remedy, remedies_of
 from ood.model.data.engines import TITLES
 from ood.model.death import OOM_KILL
 from ood.model.remedies import advice_text
@@ -184,6 +184,21 @@ def explain_exit(facts: ExitFacts) -> CrashCause:
     elif cause.hint == advise_on_unset_variables(facts.app_facts):  # it has run without them
         cause = replace(cause, hint="")
     return _filled(_by_fixed_login(facts.app_facts, cause), facts.app, facts.cwd)
+
+
+def blame_data(cause: CrashCause) -> CrashCause:
+    """Correct the cause of a failed start, given that the same code has started before."""
+    if cause.kind not in ("syntax", "json"):
+        return cause
+    remedies = (
+        Remedy("repair the data that the error or its stack trace points to"),
+        LossyRemedy(
+            "or restore its file from a backup, which loses newer changes to it; see",
+            "ood restore --help",
+        ),
+    )
+    text = "it reads damaged data (this release has started before)"
+    return CrashCause("damaged-data", text, remedies, cause.error, is_certain=True)
 
 
 def _for_lack_of_database(app_facts: AppFacts, cause: CrashCause) -> CrashCause | None:

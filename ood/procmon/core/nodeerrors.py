@@ -375,7 +375,7 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "json",
-        r"^SyntaxError.* (?:in JSON|JSON input|valid JSON)",
+        r"^SyntaxError.* JSON\b",
         "it read something that is not valid JSON",
         "if that is a settings file, correct it; the error or its stack trace names the file",
     ),
@@ -403,7 +403,7 @@ ERRORS: tuple[KnownError, ...] = (
     _error(
         "refused",
         # The last phrases are those of ioredis and MongoDB's drivers.
-        r"ECONNREFUSED (\S+)|ECONNREFUSED|\bConnection is closed\.$|ServerSelectionError$",
+        r"ECONNREFUSED ([^\s,;]+)|ECONNREFUSED|\bConnection is closed\.$|ServerSelectionError$",
         "a service that it needs refuses connections",
         advise_on_refused_connection,
     ),

@@ -43,6 +43,7 @@ class Failure:
     :ivar has_worked: whether the failing part has worked in this release.
     :ivar was_restarted: whether new workers have been tried since it began.
     :ivar env: the app's variables.
+    :ivar is_port_assigned: whether a local port has refused it that the kernel hands out at random.
     """
 
     app: str
@@ -52,6 +53,7 @@ class Failure:
     has_worked: bool = False
     was_restarted: bool = False
     env: Mapping[str, str] = field(default_factory=dict)
+    is_port_assigned: bool = False
 
 
 def order_remedies(failure: Failure) -> tuple[Remedy, ...]:
@@ -70,7 +72,8 @@ def order_remedies(failure: Failure) -> tuple[Remedy, ...]:
         text = "it has worked in this release, so replace its workers"
         restart.append(Remedy(text, f"ood restart {quote(app)}"))
     if cause.kind in UNREACHABLE and failure.has_worked:  # a new, empty database would do harm
-        return _distinct((*undo, *_reconnect(failure)))
+        is_own = failure.is_port_assigned and not _address_variables(failure)  # a child process
+        return _distinct((*undo, *(restart if is_own else ()), *_reconnect(failure)))
     if cause.is_certain and not _quotes_change(failure):
         ordered = [*own, *undo]
     elif cause.kind in {*OF_LOGINS, SERVICE_LOGIN}:
@@ -90,14 +93,18 @@ def _quotes_change(failure: Failure) -> bool:
     return any(is_mentioned(text, key, None, value) for key, value in values.items())
 
 
+def _address_variables(failure: Failure) -> list[str]:
+    address = failure.cause.subject
+    named = re.compile(rf"(?<![\w.]){re.escape(address.rpartition(':')[2])}(?![\w.])")
+    return [name for name, value in failure.env.items() if address and named.search(value)]
+
+
 def _reconnect(failure: Failure) -> Iterable[Remedy]:
     """Name the service that the app can no longer reach, and the variable with its address."""
     address = failure.cause.subject
     yield Remedy(f"start or repair the service {f'at {address}' if address else 'that it needs'}")
-    named = re.compile(rf"(?<![\w.]){re.escape(address.rpartition(':')[2])}(?![\w.])")
-    for name, value in failure.env.items() if address else ():
-        if named.search(value):
-            yield setting_remedy("if it has moved", failure.app, f"env.{name}", "VALUE")
+    for name in _address_variables(failure):
+        yield setting_remedy("if it has moved", failure.app, f"env.{name}", "VALUE")
     if not failure.was_restarted:
         yield Remedy("if the app still fails once that works", f"ood restart {quote(failure.app)}")
 

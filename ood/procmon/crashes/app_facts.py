@@ -16,12 +16,13 @@ from ood.detect.databases.diagnosis import diagnose_fixed_login, diagnose_refuse
 from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts
 from ood.detect.facts import Facts
 from ood.errors import OodError
-from ood.model.data.engines import TITLES
+from ood.model.data.engines import PORTS, POSTGRES, TITLES
 from ood.model.data.persistent_files import CODE
 from ood.model.document import App
 from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.values.node_versions import Version, supported_lts
 from ood.model.values.placeholders import DATABASE, database_port, find_placeholders
+from ood.net.connect import LOOPBACK
 from ood.procmon.core.advice import AppFacts
 from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
 from ood.system.accounts import find_account, name_of
@@ -128,6 +129,7 @@ def collect_app_facts(
         postgres_extensions=app.postgres_extensions,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
+        postgres_login=_postgres_login(logins or {}) if POSTGRES in ports else None,
         database_ports=ports,
         url_variables=tuple(_url_variables(app, facts)),
         aliases=facts.runtime.aliases,
@@ -176,6 +178,13 @@ def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:
     urls = filter(None, map(_SQL_URL.match, app.env.values()))
     values = (value for name, value in app.env.items() if variable.fullmatch(name))
     return next(filter(_SQL_NAME.fullmatch, (*(url[part] for url in urls), *values)), "")
+
+
+def _postgres_login(logins: Mapping[str, str]) -> tuple[str, str] | None:
+    parts = ("host", "port", "user", "database")
+    host, port, user, name = (logins.get(f"{{{POSTGRES}.{part}}}", "") for part in parts)
+    is_local = host in (LOOPBACK, "localhost") and port == str(PORTS[POSTGRES])
+    return (user, name) if is_local and all(map(_SQL_NAME.fullmatch, (user, name))) else None
 
 
 def _lacking(app: App, facts: Facts) -> Iterator[tuple[str, DatabaseAccess]]:

@@ -40,12 +40,13 @@ class LastGoodSettings:
         self._before: App | None = None
         self._suspect_until = 0.0
         self._changed_at = ""
-        self._has_died = self._has_worked = False
+        self._has_died = self._has_worked = self._has_died_early = False
 
     def went_online(self, settings: App) -> None:
         if self._latest is None or self._differ(self._latest, settings):
             self._before = self._before if self._has_died else self._latest
-            self._latest, self._has_died, self._has_worked = settings, False, False
+            self._latest = settings
+            self._has_died = self._has_worked = self._has_died_early = False
             self._suspect_until = self._clock.seconds() + SUSPECT_SECONDS
             self._changed_at = to_rfc3339(wall_time())
 
@@ -54,7 +55,14 @@ class LastGoodSettings:
             self._has_died = self._clock.seconds() < self._suspect_until
 
     def note_uptime(self, settings: App, seconds: float) -> None:
-        self._has_worked |= seconds >= WORKED_SECONDS and self._is_latest(settings)
+        if self._is_latest(settings):
+            self._has_worked |= seconds >= WORKED_SECONDS
+            self._has_died_early |= seconds < WORKED_SECONDS
+
+    def has_started(self, settings: App) -> bool:
+        """Whether the same code has got through its startup; only a release's can't change."""
+        is_sound = self._has_worked or not self._has_died_early
+        return settings.release is not None and self._is_latest(settings) and is_sound
 
     def has_worked(self, settings: App) -> bool:
         return self._has_worked and self._is_latest(settings)

@@ -61,7 +61,7 @@ class OutgoingPolicy:
     def outgoing_rules(self) -> frozenset[PacketMatch]:
         # NAT may lead other addresses into a container, whose listeners have no visible owner.
         networks = LOOPBACK_NETWORKS if self.is_clone else (None,)
-        assigned = (PacketMatch(network, _assigned_ports(), is_local=True) for network in networks)
+        assigned = (PacketMatch(network, assigned_ports(), is_local=True) for network in networks)
         return frozenset({*self._essential(), *self._allowed(), *assigned})
 
     def clone_rules(self, production: frozenset[PacketMatch]) -> CloneRules:
@@ -72,7 +72,7 @@ class OutgoingPolicy:
             frozenset({*self._essential(), *exact}),
             production,
             frozenset(allowed),
-            _assigned_ports(),
+            assigned_ports(),
         )
 
     def _essential(self) -> Iterator[PacketMatch]:
@@ -87,7 +87,7 @@ class OutgoingPolicy:
         yield from map(_match, parse_destinations(self.values))
 
 
-def _assigned_ports() -> tuple[int, int]:
+def assigned_ports() -> tuple[int, int]:
     first, last = map(int, ASSIGNED_PORTS.read_bytes().split())
     return first, last
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from typing import NamedTuple
 
 from ood.common.clock import to_rfc3339, wall_time
+from ood.common.speed import monitoring_speed
 
 FAILURES_MIN = 5
 """Failures in a row that make a streak; a route that fails half the time rarely has so many."""
@@ -14,6 +17,8 @@ RUNS_MAX = 300
 """Pairs of a route and a worker that are followed for an app: 60 KB."""
 KEPT_SECONDS = 900.0
 """Time for which a replaced worker's streak outlasts successes, so that a relapse continues it."""
+RELAPSE_SECONDS = 60.0
+"""A new worker that fails sooner hasn't helped; a later failure begins a new streak."""
 
 
 class Streak(NamedTuple):
@@ -28,6 +33,14 @@ class Streak(NamedTuple):
     latest: float
     follows_success: bool
 
+    @property
+    def tried_from(self) -> str:
+        """The time from which a restart has been in vain, as it has if the streak began with it."""
+        if self.follows_success:
+            return self.since
+        since = datetime.fromisoformat(self.since.replace("Z", "+00:00"))
+        return to_rfc3339(since - timedelta(seconds=RELAPSE_SECONDS / monitoring_speed()))
+
 
 @dataclass(slots=True)
 class _Run:
@@ -36,6 +49,8 @@ class _Run:
     release: str
     latest: float = 0.0
     served_at: float | None = None
+    first_served_at: float = math.inf
+    has_lasted: bool = False
     since: str = ""
     paths: tuple[int, ...] = ()
 
@@ -49,13 +64,17 @@ class FailureStreaks:
     def add_success(self, now: float, release: str, route: str, worker: int) -> None:
         run = self._run(release, route, worker)
         run.served_at, run.paths = now, ()
+        run.first_served_at = min(run.first_served_at, now)
 
     def add_failure(
         self, now: float, release: str, route: str, worker: int, *, path: int, has_worked: bool
     ) -> None:
         """Count a failure. A path that has never worked counts only once."""
         run = self._run(release, route, worker)
-        run.since, run.latest = run.since if run.paths else to_rfc3339(wall_time()), now
+        run.latest = now
+        if not run.paths:
+            run.since = to_rfc3339(wall_time())
+            run.has_lasted = now - run.first_served_at >= RELAPSE_SECONDS
         if len(run.paths) < FAILURES_MIN and (has_worked or path not in run.paths):
             run.paths += (path,)
 
@@ -83,8 +102,9 @@ def _joined(runs: list[_Run]) -> Streak | None:
     failing = [run for run in full if served_at - run.latest < KEPT_SECONDS]
     if not failing:
         return None
+    first = min(run.since for run in failing)
     return Streak(
-        min(run.since for run in failing),
+        max((run.since for run in failing if run.has_lasted), default=first),
         max(run.latest for run in failing),
         any(run.served_at is not None for run in failing),
     )

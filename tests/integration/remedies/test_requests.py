@@ -10,6 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest
 
 from ood.common.ports import PORT_BLOCK
+from ood.system.sandbox.outgoing import assigned_ports
 from ood.system.services import SERVICES, unit_command
 from tests.integration.remedies.loop import Fault, FaultCase, Result
 from tests.integration.remedies.test_running_apps import has_cart, site, visit_until_listed
@@ -143,6 +144,19 @@ class RequestTests(FaultCase):
         self.wait_for_first(f"ood restart {self.app}")
         self.service.ood("restart", self.app)
         self.assertEqual(self.commands(), [f"ood report {self.app}"])
+
+    def test_release_that_has_started_has_no_syntax_error(self) -> None:
+        check = "if (require('fs').existsSync(process.env.ORDERS)) throw new SyntaxError('cut');"
+        self.serve({"server.js": check + site()["server.js"]})
+        error = self.attempt("restart").stderr
+        self.assertIn("damaged data", error)
+        self.assertNotIn("newer Node.js", error)
+
+    def test_refusal_by_a_port_of_its_own_gets_a_restart_and_no_other_advice(self) -> None:
+        error = f"connect ECONNREFUSED 127.0.0.1:{assigned_ports()[1]}"
+        stops_working(error)(self)
+        self.wait_for_first(f"ood restart {self.app}")
+        self.assertNotIn("dependsOn", self.attempt("status").stdout + self.attempt("why").stdout)
 
     def interrupt_redis(self, *options: str) -> None:
         """Stop and start a stand-in for Debian's Redis, under an app that doesn't reconnect."""
