@@ -64,7 +64,7 @@ _WRITES = re.compile(
     r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|(?:copyfile|rename) '[^'\n]+' ->) '([^'\n]+)'"
 )
 _CREATES = re.compile(r"(?:EACCES[^'\n]*, mkdir|ENOENT[^'\n]*, scandir) '([^'\n]+)'")
-_DENIED = re.compile(r"(?:EACCES|EPERM): [^'\n]*'(?:[^'\n]+' -> ')?([^'\n]+)'")
+_DENIED = re.compile(r"(?:EACCES|EPERM): [^'\n]*, \w+ '(?:[^'\n]+' -> ')?([^'\n]+)'")
 
 
 def collect_app_facts(
