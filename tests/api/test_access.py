@@ -57,7 +57,7 @@ FOR_DEVELOPERS = {
 }
 DEVELOPERS_SETTINGS = {
     *("env", "installCommand", "buildCommand", "releaseCommand", "startCommand"),
-    *("cronJobs", "backgroundWorkers"),
+    *("cronJobs", "backgroundWorkers", "schemaChange"),
 }
 """These are listed here as well, so that nothing is opened by accident."""
 

@@ -102,7 +102,7 @@ class AppTests(ApiCase):
                 "move_to_member",
                 "continue_move",
             }
-            needs_cluster = "/standby" in operation.path
+            needs_cluster = "/standby" in operation.path or "/unsynced" in operation.path
             if "{app}" not in operation.path or new_here or needs_cluster:
                 continue
             bodies = {

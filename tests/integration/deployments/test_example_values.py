@@ -41,7 +41,7 @@ class ExampleValueTests(SynchronousTestCase):
         (site / "server.js").write_text(f"{SERVER}exports.label = () => config.mode.trim();")
         created = self.service.run("init", HOST, str(site))
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
-        self.assertNotIn("NO_AUTH", created.stdout + created.stderr)
+        self.assertRegex(created.stdout, r"NO_AUTH +not set")
 
         (site / "server.js").write_text(f"{SERVER}if (config.mode === 'demo') console.log('demo');")
         ood("update", HOST)
