@@ -443,7 +443,7 @@ class BackupTests(BackupCase):
         here.is_out = True
         with self.assertRaises(BackupError) as refusal:
             await here.make(days=1)
-        self.assertIn("leave --force", refusal.exception.hint)
+        self.assertIn("get them back: ood cluster", refusal.exception.hint)
 
     async def test_check_goes_on_after_a_damaged_site(self) -> None:
         here = self.machine()
