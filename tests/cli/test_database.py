@@ -111,13 +111,13 @@ class DatabaseTests(AdminCase):
         """The first package that apt knows is installed, and the request is retried."""
         self.program("apt-cache", 'test "$2" = redis-server')
         self.program("apt-get")
+        self.program("systemctl")
         names = ("valkey-server", "redis-server")
         self.admin.failures.append(MissingPackagesError("Redis", names))
         added = self.ood("database", "add", "shop.example", "redis")
         self.assertEqual(added.status, 0, added.err)
         self.assertIn("DATABASE_URL", added.out)
-        (*_, last) = self.called.read_text().splitlines()
-        self.assertEqual(last, f"{APT_INSTALL} redis-server")
+        self.assertIn(f"{APT_INSTALL} redis-server", self.called.read_text().splitlines())
 
     def test_url_can_be_read_from_stdin(self) -> None:
         """The URL can be read from stdin, which hides it from other users."""
