@@ -24,6 +24,7 @@ from ood.events.bus import EventBus
 from ood.interfaces import IApps, IController, IReleases
 from ood.model.deployment.release import DeployOrder, release_directory
 from ood.model.document import Settings
+from ood.model.monitoring.findings import app_fault
 from ood.model.services import Service
 from ood.model.status import AppCertificate
 from ood.model.values.node_versions import NodeChoice
@@ -228,7 +229,7 @@ class Verbs(ControllerCase):
 
     def test_trouble_from_the_proxy_is_in_every_status(self):
         """Trouble that the proxy reports is in the status that every command returns."""
-        told = {"example.com": ("its port is in use",)}
+        told = {"example.com": (app_fault("its port is in use", code="port"),)}
         controller = self.make_controller(trouble=lambda name: told.get(name, ()))
         self.successResultOf(self.init())
         for status in (
