@@ -92,7 +92,8 @@ class Succession:
         elif old is not None and self._change:
             source = Checkout.of(old)
             for path, place in self._change.missing_env_files():
-                edits.copy_into_release(source, path, new, place)
+                if not new.tree.status(place):  # a fetched file may have an inherited one's mtime
+                    edits.copy_into_release(source, path, new, place)
             if self._app.cwd and not self._is_from_cwd:
                 keys += map(old.key, filter(is_env_file, old.handover.declared))
             paths = {key: old.places(key)[-1] for key in keys}
@@ -130,7 +131,7 @@ class Succession:
             yield NOT_PUBLISHED, filter(may_be_data, own.data if is_known else ())
         elif own is not None:
             yield UNCLEAR, (path for path in own.unclear if not is_within(path, shared))
-            yield DIVERGED, filter(may_be_data, own.diverged((*shared,)))
+            yield DIVERGED, filter(may_be_data, own.diverged(shared))
         if old is None or old.was_a_directory or not self._app.is_program:
             return
         if is_static:
