@@ -29,6 +29,6 @@ SECONDS_MAX = 300.0
 
 async def wrap_neon_driver(steps: StepRunner) -> bool:
     """Let Neon's driver reach a local database; return whether the release has a copy to wrap."""
-    adapter = files("ood.deploy.releases").joinpath("neon.cjs").read_text()
+    adapter = files("ood.deploy.releases").joinpath("neon.cjs").read_text(encoding="utf-8")
     command = ("sh", "-c", FIND, "sh", NEON, WRAP, adapter)
     return "wrapped" in await steps.ask(command, SECONDS_MAX, installing=True)

@@ -88,7 +88,7 @@ class SchemaUpdate:
     async def _of_models(self, step: SchemaStep) -> list[str]:
         if not step.diff or self._database.engine not in SQL:
             raise ReleaseError("it can't compare this kind of schema or database")
-        script = (files(__package__) / "sequelize-diff.cjs").read_text()
+        script = (files(__package__) / "sequelize-diff.cjs").read_text(encoding="utf-8")
         command = step.diff.replace(SEQUELIZE_DIFF, join(("node", "-e", script)), 1)
         lines = await self._ask(step, ("sh", "-c", _ENCODED, "sh", command))
         output = b"".join(b64decode(line[1]) for line in map(_LINE.fullmatch, lines) if line)
