@@ -19,4 +19,5 @@ def adopt_replaced_links(release: ReleaseTree) -> None:
         if (data.version(key) or ()) > (tree.version(place) or ()):
             app_files.set_aside(tree, place, None)
             tree.hard_link(data, key, place, replace=True)
-            data.replace_link(key, data.relative(key, tree.path / place))
+            data.remove(key)
+            data.symlink(key, data.relative(key, tree.path / place))

@@ -195,11 +195,14 @@ def unpark(release: ReleaseTree) -> None:
         if not data.is_real(key) or release.linked_key(place) != key:  # the app is running
             continue
         try:
+            parked = data.status(key)
             release.tree.move_and_link(data, key, place)
+            if not release.tree.swap_back(place, data, key, parked):
+                handover.linked.pop(place, None)
+        except FileExistsError:  # the app has just replaced its link
+            continue
         except OSError as error:
             app_files.add_note(f"still symlinks to {data.path} ({error.strerror})", place)
-        else:
-            handover.linked.pop(place, None)
     release.save()
 
 

@@ -34,6 +34,8 @@ ones.
 FILE_MODE = 0o640
 BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
+SWAPS_MAX = 100
+"""Attempts to put back an app's file; one fails only if the app saves it at that instant."""
 MOVING = ".ood-moving"
 """Name of the temporary links of :meth:`UserTree.move_and_link`."""
 
@@ -360,6 +362,8 @@ class UserTree:
         A running app never finds ``path`` missing, nor ``to`` if that is a link to ``path``: the
         link that is swapped leads to a temporary one beside it, and so works in both places. After
         a crash, call :meth:`finish_move` for both.
+
+        :raises FileExistsError: ``to`` is a file or directory.
         """
         text, back = other.relative(path, self.path / to), self.link_text(to)
         try:
@@ -388,7 +392,8 @@ class UserTree:
 
     def finish_move(self, path: str) -> None:
         if self.link_text(path) == MOVING and (text := self.link_text(_beside(path, MOVING))):
-            self.replace_link(path, text)
+            with suppress(FileExistsError):
+                self.replace_link(path, text)
 
     def forget_move(self, path: str) -> None:
         """Remove the temporary link beside ``path``, once no entry there needs it."""
@@ -396,11 +401,43 @@ class UserTree:
             self.remove(_beside(path, MOVING))
 
     def replace_link(self, path: str, text: str) -> None:
-        """Create a link, or change one atomically."""
+        """Create a link, or change one atomically.
+
+        :raises FileExistsError: ``path`` is no link, as when the app has just saved a file there.
+        """
         fresh = _beside(path, f"{MOVING}.new")
         self.remove(fresh)
         self.symlink(fresh, text)
-        self.move_from(self, fresh, path)
+        link = self.status(fresh)
+        with self.parent(fresh) as first, self.parent(path) as second:
+            if not exchange(*first, *second):
+                self.move_from(self, fresh, path)
+                return
+        was_saved = self.swap_back(path, self, fresh, link)
+        self.remove(fresh)
+        if was_saved:
+            raise FileExistsError(errno.EEXIST, os.strerror(errno.EEXIST), path)
+
+    def swap_back(
+        self, path: str, other: UserTree, other_path: str, inserted: os.stat_result | None
+    ) -> bool:
+        """Undo a swap that took a file from ``path`` instead of a link; return whether it did.
+
+        An app may rename a file over a link at any time, and no rename is conditional. If it does
+        so again meanwhile, its latest file ends up at ``path``.
+
+        :param inserted: what the swap has put at ``path``.
+        """
+        if not other.is_real(other_path):
+            return False
+        for _ in range(SWAPS_MAX):
+            taken = other.status(other_path)
+            self.swap(path, other, other_path)
+            returned = other.status(other_path)
+            if returned is None or (inserted and os.path.samestat(returned, inserted)):
+                break
+            inserted = taken
+        return True
 
     def swap(self, path: str, other: UserTree, other_path: str) -> None:
         """Exchange two files or directories, atomically if the file system can."""

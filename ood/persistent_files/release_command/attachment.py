@@ -133,7 +133,7 @@ def _join(
         place = _place(new, current.key(path))
         shipped = new.tree.version(place)
         is_code = place in closed or (shipped and belongs_to_release(place, shipped))
-        if not is_code and not new.tree.is_directory(place):
+        if not (is_code or new.tree.is_directory(place) or new.linked_key(place)):
             with _vacated(new, place):
                 new.tree.hard_link(current.tree, path, place)
                 if status := new.tree.status(place):
