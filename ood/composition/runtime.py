@@ -20,7 +20,6 @@ from ood.control.controller import Controller
 from ood.control.deploying.handover import WorkerFileHandover
 from ood.control.settings.ordinary_values import is_ordinary_change
 from ood.databases.connection_room import connection_shortage
-from ood.databases.core.env_references import database_references
 from ood.databases.service import Databases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.store import ReleaseStore
@@ -28,6 +27,7 @@ from ood.detect.analyzer.service import Analyzer
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
+from ood.model.data.env_references import database_references
 from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
 from ood.model.logins import Login

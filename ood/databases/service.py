@@ -21,7 +21,6 @@ from zope.interface import implementer
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.databases.clients import DatabaseExistsError, undo_on_failure
-from ood.databases.core.env_references import uses_database
 from ood.databases.engine_registry import EngineFactories, EngineRegistry, clone_generation
 from ood.databases.logins import (
     PASSWORD_BYTES,
@@ -33,6 +32,7 @@ from ood.databases.logins import (
 )
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IPasswordRotationEngine
+from ood.model.data.env_references import uses_database
 from ood.model.document import App
 from ood.model.logins import Login
 

@@ -17,15 +17,6 @@ from pathlib import Path
 from shlex import quote
 
 from ood.common import userfiles
-from ood.databases.core.env_references import (
-    database_references,
-    is_system_path,
-    is_within,
-    path_in_value,
-    unsaved_database_references,
-    uses_database,
-    with_addresses,
-)
 from ood.databases.logins import includes_database
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.scripts import start_command
@@ -36,6 +27,15 @@ from ood.detect.directory import DiskFiles
 from ood.detect.variables.facts import ENV_FILES
 from ood.errors import Remedy
 from ood.model.data.engines import MONGODB, SQL, TITLES
+from ood.model.data.env_references import (
+    database_references,
+    is_system_path,
+    is_within,
+    path_in_value,
+    unsaved_database_references,
+    uses_database,
+    with_addresses,
+)
 from ood.model.data.persistent_files import PACKAGES, UNWATCHED
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import data_directory, release_directory, resolve_app

@@ -22,7 +22,6 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from ood.cli.data.dump_directory import as_single_file
 from ood.databases.clients import ClientRunner, DatabaseError
 from ood.databases.core.dump_formats import DumpFormatError, check_dump_header
-from ood.databases.core.env_references import uses_database
 from ood.databases.dumps.output import DumpOutput
 from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.databases.logins import includes_database, new_login, parse_url, url_of
@@ -39,6 +38,7 @@ from ood.databases.mongodb.server import PREVIOUS, READY
 from ood.databases.service import Databases
 from ood.errors import MissingPackagesError, UnavailableError
 from ood.model.data.dumps import DumpOptions
+from ood.model.data.env_references import uses_database
 from ood.model.logins import Login
 from tests.support.databases import NO_MONGODB, clock, server_directory, server_user
 from tests.support.ports import free_port

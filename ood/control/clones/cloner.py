@@ -26,12 +26,12 @@ from ood.control.deploying.pipeline import Pipeline
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.machines import Machines
 from ood.control.settings.provenance import complete_order
-from ood.databases.core.env_references import SYSTEM_DIRECTORIES
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins
 from ood.model.data.backups import BackupInterruptedError
+from ood.model.data.env_references import SYSTEM_DIRECTORIES
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.clones import CloneOrder
 from ood.model.deployment.prebuilt import inherit_prebuilt, new_artifact_remedy

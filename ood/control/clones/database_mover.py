@@ -17,9 +17,9 @@ from twisted.internet.task import deferLater
 from ood.common.background import BackgroundService, run_shielded
 from ood.control.clones.cloner import Cloner
 from ood.control.clones.unfinished import UnfinishedClones
-from ood.databases.core.env_references import uses_database
 from ood.databases.service import Databases
 from ood.errors import ConflictError, OodError
+from ood.model.data.env_references import uses_database
 from ood.model.data.persistent_files import UNWATCHED
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder
 from ood.model.document import Document

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ood.databases.core.env_references import database_references, portable_url_options
+from ood.model.data.env_references import database_references, portable_url_options
 from ood.model.logins import Login
 from ood.system.redaction import redact_passwords
 

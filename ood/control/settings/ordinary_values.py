@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from ood.databases.core.env_references import SCHEMES, WORDS
+from ood.model.data.env_references import SCHEMES, WORDS
 from ood.model.secrecy.settings import secrets_in
 from ood.model.secrecy.values import Form, suggests_secret
 

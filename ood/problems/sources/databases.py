@@ -18,12 +18,12 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
 from ood.control.databases.checks import login_remedy
-from ood.databases.core.env_references import LOCAL_HOSTS
 from ood.databases.server_process import DATA, LOG
 from ood.databases.service import Databases
 from ood.errors import LossyRemedy, NotFoundError, OodError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.engines import PORTS
+from ood.model.data.env_references import LOCAL_HOSTS
 from ood.model.document import Document
 from ood.model.logins import STANDBY_INSTANCE, Login
 from ood.model.monitoring.problems import Trouble, TroubleRelation

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from ood.common.home import StateDirectory
 from ood.common.paths import default_backup_location
-from ood.databases.core.env_references import is_system_path, is_within, path_in_value
+from ood.model.data.env_references import is_system_path, is_within, path_in_value
 from ood.model.deployment.release import data_directory, resolve_app
 from ood.model.document import Document
 from ood.system.sandbox.sandboxer import allowed_paths

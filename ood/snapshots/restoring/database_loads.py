@@ -10,7 +10,6 @@ from shlex import quote
 
 from ood.common.progress import track_progress
 from ood.databases.clients import IPrivilegeCheckEngine, NotLoadableError, server_identity
-from ood.databases.core.env_references import LOCAL_HOSTS
 from ood.databases.logins import includes_database, is_same_database
 from ood.errors import (
     ConflictError,
@@ -21,6 +20,7 @@ from ood.errors import (
     Remedy,
 )
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
+from ood.model.data.env_references import LOCAL_HOSTS
 from ood.model.data.snapshots import DataGap, split_remarks
 from ood.model.document import App
 from ood.model.logins import Login

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Collection
 from shlex import quote
 
-from ood.databases.core.env_references import uses_database
 from ood.errors import Remedy
+from ood.model.data.env_references import uses_database
 from ood.model.data.snapshots import DataGap
 from ood.snapshots.inventory import has_login, read_app_variables
 from ood.snapshots.restoring.database_loads import DatabaseLoads

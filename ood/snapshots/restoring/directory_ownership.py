@@ -9,10 +9,10 @@ from pathlib import Path
 from shlex import quote
 
 from ood.common import userfiles
-from ood.databases.core.env_references import is_within
 from ood.errors import ConflictError, Remedy
 from ood.interfaces import IStore
 from ood.model.data.backups import is_remote_repository
+from ood.model.data.env_references import is_within
 from ood.model.data.persistent_files import STAGING
 from ood.model.data.snapshots import SnapshotOccasion
 from ood.snapshots import referenced_files

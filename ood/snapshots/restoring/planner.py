@@ -18,13 +18,13 @@ from ood.common import userfiles
 from ood.common.background import InThread
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.userfiles import remove_tree
-from ood.databases.core.env_references import is_within, portable_url_options, url_variables
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.tarball import digest_of, platform
 from ood.errors import OodError, Remedy
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change
+from ood.model.data.env_references import is_within, portable_url_options, url_variables
 from ood.model.data.persistent_files import UNWATCHED
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.prebuilt import new_artifact_remedy

@@ -19,8 +19,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.common.background import Background, run_shielded
-from ood.databases.core.env_references import is_within
 from ood.errors import ConflictError, LossyRemedy, OodError, Remedy
+from ood.model.data.env_references import is_within
 from ood.model.data.snapshots import rollback_command
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.snapshots.restore_journal import ABANDONED, CLEANING, COMMITTED, REPLACING, RestoreJournal

@@ -23,10 +23,10 @@ from ood.common.background import run_shielded
 from ood.common.locks import check_locks_held
 from ood.common.progress import track_progress
 from ood.databases.clients import InterruptedLoadError
-from ood.databases.core.env_references import is_within
 from ood.databases.logins import includes_database
 from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
 from ood.events.consent import require_consent
+from ood.model.data.env_references import is_within
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.deployment.side_effects import asked_by_rollback, find_losses, holdings_of
 from ood.model.document import App, to_plain

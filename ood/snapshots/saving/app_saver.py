@@ -21,13 +21,13 @@ from ood.common import userfiles
 from ood.common.background import InThread
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.progress import track_progress
-from ood.databases.core.env_references import uses_database
 from ood.deploy.releases.tarball import platform
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import ICertificateExports, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.data.dumps import COMPRESSED, DumpOptions
+from ood.model.data.env_references import uses_database
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.release import cache_directory, data_directory
 from ood.model.document import App

@@ -13,8 +13,8 @@ from shlex import quote
 from ood.common import userfiles
 from ood.common.atomic import write_error_remedy
 from ood.common.locks import check_locks_held
-from ood.databases.core.env_references import is_within
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
+from ood.model.data.env_references import is_within
 from ood.model.data.persistent_files import ASIDE, STAGING
 from ood.model.data.snapshots import DataGap, ReplacementResult
 from ood.model.document import App
