@@ -296,7 +296,8 @@ class BaseApp(ABC):
             cause,
             outage=self.context.outages(self.name),
             change=change,
-            has_worked=self.last_good.has_worked(failed),
+            has_worked=self.last_good.has_worked(failed)
+            or (not death.was_serving and self.last_good.has_started(failed)),
             was_restarted=self.settings.autorestart or not death.was_serving,
             env=failed.env,
         )

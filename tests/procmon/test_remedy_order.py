@@ -19,8 +19,8 @@ UNDO = Change(Remedy("", "undo"), ("env.PAY_KEY",))
 FACTS = AppFacts(variables=frozenset({"SMTP_HOST", "SMTP_PASS", "DB_PASS"}))
 
 
-def commands(error: str = "Error: no luck", **state: Any) -> list[str]:
-    failure = Failure("shop", explain_survived_error("shop", error, FACTS), **state)
+def commands(error: str = "Error: no luck", code: str = "", **state: Any) -> list[str]:
+    failure = Failure("shop", explain_survived_error("shop", error, FACTS, code), **state)
     return [remedy.command for remedy in order_remedies(failure)]
 
 
@@ -73,3 +73,32 @@ class OrderTests(SynchronousTestCase):
             facts = collect_app_facts(app, [error], Facts(), logins=logins)
             advice = explain_survived_error("shop", error, facts).advice
             self.assertEqual('ALTER TABLE "tenant" OWNER TO "ann"' in advice, is_local)
+
+    def test_service_that_answers_with_a_fault_of_its_own_precedes_the_restart(self) -> None:
+        env = {"DB_HOST": "db.example", "CACHE": "redis://:secret@localhost:6400"}
+        facts = collect_app_facts(App(cwd=self.mktemp(), env=env), [], Facts())
+        for error, code, words in (
+            ("ReplyError: OOM command not allowed when", "", "-p 6400 config set maxmemory"),
+            ("Error: MISCONF Errors writing to the AOF", "", "Redis at localhost:6400"),
+            ("error: cannot execute INSERT", "25006", "PostgreSQL at db.example:5432"),
+            ("Error: The table is full", "ER_RECORD_FILE_FULL", "at db.example:3306"),
+            ("TypeError: fetch failed", "CERT_HAS_EXPIRED", "its certificate"),
+        ):
+            cause = explain_survived_error("shop", error, facts, code)
+            first, last = order_remedies(Failure("shop", cause, has_worked=True))
+            self.assertIn(words, str(first))
+            self.assertEqual(last.command, RESTART)
+
+    def test_rejected_data_is_for_the_developer_unlike_a_connections_state(self) -> None:
+        self.assertEqual(commands("error: duplicate key", "23505", has_worked=True)[0], REPORT)
+        self.assertEqual(commands("error: it is aborted", "25P02", has_worked=True)[0], RESTART)
+        self.assertEqual(commands("Error: 23505 is no order", has_worked=True)[0], RESTART)
+
+    def test_refused_login_that_has_worked_is_set_and_gets_no_new_database(self) -> None:
+        for error, env in (
+            ("MongoServerError: bad auth", {"STORE": "mongodb+srv://a:b@db.example/shop"}),
+            ("Error: Access denied for user 'a'@'b'", {"DB_PASS": "b", "DB_HOST": "db.example"}),
+        ):
+            first, *others = commands(error, has_worked=True, env=env)
+            self.assertIn(f"env.{next(iter(env))} VALUE", first)
+            self.assertEqual(others, [RESTART])

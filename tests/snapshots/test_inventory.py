@@ -9,7 +9,6 @@ from pathlib import Path
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.databases.core import env_references as gaps_module
 from ood.deploy.releases.deploykeys import key_path
 from ood.detect.core.project import Project
 from ood.detect.databases.analysis import analyse_databases
@@ -17,6 +16,7 @@ from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.directory import DiskFiles
 from ood.detect.request import RUNNING, AnalysisRequest
 from ood.errors import DataLossRiskError
+from ood.model.data import env_references as gaps_module
 from ood.model.document import Settings
 from ood.model.logins import Login
 from ood.model.monitoring.notify import NotifyTarget

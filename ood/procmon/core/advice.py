@@ -16,22 +16,21 @@ from ood.model.apps.program import PACKAGE_NAME
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY, Requirement
 from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.data.engines import TITLES
-from ood.model.remedies import enter_command
+from ood.model.data.env_references import DatabaseReference
 
 
 @dataclass(frozen=True)
 class AppFacts:
     """Facts about an app at the time of a worker's death.
 
-    :ivar user: the app's user.
     :ivar script: the app's program.
     :ivar node_args: the app's setting ``nodeArgs``.
     :ivar packages: dependencies in its package.json.
     :ivar scripts: the scripts of its package.json.
     :ivar commands: programs in its own node_modules that can run TypeScript.
     :ivar windows_file: a start script with Windows line endings; empty if there is none.
-    :ivar denied_path: nearest existing parent of a path that the app can't access, if that is
-        among its own files.
+    :ivar is_denied: whether it can't access a path among its own files.
+    :ivar access_command: gives it that access; empty if the path is read-only code.
     :ivar persistent: the app's persistent paths (the setting ``shared``).
     :ivar missing_directory: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
@@ -49,8 +48,6 @@ class AppFacts:
     :ivar newer_node: value of the setting ``node`` for a newer version than the current one.
     :ivar released: whether it runs from a release.
     :ivar prebuilt: whether that release was installed and built elsewhere.
-    :ivar read_only: whether ``denied_path`` is in a release whose code root owns.
-    :ivar is_code_denied: whether that path is a file, or a directory with code.
     :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
         after a database's error.
     :ivar extra_packages: the app's setting ``extraPackages``.
@@ -60,6 +57,7 @@ class AppFacts:
     :ivar database_name: the database in those variables; may be empty.
     :ivar postgres_login: its user and database, if ood provides them on the system's PostgreSQL.
     :ivar database_ports: the ports of the databases that ood provides for it, by engine.
+    :ivar other_databases: those whose addresses are spelled out in its variables.
     :ivar url_variables: unset variables from which its code reads a database's URL.
     :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
     :ivar resolving_script: a script of its package.json that starts it with those; may be empty.
@@ -67,14 +65,14 @@ class AppFacts:
     :ivar unset_on_line: the unset variables that the failing line reads.
     """
 
-    user: str = ""
     script: str = ""
     node_args: tuple[str, ...] = ()
     packages: frozenset[str] = frozenset()
     scripts: frozenset[str] = frozenset()
     commands: tuple[str, ...] = ()
     windows_file: str = ""
-    denied_path: str = ""
+    is_denied: bool = False
+    access_command: str = ""
     persistent: tuple[str, ...] = ()
     missing_directory: str = ""
     mkdir_command: str = ""
@@ -92,8 +90,6 @@ class AppFacts:
     newer_node: str = "lts"
     released: bool = False
     prebuilt: bool = False
-    read_only: bool = False
-    is_code_denied: bool = False
     serves: bool = False
     fixed_login: tuple[str, str] | None = None
     extra_packages: tuple[str, ...] = ()
@@ -103,6 +99,7 @@ class AppFacts:
     database_name: str = ""
     postgres_login: tuple[str, str] | None = None
     database_ports: Mapping[str, str] = field(default_factory=dict)
+    other_databases: tuple[DatabaseReference, ...] = ()
     url_variables: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     resolving_script: str = ""
@@ -340,28 +337,25 @@ def advise_on_syntax_error(facts: AppFacts, subject: str) -> Hint:
 
 def advise_on_permissions(facts: AppFacts, subject: str) -> Hint:
     """Suggest how to give the app's user access."""
-    if facts.missing_directory and not facts.denied_path:
-        return advise_on_missing_file(facts, subject)
-    if facts.read_only and facts.is_code_denied:  # releases share it, so it must stay root's
+    if facts.access_command:
+        return Remedy("give the files to the app's user", facts.access_command + RESTART)
+    if facts.is_denied:
         return (
             "the app is sandboxed, and its code is read-only except for the paths in the shared "
             "setting"
         )
-    if subject.startswith("listen") or not facts.denied_path:
-        return Remedy(
-            "check which user the app runs as, and that user's permissions",
-            "ood config -a {app} -g user",
-        )
-    path = PurePath(facts.denied_path)
-    quoted = shlex.join(("-h" if facts.read_only else "-R", facts.user, f"./{path.name}"))
+    if facts.missing_directory:
+        return advise_on_missing_file(facts, subject)
     return Remedy(
-        "give the files to the app's user",
-        f"{enter_command(str(path.parent))} && sudo chown {quoted}{RESTART}",
+        "check which user the app runs as, and that user's permissions",
+        "ood config -a {app} -g user",
     )
 
 
 def advise_on_missing_file(facts: AppFacts, _: str) -> Hint:
     """Suggest creating a missing file's directory, or else checking the file's path."""
+    if facts.access_command and not facts.missing_directory:
+        return advise_on_permissions(facts, "")
     if not facts.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
     path = PurePath(facts.missing_directory)

@@ -36,6 +36,8 @@ from ood.procmon.core.nodeerrors import (
     NO_COLUMN,
     NO_SQLITE,
     NO_TABLE,
+    REJECTED_DATA,
+    SERVICE_FAULT,
     SERVICE_LOGIN,
     STATUSES,
     UNREACHABLE,
@@ -231,7 +233,7 @@ OF_PAGES = OF_LOGINS | {
 }
 """Kinds of errors that a running app may log when it fails to render a page."""
 OF_REQUESTS = {
-    *(*OF_PAGES, *UNREACHABLE, CONNECTIONS, SERVICE_LOGIN),
+    *(*OF_PAGES, *UNREACHABLE, CONNECTIONS, SERVICE_LOGIN, SERVICE_FAULT, REJECTED_DATA),
     *("fixed-login", "native-module", "newer-node", "no-browser", "service-key"),
 }
 """Further kinds that mean the same in a request. A visitor's input can cause the others."""
@@ -291,7 +293,7 @@ def _known_cause(
     if known_error.kind == "variable" and subject in app_facts.variables:
         text = f"it rejects the value of an environment variable: {subject}"
     kind, hint = known_error.kind, known_error.advise(app_facts, subject)
-    is_found = kind in OF_PATHS and bool(app_facts.missing_directory or app_facts.denied_path)
+    is_found = kind in OF_PATHS and bool(app_facts.missing_directory or app_facts.is_denied)
     return CrashCause(kind, text, hint, error, subject, is_certain=kind in CERTAIN or is_found)
 
 

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 
 from ood.errors import Hint, LossyRemedy, Remedy
 from ood.model.apps.requirements import NO_EXTENSION, NO_PROGRAM
+from ood.model.data.engines import MARIADB, POSTGRES, REDIS
 from ood.model.remedies import unlock_remedy
 from ood.procmon.core.advice import (
     RESTART,
@@ -35,6 +36,7 @@ from ood.procmon.core.advice import (
     advise_on_variables,
     package_type_advisor,
 )
+from ood.procmon.core.refusing_services import advise_on_full_redis, repair_advisor
 from ood.procmon.core.servicekeys import advise_on_service_keys, login_advisor
 from ood.text.phrases import KNEX_LOCKED, NO_DATABASE_TLS, SELF_SIGNED, UNSET_VARIABLE
 
@@ -43,6 +45,9 @@ MONGODB_REFUSES = (
     r"|bad auth|Authentication failed|requires authentication)"
 )
 """Errors for a URL that is a placeholder, or lacks the right login."""
+
+_CODE = r"^(?:\w+ )?"
+"""Precedes the property ``code`` of an error, as opposed to a word of its message."""
 
 _WITHOUT_TLS = Remedy(
     "a local database needs no encryption: remove the ssl option from the source code, then",
@@ -66,8 +71,12 @@ MIGRATION_LOCK = "migration-lock"
 SERVICE_LOGIN = "service-login"
 CONNECTIONS = "connections"
 """Kind of the errors that show by themselves that an app's connections have worked."""
+SERVICE_FAULT = "service-fault"
+"""Kind of the error codes with which a server reports a fault of its own."""
+REJECTED_DATA = "rejected-data"
 UNREACHABLE = frozenset({"refused", "no-host", "unreachable"})
 MAIL_REFUSES = r"Invalid login: [45]\d\d|(?<![^\s'\"])EAUTH\b"
+SQLITE_READ_ONLY = "SQLITE_READONLY|attempt to write a readonly database"
 SQLITE_UNOPENED = "SQLITE_CANTOPEN|unable to open database file|Cannot open database because"
 
 
@@ -181,6 +190,39 @@ ERRORS: tuple[KnownError, ...] = (
         r"PROTOCOL_(?:CONNECTION_LOST|ENQUEUE_AFTER_FATAL)|is in closed state"
         r"|error and is not queryable",
         "it has lost the connection to its database",
+        "",
+    ),
+    _error(SERVICE_FAULT, r"\bOOM command not allowed", "Redis is full", advise_on_full_redis),
+    _error(
+        SERVICE_FAULT,
+        r"Error:? +(?:MISCONF|READONLY|LOADING|BUSY|NOPERM|NOREPLICAS|MASTERDOWN|CLUSTERDOWN) ",
+        "Redis refuses the app's commands",
+        repair_advisor(REDIS),
+    ),
+    _error(
+        SERVICE_FAULT,
+        # SQLSTATE: read-only, out of resources, not accepting connections, I/O, corruption.
+        rf"{_CODE}(?:25006|53[0124]00|57P03|58[0P]\d\d|XX00[12]) ",
+        "PostgreSQL refuses the app's queries",
+        repair_advisor(POSTGRES),
+    ),
+    _error(
+        SERVICE_FAULT,
+        rf"{_CODE}ER_(?:OPTION_PREVENTS|READ_ONLY|\w+_FULL |CRASHED_|HOST_|USER_LIMIT|OUT_?OF)",
+        "its database server refuses the app's queries",
+        repair_advisor(MARIADB),
+    ),
+    _error(
+        SERVICE_FAULT,
+        r"CERT_HAS_EXPIRED|UNABLE_TO_VERIFY_LEAF_SIGNATURE|ERR_TLS_CERT_ALTNAME_INVALID",
+        "a service that it needs has an invalid certificate",
+        "have the operator of that service replace its certificate",
+    ),
+    _error(
+        REJECTED_DATA,
+        rf"{_CODE}(?:2[23][0-9P]\d[0-9A-Z] |ER_DUP_ENTRY|ER_DATA_TOO_LONG|SQLITE_CONSTRAINT)"
+        r"|\bE11000 |\bWRONGTYPE ",
+        "its database rejects the data in a query",
         "",
     ),
     _error(
@@ -387,7 +429,7 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "not-allowed",
-        r"EACCES|EPERM",
+        f"EACCES|EPERM|{SQLITE_READ_ONLY}",
         "permission denied",
         advise_on_permissions,
     ),

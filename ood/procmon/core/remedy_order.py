@@ -1,6 +1,6 @@
 """The one order of remedies for crashes, failed starts and failing requests.
 
-1. Repair something that the app connects to, and that is down or refuses its login.
+1. Repair something that the app connects to, and that is down, or refuses its login or work.
 2. Undo the change with which the failure began.
 3. Restart an app that has worked in this release with these settings.
 4. Follow what the error says, or else send the developer a report.
@@ -14,9 +14,11 @@ from dataclasses import dataclass, field
 from shlex import quote
 
 from ood.errors import LossyRemedy, Remedy, remedies_of
+from ood.model.data.engines import REDIS
+from ood.model.data.env_references import database_references
 from ood.model.remedies import is_pointer, report_remedy, setting_remedy
 from ood.procmon.core.causes import OF_LOGINS, CrashCause
-from ood.procmon.core.nodeerrors import SERVICE_LOGIN, UNREACHABLE
+from ood.procmon.core.nodeerrors import REJECTED_DATA, SERVICE_FAULT, SERVICE_LOGIN, UNREACHABLE
 from ood.procmon.core.suspect_settings import is_mentioned
 
 
@@ -74,6 +76,12 @@ def order_remedies(failure: Failure) -> tuple[Remedy, ...]:
     if cause.kind in UNREACHABLE and failure.has_worked:  # a new, empty database would do harm
         is_own = failure.is_port_assigned and not _address_variables(failure)  # a child process
         return _distinct((*undo, *(restart if is_own else ()), *_reconnect(failure)))
+    if cause.kind == SERVICE_FAULT:
+        return _distinct((*own, *undo, *_restart_afterwards(failure)))
+    if cause.kind == REJECTED_DATA:  # the connection works, and new workers would send the same
+        return _distinct((*undo, report_remedy(app), *restart))
+    if cause.kind in ("database-login", "no-database") and failure.has_worked:
+        return _distinct((*undo, *_log_in_again(failure)))
     if cause.is_certain and not _quotes_change(failure):
         ordered = [*own, *undo]
     elif cause.kind in {*OF_LOGINS, SERVICE_LOGIN}:
@@ -105,6 +113,27 @@ def _reconnect(failure: Failure) -> Iterable[Remedy]:
     yield Remedy(f"start or repair the service {f'at {address}' if address else 'that it needs'}")
     for name in _address_variables(failure):
         yield setting_remedy("if it has moved", failure.app, f"env.{name}", "VALUE")
+    yield from _restart_afterwards(failure)
+
+
+def _log_in_again(failure: Failure) -> Iterable[Remedy]:
+    """Lead an app back to the database that it has used; a new one would hide its data."""
+    app, env = failure.app, failure.env
+    others = [found.variable for found in database_references(env) if found.engine != REDIS]
+    if failure.cause.kind == "no-database":
+        yield Remedy("restore that database, or give the app its new name")
+    elif not others:
+        yield Remedy("give the app the current login of its database")
+    else:
+        for name in others:
+            prefix = re.sub(r"(?:HOST(?:NAME)?|SERVER)$", "", name)
+            passwords = (key for key in env if key.startswith((f"{prefix}PASS", f"{prefix}PW")))
+            key = name if "://" in env[name] else next(passwords, "NAME")
+            yield setting_remedy("set the current login", app, f"env.{key}", "VALUE")
+    yield from _restart_afterwards(failure)
+
+
+def _restart_afterwards(failure: Failure) -> Iterable[Remedy]:
     if not failure.was_restarted:
         yield Remedy("if the app still fails once that works", f"ood restart {quote(failure.app)}")
 

@@ -6,7 +6,6 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 
 from ood.common import userfiles
@@ -15,21 +14,17 @@ from ood.detect.databases.advice import is_required, unmet_needs
 from ood.detect.databases.diagnosis import diagnose_fixed_login, diagnose_refused_login
 from ood.detect.databases.facts import DatabaseAccess, DatabaseFacts
 from ood.detect.facts import Facts
-from ood.errors import OodError
 from ood.model.data.engines import PORTS, POSTGRES, TITLES
-from ood.model.data.persistent_files import CODE
+from ood.model.data.env_references import database_references
 from ood.model.document import App
-from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.model.values.node_versions import Version, supported_lts
 from ood.model.values.placeholders import DATABASE, database_port, find_placeholders
 from ood.net.connect import LOOPBACK
 from ood.procmon.core.advice import AppFacts
-from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
-from ood.system.accounts import find_account, name_of
+from ood.procmon.core.nodeerrors import MONGODB_REFUSES
+from ood.procmon.crashes.paths import access_command, denied_paths, missing_directory, mkdir_command
 from ood.system.command import OWN_PROGRAMS, read_manifest
 from ood.system.machine import total_bytes
-from ood.system.readonly import is_data_directory
-from ood.system.sandbox.refusals import existing_parent, is_for_data
 
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
 SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})
@@ -60,11 +55,6 @@ _REFUSED_LOGIN = re.compile(
     re.MULTILINE,
 )
 _REFUSED_PORT = re.compile(r"ECONNREFUSED \S+:(\d+)")
-_WRITES = re.compile(
-    r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|(?:copyfile|rename) '[^'\n]+' ->) '([^'\n]+)'"
-)
-_CREATES = re.compile(r"(?:EACCES[^'\n]*, mkdir|ENOENT[^'\n]*, scandir) '([^'\n]+)'")
-_DENIED = re.compile(r"(?:EACCES|EPERM): [^'\n]*, \w+ '(?:[^'\n]+' -> ')?([^'\n]+)'")
 
 
 def collect_app_facts(
@@ -92,22 +82,21 @@ def collect_app_facts(
     engine, variables = _missing_database(app, facts, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     ports = database_ports(app, logins or {})
-    missing = _missing_directory("\n".join(output), app, facts)
-    denied = _denied_path("\n".join(output), app)
+    missing = missing_directory("\n".join(output), app, facts)
+    denied = denied_paths("\n".join(output), app)
     return AppFacts(
         handed=app.handoff != "never",
-        user=name_of(app.user, app.group),
         script=app.script or "",
         node_args=app.node_args,
         packages=packages_of(app),
         scripts=frozenset(scripts),
         commands=tuple(name for name in TYPESCRIPT_RUNNERS if userfiles.is_file(programs / name)),
         windows_file=next(_windows_files(app, scripts), ""),
-        denied_path=denied,
-        is_code_denied=bool(denied) and not _is_data_directory(app, denied),
+        is_denied=bool(denied),
+        access_command=" && ".join(filter(None, (access_command(app, path) for path in denied))),
         persistent=app.shared,
         missing_directory=missing,
-        mkdir_command=missing and _mkdir_command(app, missing),
+        mkdir_command=missing and mkdir_command(app, missing),
         silent=running and bool(facts.runtime.worker),
         serves=running and facts.runtime.is_server,
         unset=() if running else unset,
@@ -122,7 +111,6 @@ def collect_app_facts(
         newer_node=_newer_node(node),
         released=app.release is not None,
         prebuilt=facts.build.is_prebuilt,
-        read_only=app.release is not None and app.confine and _is_in_release(app, denied),
         fixed_login=_login_in_code(facts.databases, output, ports),
         extra_packages=app.extra_packages,
         system_packages=app.system_packages,
@@ -131,6 +119,7 @@ def collect_app_facts(
         database_name=_database_part(app, "name", _DATABASE_NAME),
         postgres_login=_postgres_login(logins or {}) if POSTGRES in ports else None,
         database_ports=ports,
+        other_databases=tuple(database_references(app.env)),
         url_variables=tuple(_url_variables(app, facts)),
         aliases=facts.runtime.aliases,
         resolving_script=facts.runtime.alias_script,
@@ -232,88 +221,6 @@ def _newer_node(node: Version | None) -> str:
     if node is None or node[0] < min(lines):
         return "lts"
     return str(min((line for line in lines if line > node[0]), default=node[0] + 1))
-
-
-def _as_app_user(app: App) -> AbstractContextManager[None]:
-    """Act as the app's user, because the app controls the paths named in its output."""
-    try:
-        return userfiles.acting_as(find_account(app.user, app.group).identity)
-    except OodError:
-        return nullcontext()
-
-
-def _denied_path(output: str, app: App) -> str:
-    """Return the nearest existing parent of a path that the app can't access.
-
-    The advice gives that to the app's user, so it must be in the app's directory, or in one that
-    the user already owns.
-    """
-    denied = _DENIED.search(output)
-    if denied is None:
-        return ""
-    with suppress(OodError, OSError, ValueError), _as_app_user(app):
-        path, uid = (
-            Path(os.path.realpath(Path(app.cwd, denied[1]))),
-            find_account(app.user, app.group).identity.uid,
-        )
-        existing = [parent for parent in (path, *path.parents) if os.path.exists(parent)]
-        is_owned = uid != 0 and any(parent.stat().st_uid == uid for parent in existing)
-        if is_owned or existing[0].is_relative_to(os.path.realpath(app.cwd)):
-            return str(existing[0])
-    return ""
-
-
-def _missing_directory(output: str, app: App, facts: Facts) -> str:
-    """Return the missing directory of a file that an app wanted to write, relative to its own."""
-    if created := _CREATES.search(output):
-        directory = created[1]
-    elif (written := _WRITES.search(output)) and not written[1].endswith(CODE):
-        directory = os.path.dirname(written[1])
-    elif re.search(SQLITE_UNOPENED, output):
-        named = facts.runtime.sqlite_directories
-        with _as_app_user(app):
-            return next((path for path in named if not os.path.isdir(Path(app.cwd, path))), "")
-    else:
-        return ""
-    cwd = Path(app.cwd)
-    directory = os.path.normpath(cwd / directory)
-    with _as_app_user(app):
-        if os.path.lexists(directory):
-            return ""
-    inside = Path(directory).is_relative_to(_release_path(app))
-    return os.path.relpath(directory, cwd) if inside else directory
-
-
-def _release_path(app: App) -> Path:
-    cwd = Path(app.cwd)
-    return cwd.parents[len(Path(app.directory).parts) - 1] if app.directory else cwd
-
-
-def _is_in_release(app: App, real_path: str) -> bool:
-    """Whether a path is in any release of an app."""
-    return Path(real_path).is_relative_to(os.path.realpath(_release_path(app).parent))
-
-
-def _is_data_directory(app: App, path: str) -> bool:
-    with suppress(OSError), _as_app_user(app):
-        return is_data_directory(path, os.stat(path))
-    return False
-
-
-def _mkdir_command(app: App, directory: str) -> str:
-    """Return the command that creates a directory which the app has named, if that is safe."""
-    with suppress(OodError, OSError, ValueError), _as_app_user(app):
-        path = os.path.realpath(Path(app.cwd, directory))
-        parent = existing_parent(path)
-        if os.access(parent, os.W_OK, effective_ids=True):
-            shown = path if directory.startswith(("/", "-")) else directory
-            return f"ood run {{app}} -- mkdir -p {shlex.quote(shown)}"
-        trees = (os.path.realpath(app.cwd), *SHARED_TEMPORARY)
-        uid = find_account(app.user, app.group).identity.uid
-        is_movable = any(os.stat(above).st_uid == uid for above in (parent, *parent.parents))
-        if not is_movable and (is_for_data(parent) or any(map(parent.is_relative_to, trees))):
-            return shlex.join(("sudo", "install", "-d", "-o", name_of(app.user, app.group), path))
-    return ""
 
 
 def _windows_files(app: App, scripts: dict[str, object]) -> Iterator[str]:

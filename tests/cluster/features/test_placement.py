@@ -5,8 +5,8 @@ from __future__ import annotations
 from getpass import getuser
 from typing import Any
 
-from ood.databases.core import env_references
 from ood.errors import ConflictError, DataLossRiskError, InvalidError, UnavailableError
+from ood.model.data import env_references
 from ood.model.data.persistent_files import WrittenPaths
 from ood.model.deployment.release import DeployOrder
 from tests.cluster.support import until

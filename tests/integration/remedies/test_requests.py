@@ -25,6 +25,8 @@ UPLOAD = """return fs.writeFile(['public', 'pictures', 'a'].join('/'), '', (erro
 })"""
 CLIENT = """let link = require('net').connect(%d, '127.0.0.1').resume();
 link.on('error', () => {}).on('close', () => { link = null });"""
+SQLITE = """try { fs.appendFileSync(process.env.STORE, '') }
+catch { throw new Error('attempt to write a readonly database') }"""
 KNEX = """#!/bin/sh
 [ "$1" = migrate:unlock ] && exec touch "$ORDERS.unlocked"
 [ -e "$ORDERS.unlocked" ] || { echo 'Migration table is already locked'; exit 1; }
@@ -63,6 +65,19 @@ def directory_of_root(case: FaultCase) -> None:
     case.serve(site(UPLOAD, "/cart") | {"public/a.css": ""})
     Path(case.service.json("status", case.app)["cwd"], "public/pictures").mkdir()
     visit_until_listed(case)
+
+
+def unwritable_database(path: str, change: Callable[[Path], None]) -> Callable[[FaultCase], None]:
+    def cause(case: FaultCase) -> None:
+        if os.geteuid() != 0:
+            raise SkipTest("only root runs apps as another user")
+        case.serve(site(SQLITE, "/cart"), "--env", f"STORE={path}")
+        case.assertTrue(has_cart(case))
+        found = case.service.ood("run", case.app, "--", "sh", "-c", 'realpath "$STORE"')
+        change(Path(found.strip()))
+        visit_until_listed(case)
+
+    return cause
 
 
 def harmful_rollback(case: FaultCase) -> None:
@@ -106,6 +121,18 @@ class RequestTests(FaultCase):
         ),
         "directory_of_root": Fault(
             directory_of_root, "Permission denied", "errors", works=has_cart
+        ),
+        "database_of_root": Fault(
+            unwritable_database("shop.db", lambda path: os.chown(path, 0, 0)),
+            "Permission denied",
+            "errors",
+            works=has_cart,
+        ),
+        "read_only_database": Fault(
+            unwritable_database("{data}/shop.sqlite", lambda path: path.chmod(0o400)),
+            "Permission denied",
+            "errors",
+            works=has_cart,
         ),
         "variable_on_the_failing_line": Fault(
             never_works("process.env.PAYMENT_KEY.trim()"),
