@@ -32,7 +32,8 @@ const ping = async (socket) => {
 };
 (async () => {
   const [port, other] = [await listen(), await listen()];
-  require(process.argv[1]).install(`redis://:a%40b@${host}:${port}/0`);
+  process.env.REDIS_AUTO_LOGIN = `redis://:a%40b@${host}:${port}/0`;
+  require(process.argv[1]);
   const sockets = [
     net.connect({ host, port }),
     new net.Socket().connect(String(port), host),

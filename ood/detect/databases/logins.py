@@ -34,6 +34,7 @@ from ood.model.data.engines import (
     MONGODB,
     POSTGRES,
     REDIS,
+    REDIS_LOGIN,
     SQL,
     SQLITE,
     default_url_variable,
@@ -41,8 +42,6 @@ from ood.model.data.engines import (
 from ood.model.plan import DECLARED
 
 _PARTS = ("user", "password", "host", "port", "database")
-REDIS_LOGIN = "REDIS_AUTO_LOGIN"
-"""The URL with which ood's preload logs in for clients that send no password."""
 Variables = dict[str, LoginVariable]
 
 

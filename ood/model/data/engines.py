@@ -33,6 +33,8 @@ LIBPQ: Mapping[str, str] = {
     "PGPASSWORD": "password",
 }
 """The variables that PostgreSQL's clients read by themselves, with their parts of a login."""
+REDIS_LOGIN = "REDIS_AUTO_LOGIN"
+"""The variable with the URL by which ood logs in for clients that send no password."""
 FILE = f"file:{DATA}/site.db"
 """URL of the SQLite database of an app that lets a variable choose it."""
 

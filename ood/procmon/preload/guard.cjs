@@ -29,7 +29,6 @@ if (process.env.OOD_JOIN) {
   if (/\/nodemon(\.js)?$/.test(process.argv[1])) process.argv.splice(2, 0, '--exitcrash');
   try {
     require('./pglite.cjs');
-    if (process.env.REDIS_AUTO_LOGIN) require('./redis.cjs').install(process.env.REDIS_AUTO_LOGIN);
     require('./start.cjs').start(process.env);
   } catch (error) {
     reportUnfit(error, process.env);

@@ -36,4 +36,4 @@ function skipFirstLine(socket) {
   };
 }
 
-module.exports = { install };
+install(process.env.REDIS_AUTO_LOGIN || '');

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from ood.common.cgroups import APP_WEIGHT, WorkerCgroup, worker_cgroup
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.model.apps.types import JOB
+from ood.model.data.engines import REDIS_LOGIN
 from ood.model.document import App
 from ood.model.values.placeholders import INSTANCE, with_databases
 from ood.net.connect import LOOPBACK
@@ -56,6 +57,8 @@ FILES_PRELOAD = "files.cjs"
 """The module that reports which files a worker loads and writes."""
 REALPATHS_PRELOAD = "realpaths.cjs"
 """The module that keeps the real paths of persistent files inside the release."""
+REDIS_PRELOAD = "redis.cjs"
+"""The module that logs in to Redis for clients that send no password."""
 TRIAL_PRELOAD, TRIAL_VARIABLE = "trial.cjs", "OOD_TRIAL"
 """The module that finds what keeps a worker from starting, and the variable that asks for it."""
 
@@ -106,6 +109,8 @@ def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
         yield LOOPBACK_PRELOAD
     if record.app.serves_http and depends_on(cwd, "next"):
         yield NEXTJS_PRELOAD
+    if REDIS_LOGIN in record.app.env:
+        yield REDIS_PRELOAD
     if TRIAL_VARIABLE in record.app.env:
         yield TRIAL_PRELOAD
 

@@ -126,6 +126,14 @@ class CommandTests(SynchronousTestCase):
         self.undo(service.ood("database", "remove", "shop", "--yes"))
         self.assertEqual(self.shell("GET state").stdout, "saved\n")
 
+    def test_command_is_logged_in_to_redis_if_the_app_reads_no_password(self) -> None:
+        address = "{ host: process.env.REDIS_HOST, port: process.env.REDIS_PORT }"
+        (self.site / "package.json").write_text('{"dependencies": {"ioredis": "5"}}')
+        (self.site / "cache.js").write_text(f"const R = require('ioredis'); new R({address});")
+        self.service.ood("database", "add", "shop", "redis")
+        ping = rf"net.connect({address}).end('PING\r\n').pipe(process.stdout)"
+        self.assertIn("+PONG", self.service.run("run", "shop", "--", "node", "-e", ping).stdout)
+
     def test_failed_command_for_redis_fails_the_shell(self) -> None:
         self.service.ood("database", "add", "shop", "redis")
         self.assertEqual(self.shell("SET text 'ERR is a word'\nGET text\nPING").returncode, 0)
