@@ -17,7 +17,7 @@ from ood.model.plan import (
     PlanEntry,
     merge_plans,
 )
-from ood.model.plan_findings import plan_advice
+from ood.model.plan_findings import MISSING_DATABASE, plan_advice
 from tests.control.test_creation import SOURCE, SourceCase
 
 BUILDS = PlanEntry(kind=BUILD, value="tsc", basis=DECLARED, evidence="a:1", setting="buildCommand")
@@ -74,6 +74,12 @@ class ReportTests(SynchronousTestCase):
             self.reported(Plan(entries=(BUILDS, STARTS)), new, new),
             [PlanChanges(entries=new.entries), PlanChanges(removed=(BUILDS,))],
         )
+
+    def test_only_a_missing_database_is_reported_before_the_build(self):
+        missing, other = plan_advice(MISSING_DATABASE, "Add one."), plan_advice("test", "Seed it.")
+        plan = Plan(findings=(missing, other))
+        reported = self.reported(Plan(), plan, plan)
+        self.assertEqual([each.findings for each in reported], [(missing,), (other,)])
 
     def test_three_suggestions_are_printed_with_warnings_first(self):
         plan = merge_plans(

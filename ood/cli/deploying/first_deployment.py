@@ -133,7 +133,7 @@ async def _describe_missing(
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
-        return f"deployed, but {subject} seems to need {titles}. Next: {adding} && {start}"
+        return f"deployed, but {subject} has no {titles} database. Next: {adding} && {start}"
     if (setup := current.get("tables")) and setup["failure"]:
         session.invocation.is_incomplete = True
         tables = f"the tables of {subject}" if is_component else "its tables"

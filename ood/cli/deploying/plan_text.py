@@ -91,7 +91,10 @@ def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bo
         if entries:
             output.say(f"{heading}{suffix}:")
             show_entries(output, entries, INDENT)
-    if advice := [each for each in changes.findings if not each.is_step]:  # steps come last
+    # Steps are listed at the end, but a missing database also before the build.
+    if advice := [
+        one for one in changes.findings if not one.is_step or one.kind == MISSING_DATABASE
+    ]:
         output.say(f"Not applied{suffix}:")
         show_findings(output, advice)
     if changes.omitted:

@@ -13,6 +13,7 @@ from ood.model.deployment.release import (
     Step,
 )
 from ood.model.plan import Plan, PlanChanges, diff_plans, merge_plans
+from ood.model.plan_findings import MISSING_DATABASE
 
 
 def component_reporter(name: str, report: OnStep) -> OnStep:
@@ -100,7 +101,10 @@ class PlanReporter:
     def report_planned(self, plan: Plan) -> None:
         """Report what is new. The build may add entries, so none counts as removed yet."""
         variables = tuple(row for row in plan.variables if row.is_new or not self._known.entries)
-        new = PlanChanges(entries=diff_plans(self._known, plan).entries, variables=variables)
+        changes = diff_plans(self._known, plan)
+        # The build may settle other findings, but adding a database means building again.
+        missing = tuple(each for each in changes.findings if each.kind == MISSING_DATABASE)
+        new = PlanChanges(entries=changes.entries, findings=missing, variables=variables)
         self._known = merge_plans(self._known, new)
         self._progress.plan(new)
 

@@ -98,7 +98,7 @@ class SiteCase(SynchronousTestCase):
 class TablesTests(SiteCase):
     def test_site_without_its_database_gets_one_if_the_advice_is_followed(self) -> None:
         output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}))
-        self.assertIn("seems to need PostgreSQL", output)
+        self.assertIn("has no PostgreSQL database", output)
         output = self.follow(output, "Next")
         self.assertIn("created 1 table", output)
         self.assertEqual(self.users(), [])
