@@ -52,6 +52,21 @@ class ReplacementTests(SynchronousTestCase):
         self.assertEqual(replaced(code + "jwt.verify(token, key)"), ["FIRMA"])
         self.assertEqual(replaced(code), [])
 
+    def test_key_that_must_match_one_in_the_code_stays_and_is_reported(self) -> None:
+        for code in (
+            SIGNS + "jwt.verify(token, key); jwt.verify(socket.token, 'dev')",
+            KEY + "jwt.sign(user, 'dev'); jwt.verify(token, key)",
+            "jwt.sign(user, 'dev'); jwt.verify(token, process.env.JWT_SECRET)",
+            "jwt.sign(user, process.env.JWT_SECRET); jwt.verify(token, 'dev')",
+        ):
+            self.assertEqual(replaced(code), [], code)
+            self.assertIn("JWT_SECRET differs", advice(code, JWT_SECRET="random"))
+            self.assertIn("have the developer", advice(code, JWT_SECRET="dev"))
+
+    def test_key_in_the_code_for_other_tokens_does_not_matter(self) -> None:
+        code = SIGNS + "jwt.sign(mail, 'reset'); jwt.verify(link, 'reset')"
+        self.assertEqual(replaced(code), ["JWT_SECRET"])
+
     def test_key_that_protects_data_stays(self) -> None:
         uses = (
             "createCipheriv('aes', key.padEnd(32).slice(0, 32), iv)",

@@ -20,7 +20,13 @@ def public_key_advice(
     """
     for key in keys:
         given = next(filter(None, map(env.get, (key.name, *key.alternatives))), "")
-        if place := key.public.get(key.default if key.is_fixed else given or key.default):
+        value = key.default if key.is_fixed else given or key.default
+        if key.hard_coded and value not in key.hard_coded:
+            places = ", ".join(key.hard_coded.values())
+            cause = f"logins may fail, because {key.name} differs from the signing key in {places}"
+            remedy = variables_remedy("to give it that key", app, [key.name], "restart")
+            yield app_advice(cause, remedy, code="key_mismatch", subject=key.name)
+        elif place := key.hard_coded.get(value) or key.public.get(value):
             cause = (
                 f"the signing key {key.name} has the value from {place}, so anyone who knows "
                 "the source code can forge logins"
@@ -29,6 +35,9 @@ def public_key_advice(
 
 
 def _remedy(app: str, key: SigningKey) -> Remedy:
+    if key.hard_coded:
+        text = f"have the developer read {key.name} there instead, then"
+        return Remedy(text, f"ood update {quote(app)}")
     if key.is_fixed:
         text = "its env file overrides ood's variables, so have the key changed there, then"
         return Remedy(text, f"ood update {quote(app)}")

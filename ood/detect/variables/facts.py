@@ -64,6 +64,7 @@ class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
     :ivar public: the values that anybody with the source code can try, and where each is.
     :ivar is_fixed: whether its env file overrides the variable.
     :ivar is_replaceable: whether a random value would take effect, and do no more than end logins.
+    :ivar hard_coded: the keys in the code that it must match, and where each is.
     """
 
     name: str
@@ -74,6 +75,7 @@ class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
     public: Mapping[str, str]
     is_fixed: bool
     is_replaceable: bool
+    hard_coded: Mapping[str, str] = {}
 
 
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):

@@ -72,6 +72,8 @@ class SigningSettings:
     :ivar has_unknown_key: whether the app also signs with a key that can't be traced.
     :ivar lifetimes: the variables without which signing a token throws.
     :ivar defaults: the keys that the code uses without the variables.
+    :ivar fixed_signing: the keys in the code that sign tokens whatever is set, with their places.
+    :ivar fixed_verifying: the same for those that verify tokens.
     """
 
     secrets: dict[str, str] = field(default_factory=dict)
@@ -82,6 +84,8 @@ class SigningSettings:
     of_hmacs: set[str] = field(default_factory=set)
     secondary: set[str] = field(default_factory=set)
     has_unknown_key: bool = False
+    fixed_signing: dict[str, str] = field(default_factory=dict)
+    fixed_verifying: dict[str, str] = field(default_factory=dict)
 
 
 class _Role(Flag):
@@ -127,6 +131,9 @@ def _find_keys(flow: DataFlow) -> SigningSettings:
         primary.update([*read][:1])
         if (texts := text_values(key)) and texts[0].text:
             found.defaults |= dict.fromkeys(read, texts[0])
+            if not read and role in _Role.SIGNS | _Role.VERIFIES:
+                fixed = found.fixed_signing if _Role.SIGNS in role else found.fixed_verifying
+                fixed[texts[0].text] = texts[0].place
     found.secondary -= primary
     keys = (flow.values(call.argument(1) or call.argument(0)) for call in signers)
     found.has_unknown_key = not all(map(env_values, keys))

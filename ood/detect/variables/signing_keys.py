@@ -93,6 +93,7 @@ class KeySurvey:
                 public=self._public_values(name),
                 is_fixed=is_fixed,
                 is_replaceable=use is KeyUse.OWN and not is_fixed and self._is_replaceable(usage),
+                hard_coded=self._hard_coded(name),
             )
 
     def is_foreign(self, name: str) -> bool:
@@ -173,7 +174,7 @@ class KeySurvey:
 
     def _is_replaceable(self, usage: VariableUsage) -> bool:
         name = usage.name
-        if name in dict(script_variables(self.index.project)):
+        if name in dict(script_variables(self.index.project)) or self._hard_coded(name):
             return False
         if any("BEGIN " in value for value in self._public_values(name)):  # a key pair, in PEM
             return False
@@ -184,6 +185,17 @@ class KeySurvey:
             is_traced = name in {*self.signing.secrets, *self.signing.of_hmacs}
             return is_traced or self._default(name) is not None
         return not usage.is_tested  # a value would turn a feature on
+
+    def _hard_coded(self, name: str) -> dict[str, str]:
+        """Return the keys in the code that sign or verify a variable's tokens, with places."""
+        signing = self.signing
+        signers, public = signing.secrets.keys() - signing.of_sessions, self._public_values(name)
+        if name not in signers | signing.verifying:
+            return {}
+        fixed = signing.fixed_signing | signing.fixed_verifying
+        only_verifies = not (signers or signing.fixed_verifying)
+        only_signs = not (signing.verifying or signing.fixed_signing)
+        return {key: fixed[key] for key in fixed if only_verifies or only_signs or key in public}
 
     def _public_values(self, name: str) -> dict[str, str]:
         """Return the values that a project suggests for a key, with their places."""
