@@ -349,7 +349,7 @@ class ServingDecision:
                 )
             )
         if frontend and frontend.strips_prefix and not (app.routes or app.rewrites):
-            self._set("rewrites", {f"{API_PREFIX}/*": "/*"}, "the front end's development proxy")
+            self._set("rewrites", {f"{API_PREFIX}/*": "/*"}, "the front end's proxy")
         if frontend or facts.pages:
             self.ports, plan = local_ports(self._situation)
             self._entries += plan.entries

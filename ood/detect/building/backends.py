@@ -11,6 +11,8 @@ from ood.detect.building import frontends
 from ood.detect.building.browsercode import browser_files, script_of
 from ood.detect.building.facts import API_PREFIX, ApiUse, LocalhostCall
 from ood.detect.core.project import BrokenPackageError, Project, string_entries
+from ood.detect.hosting.compose import find_compose
+from ood.detect.hosting.frontend import build_variables, nginx_strips_prefix
 from ood.detect.interfaces import IDetector
 from ood.detect.source.environment import reads_in
 from ood.detect.source.file import SourceFile
@@ -18,6 +20,7 @@ from ood.detect.source.index import index_of
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import STRINGS, Node
 from ood.detect.variables.envfiles import example_files, file_variables
+from ood.detect.variables.examples import find_examples
 from ood.detect.variables.facts import ENV_FILES
 from ood.errors import FrontendWithApi
 from ood.model.values.placeholders import URL
@@ -25,6 +28,9 @@ from ood.model.values.placeholders import URL
 CALLS_MAX = 200
 """Addresses on localhost to examine; a front end has a few dozen."""
 _LOCAL_URL = re.compile(r"https?://(?:localhost|127\.0\.0\.1):(\d{1,5})([\w/-]*)")
+_OWN_ADDRESS = re.compile(r"(?:https?://(?:[\w-]+|127\.0\.0\.1)(?::\d+)?)?(/[\w/-]*)?")
+"""A path, or a URL on localhost or a container."""
+_WITH_PREFIX = re.compile(r"(?:\$\{\}/?|/)api(?:/|\Z)")
 _API_VARIABLE = re.compile(
     r"(?:VITE|REACT_APP|VUE_APP)_(?:(?:API|BACKEND|BASE|SERVER)_?)+(?:UR[IL])?"
 )
@@ -103,25 +109,30 @@ def _all_code(server: Project) -> list[SourceFile]:
 
 
 def strips_prefix(pages: Project, server: Project) -> bool:
-    """Whether a front end's development proxy strips ``/api``, which its server doesn't expect.
+    """Whether nginx or the development proxy strips ``/api``, which the server doesn't expect.
 
     :param pages: the front end's package.
     """
+    is_stripped = _bundler_strips_prefix(pages) or nginx_strips_prefix(Project(pages.files))
+    return is_stripped and not _knows_prefix(_all_code(server))
+
+
+def _bundler_strips_prefix(pages: Project) -> bool:
     for file in frontends.bundler_files(pages):
         rewrites = [[node.text for node in call.arguments] for call in file.calls("replace")]
         for table in file.properties("pathRewrite"):
             rewrites += [[key, value.text] for key, value in table.entries.items()]
         bare = ([text.strip("/\\^\"'`") for text in rewrite] for rewrite in rewrites)
         if ["api", ""] in bare and not any(file.strings(rf"\d{API_PREFIX}")):  # its target adds it
-            return not _knows_prefix(_all_code(server))
+            return True
     return False
 
 
 def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
     """Return the ports on localhost that a front end calls, marking those of its own server.
 
-    A port is the server's if the server or the development proxy names it. If the front end calls
-    none of these, a port counts if the server has the path that is called there.
+    A port is the server's if the server, Compose or the development proxy names it. If the front
+    end calls none of these, a port counts if the server has the path that is called there.
 
     :param pages: the front end's package.
     """
@@ -139,6 +150,8 @@ def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
     elif own.isdisjoint(called):
         code = frontends.server_sources(server)
         own = {call.port for call, path in urls if _has_path(code, path)}
+    if service := find_compose(server).app:
+        own = own | {*service.published_ports}
     calls = (replace(call, is_own=call.port in own) for call, _ in urls)
     return tuple(dict.fromkeys(calls))
 
@@ -211,22 +224,46 @@ def _examples(pages: Project) -> tuple[str, ...]:
 def api_url_defaults(pages: Project) -> dict[str, str]:
     """Return defaults for a front end's API URL variables, taken from its example env files.
 
-    A variable without an example, which the code puts before ``/api``, defaults to the empty
-    string; otherwise URLs would begin with "undefined".
+    A variable with neither an example nor a fallback gets a path on the app itself; otherwise URLs
+    would begin with "undefined".
 
     :param pages: the front end's package.
     """
-    code, own = [*browser_files(pages, nested=False)], file_variables(pages)
-    readers = (script_of(file) for file in code if _API_VARIABLE.search(file.text))
-    unset = {
-        read.name: ""
-        for file in (readers if any(file.mentions(API_PREFIX) for file in code) else ())
-        for read in reads_in(file)
-        if _API_VARIABLE.fullmatch(read.name) and not read.fallback
-    }
-    examples = file_variables(pages, _examples(pages))
-    values = unset | {name: value for name, value in examples.items() if _LOCAL_URL.match(value)}
+    examples, own = file_variables(pages, _examples(pages)), file_variables(pages)
+    local = {name: value for name, value in examples.items() if _LOCAL_URL.match(value)}
+    values = dict(_base_paths(pages)) | local
     return {name: value for name, value in values.items() if name not in own}
+
+
+def _base_paths(pages: Project) -> Iterator[tuple[str, str]]:
+    """Yield the API's variables that lack a fallback, each with the path that the code omits."""
+    code = [*browser_files(pages, nested=False)]
+    readers = (script_of(file) for file in code if _API_VARIABLE.search(file.text))
+    unset = (read.name for file in readers for read in reads_in(file) if not read.fallback)
+    for name in dict.fromkeys(filter(_API_VARIABLE.match, unset)):
+        declared = next(_declared_paths(pages, name), None)
+        is_likely = _API_VARIABLE.fullmatch(name) and any(
+            one.mentions("/api", "}api/") for one in code
+        )
+        if declared is not None or is_likely:
+            yield name, next(_before_prefix(code), declared or "")
+
+
+def _declared_paths(pages: Project, name: str) -> Iterator[str]:
+    """Yield the paths of the local addresses that Docker or an example gives a variable."""
+    examples = (*find_examples(pages), *find_examples(Project(pages.files)))
+    for key, value in (*build_variables(pages), *((each.name, each.value) for each in examples)):
+        if key == name and value and (address := _OWN_ADDRESS.fullmatch(value)):
+            yield address[1] or ""
+
+
+def _before_prefix(code: Iterable[SourceFile]) -> Iterator[str]:
+    """Yield what must precede each URL for which a front end's code supplies ``api/`` itself."""
+    for file in (script_of(each) for each in code if each.mentions("api")):
+        for string in file.strings(r"\bapi\b"):
+            is_configuration = ".config." in file.path or "setupProxy" in file.path
+            if not is_configuration and (start := _WITH_PREFIX.match(string.template())):
+                yield "" if API_PREFIX in start[0] else "/"
 
 
 def api_use(pages: Project, with_api: FrontendWithApi | None) -> ApiUse:

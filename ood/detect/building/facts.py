@@ -91,8 +91,7 @@ class Frontend(msgspec.Struct, frozen=True, kw_only=True):
     """A front end that is built separately from its server.
 
     :ivar variables: the environment variables for the API's URL, with their development values.
-    :ivar strips_prefix: whether the development proxy removes ``/api``, which the server doesn't
-        expect.
+    :ivar strips_prefix: whether its proxy removes ``/api``, which the server doesn't expect.
     """
 
     recipe: BuildRecipe

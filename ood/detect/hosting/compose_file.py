@@ -75,6 +75,7 @@ class Service:
     variables: tuple[ComposeVariable, ...]
     mounts: tuple[Mount, ...]
     has_ports: bool
+    published_ports: tuple[int, ...]
     is_optional: bool
     restarts: bool
 
@@ -122,6 +123,7 @@ class _File:
             ),
             mounts=tuple(filter(None, map(self._mount, _items(keys.get("volumes"))))),
             has_ports="ports" in keys or "expose" in keys,
+            published_ports=tuple(_published_ports(keys.get("ports"))),
             is_optional="profiles" in keys,
             restarts=_text(keys.get("restart")) in {"always", "unless-stopped"},
         )
@@ -197,6 +199,12 @@ def _text(node: yaml.Node | None) -> str:
 def _command(node: yaml.Node | None) -> str:
     """Return a command as one line; empty if it depends on the host's variables."""
     return _known(shlex.join(map(_raw, _items(node))) or _raw(node)).strip()
+
+
+def _published_ports(node: yaml.Node | None) -> Iterator[int]:
+    for item in _items(node):
+        outside = _text(_mapping(item).get("published")) or _text(item).rpartition(":")[0]
+        yield from map(int, re.findall(r"(?:^|:)([0-9]{1,5})\Z", outside))
 
 
 def _host(name: str, text: str) -> str:

@@ -51,6 +51,11 @@ _SECRET = re.compile(
 _DEMANDS = re.compile(r"(?is)(?!.*\b(?:if|when|unless|for|to)\b).*\b(?:is required|must be set)\b")
 """A message that asks for a variable without any condition."""
 _OWN_HOST = re.compile(r"(?:(?:APP|BASE|DEFAULT|PUBLIC|SITE)_)?DOMAIN=localhost(?::\d+)?")
+_FRONTEND_ORIGIN = re.compile(
+    r"(?:(?:FRONT_?END|CLIENT)_(?:BASE_)?(?:URL|ORIGIN)|(?:CORS_|ALLOWED_){1,2}ORIGIN)S?="
+    r"(?:https?://(?:localhost|127\.0\.0\.1)(?::\d+)?(?:, ?)?)+"
+)
+"""Where a server expects its front end during development, for CORS, redirects and links."""
 _FOR_DATA = re.compile(r"(?:DB|DATA|DATABASE|SQLITE|STORAGE|UPLOADS?)_(?:DIR|FILE|FOLDER|LOC|PATH)")
 _IN_CONTAINER = re.compile(rf"(?!.*\.\.)(?:{VOLUME.pattern}|/(?:etc|app)/[\w./-]+)")
 """Paths that no app may write to, and that are therefore no fallback."""
@@ -72,7 +77,7 @@ def analyse_variables(
     rows = survey.rows(frontend) if index.reads_code else ()
     listed = (row for row in rows if row.name not in databases.names)
     return VariableFacts(
-        variables=tuple(survey.variables()),
+        variables=tuple(survey.variables(has_frontend=frontend is not None)),
         files=dict(islice(survey.files.items(), VARIABLES_MAX)),
         files_override=dotenv_overrides(index),
         switches=tuple(survey.switches()),
@@ -123,13 +128,15 @@ class _Survey:
                     rows[row.name] = row
         return rows.values()
 
-    def variables(self) -> Iterator[Variable]:
+    def variables(self, *, has_frontend: bool) -> Iterator[Variable]:
         for name, usage in self._usages.items():
             variable = self._declared.get(name)
             if variable is not None:
                 variable = replace(
                     variable, alternatives=variable.alternatives + usage.alternatives
                 )
+            elif has_frontend and self._is_frontend_origin(usage):
+                variable = replace(self._of_code(usage), value=URL, declared=True, required=False)
             elif usage.reads or usage.rules:
                 variable = self._with_composed_value(self._of_code(usage), usage)
             elif name in self._signing.secrets:
@@ -138,6 +145,12 @@ class _Survey:
                 variable = self._of_example(example, usage)
             if variable is not None and not variable.is_set(self.files):
                 yield variable
+
+    def _is_frontend_origin(self, usage: VariableUsage) -> bool:
+        given = (self._composed.get(usage.name), self._examples.get(usage.name))
+        values = [usage.default.text] if usage.default else [each.value for each in given if each]
+        is_local = any(_FRONTEND_ORIGIN.fullmatch(f"{usage.name}={value}") for value in values)
+        return is_local and bool(usage.reads or usage.rules)
 
     def _of_code(self, usage: VariableUsage) -> Variable:
         name, example, default = usage.name, self._examples.get(usage.name), usage.default
