@@ -36,11 +36,13 @@ class LifeCycle:
         self._data: dict[str, bytes] = {}
         self.findings: dict[str, str] = {}
 
-    def run(self) -> None:
+    def run(self, last: str = "restore") -> None:
         self._server.replace()
         for step in STEPS:
             step(self)
             self.note_findings(step.__name__)
+            if step.__name__ == last:
+                break
         assert not self.findings, self.findings
 
     def note_findings(self, step: str) -> None:

@@ -31,6 +31,9 @@ class SmallAppTests(LifeCycleCase):
             self.skipTest("restic is not installed")
         LifeCycle("tiddlywiki", PlainServer(self.stack), self.backups).run()
 
+    def test_wiki_is_set_up_in_private_and_keeps_its_data_in_an_update(self) -> None:
+        LifeCycle("tiddlywiki", PlainServer(self.stack), self.backups).run(last="update")
+
     def test_each_recipe_has_a_driver(self) -> None:
         for recipe in catalog():
             self.assertTrue(driver_for(recipe).previous)
