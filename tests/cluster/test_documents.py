@@ -20,6 +20,8 @@ from ood.cluster.features.lifecycle.documents import (
     without_deleted_apps,
     without_machine,
 )
+from ood.cluster.membership.recovery_proof import Recovery
+from ood.common.clock import wall_time
 from ood.errors import ConflictError, InvalidError, QuestionError
 from ood.model.cluster.members import Machine
 from ood.model.document import App, Document
@@ -122,8 +124,11 @@ class ReadmissionTests(SynchronousTestCase):
 
     OLD = App(port=3001, machines=("one",), release="r1", running=True)
 
-    def merged(self, shared: Document, **local: App) -> Document:
-        return readmitted_document(shared, document(**local), ONE, {"two"}, {"shop"}, root=True)
+    def merged(self, shared: Document, revision: int = 9, /, **local: App) -> Document:
+        recovery = Recovery("two", wall_time(), frozenset({"shop"}), revision=5)
+        return readmitted_document(
+            shared, document(**local), ONE, {"two"}, recovery, revision=revision, root=True
+        )
 
     def test_changes_in_the_new_cluster_stay(self) -> None:
         moved, stopped = replace(self.OLD, machines=("two",)), replace(self.OLD, running=False)
@@ -134,6 +139,14 @@ class ReadmissionTests(SynchronousTestCase):
         for stale in (replace(self.OLD, release="r0"), replace(self.OLD, machines=("three",))):
             merged = self.merged(document(shop=stale), shop=self.OLD)
             self.assertEqual(merged, document(shop=self.OLD))
+
+    def test_member_that_was_off_for_longer_undoes_no_move_or_deletion(self) -> None:
+        shared = document(shop=replace(self.OLD, machines=("three",)))
+        self.assertEqual(self.merged(shared, 3, shop=self.OLD, blog=self.OLD), shared)
+
+    def test_app_that_the_old_side_has_moved_away_waits_for_its_new_server(self) -> None:
+        moved = replace(self.OLD, machines=("three",))
+        self.assertEqual(self.merged(document(shop=self.OLD), shop=moved), document(shop=moved))
 
     def test_app_that_the_old_side_has_added_comes_along(self) -> None:
         self.assertEqual(self.merged(document(), blog=self.OLD), document(blog=self.OLD))

@@ -267,6 +267,14 @@ class TwoMachines(TestCase):
         await self.assertFailure(self.one.update(refuse), Exception)
         self.assertEqual((self.one.document, self.two.document), (before, before))
 
+    async def test_revision_is_known_before_the_cluster_is_reached(self):
+        await self.two.catch_up()
+        await self.etcds.stop_values("two")
+        before = self.one.revision
+        await self.one.update(one_more)
+        self.assertEqual(self.open("two").revision, before)
+        self.assertLess(before, self.one.revision)
+
     async def test_corrupt_copy_is_replaced_by_the_document_of_the_cluster(self):
         """If last-shared.json is corrupt, a machine adopts the cluster's document."""
         await self.etcds.stop_values("two")

@@ -221,7 +221,9 @@ class ClusterSubsystem(Service):
 
     def _connect_recovery(self, deps: FeatureDependencies) -> None:
         channel, standing, identity = self._channel, self._standing, self._link.identity
-        retirement = Retirement(deps, standing, channel.roster, identity, self._restart_service)
+        retirement = Retirement(
+            deps, standing, channel.roster, identity, self._restart_service, store=self.store
+        )
         old_members = OldMembers(deps, channel, standing, self.admin)
         deps.problems.add("the recovery", retirement)
         deps.problems.add("the old members", old_members)

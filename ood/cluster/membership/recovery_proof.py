@@ -29,11 +29,13 @@ class Recovery(msgspec.Struct, frozen=True):
 
     :ivar machine: the member that has created the new cluster.
     :ivar apps: the apps that it knew then.
+    :ivar revision: that of its document in the old cluster.
     """
 
     machine: str
     time: datetime
     apps: frozenset[str] = frozenset()
+    revision: int = 0
 
 
 class RecoveryProof(msgspec.Struct, frozen=True):

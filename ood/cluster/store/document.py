@@ -112,6 +112,11 @@ class ClusterStore(BackgroundService):
         return self._file.unsaved
 
     @property
+    def revision(self) -> int:
+        """The document's revision in etcd, even without a quorum; 0 if it is unknown."""
+        return max(self._shared.revision, self._last.revision)
+
+    @property
     def unread(self) -> UnreadableSettings:
         """The parts of the cluster's document that are not in effect here."""
         return self._shared.unread
@@ -240,7 +245,7 @@ class ClusterStore(BackgroundService):
         :param edited: the file's content, if it was edited by hand.
         """
         self._shared = shared
-        save = save and await self._last.keep(self._in_file, shared.document)
+        save = save and await self._last.keep(self._in_file, shared.document, shared.revision)
         await self._file.accept(with_machine_settings(shared.document, settings), edited, save=save)
         if not self._file.unsaved:
             self._in_file, self._edited_before = shared.document, None
@@ -310,10 +315,12 @@ class _Content(msgspec.Struct):
     :ivar written: digests of the last two documents; ``config.json`` matches one of them even
         after a crash during a write.
     :ivar document: the latest document.
+    :ivar revision: its revision in etcd.
     """
 
     written: tuple[str, ...] = ()
     document: msgspec.Raw = msgspec.Raw(b"{}")
+    revision: int = 0
 
 
 class LastWrittenDocument:
@@ -333,6 +340,10 @@ class LastWrittenDocument:
         except (OSError, msgspec.MsgspecError):
             self._content = _Content()
 
+    @property
+    def revision(self) -> int:
+        return self._content.revision
+
     def edited_from(self, document: Document) -> Document | None:
         """Return the base of the manual edits in ``document``; None if unedited or unknown."""
         if not self._content.written or _digest(document) in self._content.written:
@@ -342,21 +353,23 @@ class LastWrittenDocument:
         except InvalidError:
             return None
 
-    async def keep(self, before: Document, now: Document) -> bool:
+    async def keep(self, before: Document, now: Document, revision: int) -> bool:
         """Record that ``config.json`` is about to change from ``before`` to ``now``.
 
         Return whether the record is on disk; if not, the file must not be changed.
         """
         digest = _digest(now)
-        if digest in self._content.written[:1]:
+        is_recorded = digest in self._content.written[:1]
+        if is_recorded and revision <= self.revision:
             return True
         document = msgspec.Raw(msgspec.json.encode(now))
-        content = _Content((digest, _digest(before)), document)
+        written = self._content.written if is_recorded else (digest, _digest(before))
+        content = _Content(written, document, revision)
         try:
             await self._in_thread(replace_file, self._path, msgspec.json.encode(content))
         except OSError as error:
             self.log.warn("can't write {path}: {error}", path=self._path, error=error.strerror)
-            return False
+            return is_recorded
         self._content = content
         return True
 

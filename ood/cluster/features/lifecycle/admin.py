@@ -212,6 +212,7 @@ class ClusterAdmin:
             key=key_pem(self._link.identity.key),
             members={**self._channel.roster.entries},
             floating=address_file(self._home.path / KEEPALIVED_DIRECTORY).record.addresses,
+            revision=self._store.revision,
         )
 
     @deferred

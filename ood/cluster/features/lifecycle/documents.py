@@ -8,6 +8,7 @@ from shlex import join
 import msgspec
 
 from ood.cluster.features.lifecycle.former_cluster import NO_FORMER, FormerCluster
+from ood.cluster.membership.recovery_proof import Recovery
 from ood.control.settings.checks import single_machine_reason
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError, Remedy
@@ -132,8 +133,9 @@ def readmitted_document(
     local: Document,
     machine: Machine,
     others: Collection[str],
-    known: Collection[str],
+    recovery: Recovery,
     *,
+    revision: int,
     root: bool,
 ) -> Document:
     """Add a passive member's apps to the document of the recovered cluster.
@@ -142,15 +144,20 @@ def readmitted_document(
     moved it.
 
     :param others: the cluster's members.
-    :param known: the apps at the recovery. Those that ``shared`` lacks were deleted since.
+    :param recovery: of its apps, those that ``shared`` lacks were deleted since.
+    :param revision: that of ``local``, which adds nothing if the recovery began with a later one.
     """
+    if revision < recovery.revision:
+        return shared
     own = {name: app for name, app in local.apps.items() if runs_on(app, machine)}
-    for name in own.keys() & shared.apps.keys():
-        ours, theirs = own[name], shared.apps[name]
+    for name in local.apps.keys() & shared.apps.keys():
+        ours, theirs = local.apps[name], shared.apps[name]
+        if not (name in own or runs_on(theirs, machine)):
+            continue
         is_waiting = theirs.machines and {*theirs.machines}.isdisjoint(others)
         if is_waiting and (ours.release, ours.machines) != (theirs.release, theirs.machines):
             shared = shared.with_app(name, msgspec.structs.replace(ours, port=theirs.port))
-    added = without_apps(Document(apps=own), {*known, *shared.apps})
+    added = without_apps(Document(apps=own), {*recovery.apps, *shared.apps})
     return with_local_apps(shared, added, machine, root=root)
 
 

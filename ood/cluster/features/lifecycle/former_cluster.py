@@ -24,6 +24,7 @@ class FormerCluster(msgspec.Struct, frozen=True):
     :ivar address: this machine's address in that cluster.
     :ivar key: its private key there, as PEM, with which it can prove a recovery.
     :ivar floating: the floating IPs.
+    :ivar revision: that of the last document that this machine got.
     """
 
     machine: str = ""
@@ -34,6 +35,7 @@ class FormerCluster(msgspec.Struct, frozen=True):
     key: bytes = b""
     members: dict[str, RosterEntry] = {}
     floating: tuple[StoredAddress, ...] = ()
+    revision: int = 0
 
     def __repr__(self) -> str:
         return f"<former cluster of {self.machine}>"

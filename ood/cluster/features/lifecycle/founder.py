@@ -486,7 +486,7 @@ class ClusterFounder:
 
 
 def _superseded(former: FormerCluster, machine: Machine) -> SupersededCluster:
-    recovery = Recovery(machine.name, wall_time(), former.apps)
+    recovery = Recovery(machine.name, wall_time(), former.apps, former.revision)
     proof = RecoveryProof.sign(recovery, load_key(former.key))
     return SupersededCluster(proof, former.key, former.members)
 

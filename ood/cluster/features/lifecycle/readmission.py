@@ -59,10 +59,12 @@ class Readmission:
 
     async def _bring_apps(self, link: EtcdLink, me: Machine, members: Sequence[Machine]) -> None:
         others = {member.name for member in members} - {me.name}
-        known, root = self._record.cluster.proof.recovery.apps, os.geteuid() == 0
+        recovery, root = self._record.cluster.proof.recovery, os.geteuid() == 0
 
         def merge(shared: Document) -> Document:
-            new = readmitted_document(shared, self._local, me, others, known, root=root)
+            new = readmitted_document(
+                shared, self._local, me, others, recovery, revision=self._record.revision, root=root
+            )
             check_all_can_read(members, shared, new)
             return new
 

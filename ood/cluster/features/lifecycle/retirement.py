@@ -18,6 +18,7 @@ from ood.cluster.membership.identity import MemberIdentity
 from ood.cluster.membership.recovery_proof import Recovery, RecoveryProof
 from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.standing import MemberStanding
+from ood.cluster.store.document import ClusterStore
 from ood.common.background import BackgroundService
 from ood.common.signing import key_pem
 from ood.errors import OodError
@@ -57,10 +58,13 @@ class Retirement(BackgroundService):
         roster: Roster,
         identity: MemberIdentity,
         restart_service: Callable[[], Deferred[None]],
+        *,
+        store: ClusterStore,
     ) -> None:
         super().__init__()
         self._deps, self._standing, self._roster = deps, standing, roster
         self._identity, self._restart_service = identity, restart_service
+        self._store = store
         standing.subscribe(self._changed)
 
     def __call__(self) -> Iterator[Trouble]:
@@ -75,7 +79,8 @@ class Retirement(BackgroundService):
         cluster = SupersededCluster(proof, key_pem(self._identity.key), {**self._roster.entries})
         while True:
             try:
-                write_passive(self._deps.home, PassiveRecord(self._roster.me, cluster))
+                record = PassiveRecord(self._roster.me, cluster, self._store.revision)
+                write_passive(self._deps.home, record)
                 await self._restart_service()
                 return
             except (OSError, OodError) as error:

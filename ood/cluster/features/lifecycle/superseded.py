@@ -43,10 +43,14 @@ class SupersededCluster(msgspec.Struct, frozen=True):
 
 
 class PassiveRecord(msgspec.Struct, frozen=True):
-    """The record of a server that is still a member of a superseded cluster."""
+    """The record of a server that is still a member of a superseded cluster.
+
+    :ivar revision: that of its document.
+    """
 
     machine: Machine
     cluster: SupersededCluster
+    revision: int = 0
 
 
 class _History(msgspec.Struct, frozen=True):
