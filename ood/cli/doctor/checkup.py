@@ -8,9 +8,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+import msgspec
+
 from ood.cli.connection import routes
 from ood.cli.console.output import Output
-from ood.cli.doctor import apps, cluster, gather, machine, service
+from ood.cli.doctor import apps, cluster, gather, machine, sandbox, service
 from ood.cli.doctor.facts import MachineFacts, ServiceAnswers
 from ood.cli.session import CommandContext, Invocation
 from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, NODES_DIRECTORY
@@ -18,19 +20,22 @@ from ood.errors import OodError, remedies_of
 from ood.model.document import Document
 from ood.model.monitoring.findings import ADVICE, PROBLEM, Finding
 from ood.model.remarks import CHECKUP
+from ood.model.security.sandbox import SandboxStatus
 from ood.system.command import NodeRuntime
 
 CHECKS = (
     service.check_unit,
+    service.check_document,
     service.check_permissions,
     service.check_notify,
     service.check_database_connections,
     apps.check_apps,
+    sandbox.check_sandbox,
     machine.check_clock,
     cluster.check_floating_ips,
     cluster.check_machines,
 )
-ADVICE_CODES = frozenset({"clock", "clock_skew", "connections"})
+ADVICE_CODES = frozenset({"clock", "clock_skew", "connections", "sandbox_gap"})
 """Faults that may never do any harm."""
 ANSWER_SECONDS = 10.0
 """Timeout for each response of the service, which asks databases and other members."""
@@ -39,14 +44,17 @@ ANSWER_SECONDS = 10.0
 def main(request: tuple[str, int]) -> list[Finding]:
     """Check the service with this state directory and process ID."""
     home, pid = Path(request[0]), request[1]
-    stored, _ = gather.try_read_document(home / DOCUMENT_FILE)
+    stored, fault = gather.try_read_document(home / DOCUMENT_FILE)
     document, answers = gather.with_local_apps(home, stored or Document()), _ask(home)
     runtime, unit = NodeRuntime(versions=home / NODES_DIRECTORY), gather.service_unit()
     running = ((name, app) for name, app in document.apps.items() if app.running)
     facts = MachineFacts(
         home=str(home),
         root=os.geteuid() == 0,
-        document=document,
+        document=document if stored else None,
+        document_fault=fault,
+        sandbox=msgspec.convert(answers.get("confinement"), SandboxStatus | None),
+        forwarder=gather.mail_forwarder(),
         cluster=answers.get("cluster"),
         floating=tuple(answers.get("addresses", ())),
         connections=tuple(answers.get("connections", ())),
@@ -68,6 +76,9 @@ def _ask(home: Path) -> ServiceAnswers:
         with suppress(OodError):
             used = await ask(routes.list_connections(), timeout=ANSWER_SECONDS)
             answers["connections"] = used["connections"]
+        if os.geteuid() == 0:  # otherwise most of the sandbox is known to be missing
+            with suppress(OodError):
+                answers["confinement"] = await ask(routes.get_confinement(), timeout=ANSWER_SECONDS)
         if (home / MEMBER_FILE).exists():
             members = await ask(routes.list_machines(), timeout=ANSWER_SECONDS)
             present = [member for member in members["machines"] if member["answers"]]

@@ -105,7 +105,7 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         connections=tuple(answers.get("connections", ())),
         has_old_redis=has_old_redis(home),
         sandbox=msgspec.convert(answers.get("confinement"), SandboxStatus | None),
-        forwarder=_forwarder(),
+        forwarder=mail_forwarder(),
         ssh_users=_ssh_users(),
         gaps=tuple(answers.get("gaps", ())),
         notify_programs=notify_program_faults(document or Document()),
@@ -229,7 +229,8 @@ def nginx_dump() -> str:
     return program_output("nginx", "-T")
 
 
-def _forwarder() -> str:
+def mail_forwarder() -> str:
+    """Return the mail server that obeys ``.forward`` in users' homes; empty if there is none."""
     postconf = shutil.which("postconf", path=SYSTEM_PATH)
     if postconf and "home" in program_output(postconf, "-h", "forward_path"):
         return "Postfix"

@@ -60,7 +60,14 @@ def check_sandbox(facts: MachineFacts) -> Iterator[CheckResult]:
                 f"an app can escape its sandbox through a .forward file, which {facts.forwarder} "
                 "runs"
             )
-            yield CheckResult(WARN, CHECK, text, NO_FORWARDING[facts.forwarder])
+            yield CheckResult(
+                WARN,
+                CHECK,
+                text,
+                NO_FORWARDING[facts.forwarder],
+                code="sandbox_gap",
+                subject=facts.forwarder,
+            )
     is_whole = bool(status.landlock) and not status.ports_fault and not facts.forwarder
     for app in status.apps:
         yield _app(app, facts, is_whole=is_whole)
@@ -73,7 +80,7 @@ def _files(status: SandboxStatus) -> CheckResult:
             "user can"
         )
         fix = "use Linux 5.13 or newer, with landlock in /sys/kernel/security/lsm"
-        return CheckResult(WARN, CHECK, text, fix)
+        return CheckResult(WARN, CHECK, text, fix, code="sandbox_gap", subject="Landlock")
     text = f"Landlock {status.landlock} restricts sandboxed apps to their own files and programs"
     if status.landlock < TRUNCATE_SINCE:
         text += "; before Linux 6.2 they can still truncate any file that their user can write"
@@ -85,7 +92,7 @@ def _files(status: SandboxStatus) -> CheckResult:
 def _machine(status: SandboxStatus, *, has_unit: bool) -> Iterator[CheckResult]:
     if status.ports_fault:
         text = f"sandboxed apps can bypass other apps' access rules ({status.ports_fault})"
-        yield CheckResult(WARN, CHECK, text, NFTABLES_FIX)
+        yield CheckResult(WARN, CHECK, text, NFTABLES_FIX, code="sandbox_gap", subject="nftables")
     else:
         yield CheckResult(OK, CHECK, "sandboxed apps can't connect to other apps' ports")
     if fault := status.clones_fault:

@@ -127,7 +127,7 @@ def check_document(facts: MachineFacts) -> Iterator[CheckResult]:
     level = FAIL if facts.root else WARN
     restore = f"restore an earlier version from {facts.home}/versions"
     fix = restore if facts.root else (Remedy("", "sudo ood doctor"), f"or {restore}")
-    yield CheckResult(level, "config", facts.document_fault, fix)
+    yield CheckResult(level, "config", facts.document_fault, fix, code="config_unusable")
 
 
 def check_permissions(facts: MachineFacts) -> Iterator[CheckResult]:

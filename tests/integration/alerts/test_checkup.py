@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.common.paths import TOKEN_FILE
+from ood.common.paths import DOCUMENT_FILE, TOKEN_FILE
 from tests.integration.alerts.watched import OVER, SITE, WatchedTests
 
 
@@ -21,3 +21,8 @@ class CheckupTests(WatchedTests):
         self.assertEqual(self.service.run("doctor").stdout.count("other users can read"), 1)
         self.follow(mail)
         self.told(OVER, "other users can read")
+
+    def test_configuration_that_an_edit_has_broken_is_told(self) -> None:
+        self.start()
+        (self.service.home / DOCUMENT_FILE).write_text("{")
+        self.told("config.json can't be used", "restore an earlier version")
