@@ -75,8 +75,8 @@ class RecordsSubsystem:
         base.events.subscribe(self.actions.follow)
 
     def _is_at_rest(self, name: str) -> bool:
-        """Return whether an app is deleted, stopped, in maintenance or being deployed."""
-        return bool(self._closed(name)) or self._controller().is_locked(name)
+        """Return whether an app is deleted, stopped, in maintenance or interrupted by a command."""
+        return bool(self._closed(name)) or self._controller().deployments.may_interrupt(name)
 
     def _closed(self, name: str) -> str:
         app = self._store.document.apps.get(name)

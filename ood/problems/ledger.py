@@ -35,6 +35,8 @@ OUTAGE_SETTLE_SECONDS = 20.0
 """The same for an app that is down by its errors, which have taken a minute to show that."""
 COVERED_SECONDS = {DOWN: 30.0, PARTLY_FAILING: 300.0}
 """Time that it takes to notice a condition. A cause's alert stands for those noticed within it."""
+UNCOVERED_SECONDS = 300.0
+"""Once an app has been better for this long, that alert no longer stands for its next failure."""
 UPGRADE_SECONDS = 120.0
 """Time in which the symptoms are found again that an earlier version had put behind a cause."""
 SUPERSEDE_SECONDS = 60.0
@@ -118,6 +120,7 @@ class ProblemLedger:
         self._turned: dict[str, float] = {}  # when each entry last began or ended
         self._explained: dict[tuple[str, AppCondition], float] = {}  # until when
         self._graded: dict[tuple[object, AppCondition], float] = {}  # since when, by trouble
+        self._covered_at: dict[str, dict[str, float]] = {}  # when each app was last that bad
         self._trends: dict[str, Trend] = {}
         self._maybe_down: set[str] = set()
 
@@ -287,7 +290,12 @@ class ProblemLedger:
         entry = self.record.entries.get(id_)
         if entry is None:
             return SERVING if id_ in self.record.silences else condition
-        if is_worse(condition, entry.covers.get(app, SERVING)):
+        covered, seen = entry.covers.get(app, SERVING), self._covered_at.setdefault(id_, {})
+        if not is_worse(covered, condition):
+            seen[app] = now.seconds
+        elif now.seconds - seen.setdefault(app, now.seconds) >= UNCOVERED_SECONDS:
+            entry.covers[app], self.changed = condition, True
+        if is_worse(condition, covered):
             is_fresh = (
                 entry.told is None
                 or entry.impact.exceeds(entry.told_impact)
@@ -399,6 +407,7 @@ class ProblemLedger:
         self._entered.pop(id_, None)
         self._turned.pop(id_, None)
         self._trends.pop(id_, None)
+        self._covered_at.pop(id_, None)
         self.changed = True
 
     def _news(self, now: ClockReading) -> Iterator[tuple[News, Problem]]:

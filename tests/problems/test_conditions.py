@@ -92,6 +92,12 @@ class WorseningTests(ConditionCase):
         self.assertEqual(self.told(), ["database began"])
         self.assertEqual(self.problems.condition("shop"), "down")
 
+    def test_cause_that_an_app_has_outlived_does_not_hide_its_next_outage(self) -> None:
+        self.have(5 * MINUTE, DATABASE, OUTAGE)
+        self.have(10 * MINUTE, DATABASE)
+        self.have(MINUTE, DATABASE, CRASH)
+        self.assertEqual(self.told(), ["database began", "crash began"])
+
     def test_old_bug_of_a_component_does_not_hide_an_outage(self) -> None:
         bug = replace(symptom("route"), subject="api", apps=("api",))
         self.have(MINUTE, bug)
@@ -197,6 +203,13 @@ class ExtentTests(SynchronousTestCase):
         self.assertTrue(self.is_down(ResponseCounts(served=2, failed=9)))
         self.assertFalse(self.is_down(ResponseCounts(served=90, failed=9)))
         self.assertFalse(self.is_down(ResponseCounts(failed=9), main_fails=False))
+
+    def test_failure_that_has_already_lasted_is_not_waited_out_again(self) -> None:
+        for served, is_down in ((0, True), (90, False)):
+            outage = OutageDetector()
+            outage.add(0, ResponseCounts(served=served, failed=9), main_fails=False)
+            outage.add(10, ResponseCounts(failed=9), main_fails=True, has_lasted=True)
+            self.assertEqual(outage.is_down, is_down)
 
     def test_route_counts_once_its_errors_are_more_than_a_burst(self) -> None:
         routes = LastingRoutes()

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from functools import partial
 from shlex import join
 from typing import Any
@@ -97,6 +97,7 @@ class Deployments:
         self._startup = StartupSnapshotPolicy(deps)
         self.restarting = self._startup.restarting
         self._busy: set[str] = set()
+        self._building: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
         self.access_rules = ReleaseAccessRules(deps, machines, self.release_record)
@@ -124,6 +125,19 @@ class Deployments:
 
     def is_locked(self, name: str) -> bool:
         return name in self._busy
+
+    def may_interrupt(self, name: str) -> bool:
+        """Whether a command may be stopping or replacing an app's workers; a build doesn't."""
+        return name in self._busy and name not in self._building
+
+    @contextmanager
+    def _undisturbed(self, names: Sequence[str]) -> Iterator[None]:
+        # An app in its own directory is stopped for the migration of its first release.
+        self._building.update(name for name in names if self._app(name).release)
+        try:
+            yield
+        finally:
+            self._building.difference_update(names)
 
     # -- an app with the components that come from its source
 
@@ -420,6 +434,7 @@ class Deployments:
                 startup=self._startup,
                 in_use=partial(self.releases_in_use, name),
                 gate=SwitchGate(self._deps, name),
+                undisturbed=partial(self._undisturbed, policy.names),
             )
             try:
                 await Pipeline(self._releases, target, progress).run()

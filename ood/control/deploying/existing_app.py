@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Collection, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
+    AbstractContextManager,
     asynccontextmanager,
     contextmanager,
     nullcontext,
@@ -59,6 +60,7 @@ class ExistingAppTarget:
     :ivar policy: takes the update's snapshot when it is due.
     :ivar startup: judges whether starting the new release may lose data.
     :ivar in_use: returns the releases that must stay, although they aren't current.
+    :ivar undisturbed: marks the time in which visitors should get the current release.
     """
 
     name: str
@@ -72,13 +74,17 @@ class ExistingAppTarget:
     startup: StartupSnapshotPolicy
     in_use: Callable[[], Collection[str]]
     gate: SwitchGate
+    undisturbed: Callable[[], AbstractContextManager[None]]
     _removed: list[str] = field(default_factory=list)
 
     def _now(self) -> App:
         return self.deps.store.document.app(self.name)
 
-    def building(self) -> AbstractAsyncContextManager[None]:
-        return self.deps.building(self.name, self.progress.note)
+    @asynccontextmanager
+    async def building(self) -> AsyncIterator[None]:
+        with self.undisturbed():
+            async with self.deps.building(self.name, self.progress.note):
+                yield
 
     async def fetched(self, release: Release) -> None:
         check_not_rolled_back(self.deps, self.name, self.order, release.digest)

@@ -69,7 +69,7 @@ class UpdateSnapshotPolicy:
     ) -> None:
         self._deps, self._snapshots = deps, deps.snapshots
         self._note, self._record = note, record
-        self._parent, *self._components = apps
+        self._parent, *self._components = self.names = tuple(apps)
         self._has_data = any(app.is_program for app in apps.values())
         is_wanted = self._has_data and order.snapshot != NO_SNAPSHOT_WANTED
         wanted = {name: app for name, app in apps.items() if is_wanted and app.snapshots != NEVER}

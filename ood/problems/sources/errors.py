@@ -327,7 +327,9 @@ class HttpErrorProbe(PeriodicProbe):
             if stats.served and not suspect.failures_in(stats)
         )
         suspect.routes.add(now, failing if suspect.latest.failed else (), working)
-        if suspect.has_home and (self._home_pages.has_worked(name) or "GET /" in suspect.codes):
+        has_worked = self._home_pages.has_worked(name)
+        has_lasted = suspect.has_home and not has_worked and "GET /" in suspect.codes
+        if has_lasted or (suspect.has_home and has_worked):
             main_fails = suspect.failures.home_fails
         elif suspect.latest.failed:
             main_fails = suspect.outage.is_down or self._have_worked(name, suspect.routes.recent)
@@ -335,7 +337,7 @@ class HttpErrorProbe(PeriodicProbe):
             main_fails = suspect.outage.main_fails and not suspect.latest.served
         suspect.outage.is_down |= suspect.is_revived and main_fails  # the outage goes on
         was_down = suspect.outage.is_down
-        suspect.outage.add(now, suspect.latest, main_fails=main_fails)
+        suspect.outage.add(now, suspect.latest, main_fails=main_fails, has_lasted=has_lasted)
         if was_down and not suspect.outage.is_down:
             suspect.routes.forget_later()
 

@@ -1,10 +1,12 @@
-"""Deployments that end with ood, as in a power cut."""
+"""Deployments that take long, or end with ood, as in a power cut."""
 
 from __future__ import annotations
 
 import os
 import subprocess
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 from tests.integration.alerts.watched import OVER, WatchedTests
 from tests.support.http import get
@@ -96,3 +98,14 @@ class InterruptionTests(WatchedTests):
         self.service.ood("rollback", HOST, "--data", "--yes")
         self.assertEqual(self.state(), [1, "1"])
         self.told(OVER, "was interrupted")
+
+    def test_outage_is_told_while_a_deployment_is_still_being_prepared(self) -> None:
+        (gate := self.gates / "migration").touch()
+        with ThreadPoolExecutor() as threads:
+            threads.submit(self.service.run, "update", HOST)
+            try:
+                wait_until(lambda: self.state() == [1, "12"], "the migration has begun")
+                visit = partial(get, self.service.http_port, HOST, "/orders")
+                self.told(HOST, "with an error", meanwhile=visit)
+            finally:
+                gate.unlink()

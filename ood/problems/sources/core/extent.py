@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Container, Iterable
 
@@ -39,20 +40,26 @@ class OutageDetector:
         """The latest responses since the main pages began to fail."""
         return total_of(self._periods)
 
-    def add(self, now: float, responses: ResponseCounts, *, main_fails: bool) -> None:
+    def add(
+        self, now: float, responses: ResponseCounts, *, main_fails: bool, has_lasted: bool = False
+    ) -> None:
         """Add a period that ends ``now``.
 
         :param main_fails: whether the home page fails; without one, a route that used to work.
+        :param has_lasted: whether that is only known once it has failed for a while.
         """
         self.main_fails, self.is_undecided = main_fails, False
         if not main_fails:
             self.is_down, self._since = False, None
-            self._periods.clear()
-            return
-        if self._since is None:  # the period's successes may precede the failure
+        elif self._since is None and has_lasted:
+            self._since = -math.inf
+        elif self._since is None:  # the period's successes may precede the failure
             self._since, responses = now, responses._replace(served=0)
+            self._periods.clear()
         if responses.served or responses.failed:
             self._periods.append(responses)
+        if self._since is None:
+            return
         counted = self.counted
         if self.is_down:
             self.is_down = counted.served < SERVED_MIN or counted.has_error_share(STILL_DOWN_SHARE)
