@@ -44,7 +44,7 @@ OWN_FILES: Mapping[str, str] = {
     "ood/deploy/archives/*.py": "runs as the site's user",
     "ood/procmon/commands.py": "ood's run directory",
     "ood/procmon/crashes/evidence.py": "reads a plain file of the app's user, and no link",
-    "ood/procmon/crashes/app_facts.py": "acts as the app's user",
+    "ood/procmon/crashes/paths.py": "acts as the app's user",
     "ood/procmon/datafiles.py": "only unlinks, in a directory whose name is root's",
     "ood/procmon/endpoints/*.py": "ood's run directory, closed to apps meanwhile",
     "ood/procmon/jobs/timetable.py": "the machine's time zone",
