@@ -23,6 +23,7 @@ _DATABASE = re.compile(
     r"(postgres|postgis|pgvector|timescaledb|mariadb|mysql|redis|valkey|mongo)(?:ql|db)?"
     r"(?:-(?:server|stack|community|ha))*"
 )
+_BASE_IMAGE = re.compile(r"(?im)^FROM +(?:\S*/)?([\w-]+)")
 _DISPENSABLE = re.compile(
     r"nginx|caddy|traefik|haproxy|certbot|cloudflared|watchtower|portainer|pgbouncer|backup"
     r"|admin|mongo-express|commander|insight|pgweb|mail(?:hog|pit|dev|catcher)|smtp4dev|inbucket"
@@ -58,11 +59,17 @@ def unprovided_services(project: Project) -> Iterator[Unsupported]:
         is_own = package is not None and any(
             map(Project(project.files, package).has, (PACKAGE, "index.html"))
         )
-        is_provided = service == compose.app or is_own or engine_of(service)
+        is_provided = service == compose.app or is_own or _is_database(service, project)
         if not (
             is_provided or service.is_optional or _DISPENSABLE.search(service.image or service.name)
         ):
             yield Unsupported("service", service.name, service.place, used.get(service, ""))
+
+
+def _is_database(service: Service, project: Project) -> bool:
+    """Whether a service runs a database's image, or one that is built on it."""
+    bases = _BASE_IMAGE.findall(Project(project.files).text(service.dockerfile))
+    return bool(engine_of(service)) or any(map(_DATABASE.fullmatch, bases))
 
 
 # -- commands
