@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from ood.detect.core.project import Project
 from ood.detect.databases.facts import DatabaseFacts
-from ood.detect.hosting.compose import find_compose
+from ood.detect.hosting.compose import applied_compose
 from ood.detect.request import RUNNING, AnalysisRequest
 from ood.detect.source.environment import EnvRead
 from ood.detect.source.index import SourceIndex, index_of
@@ -243,8 +243,8 @@ class _Survey:
 
 
 def _composed_values(project: Project) -> Iterator[ExampleValue]:
-    compose = find_compose(project)
-    for each in compose.variables if compose.is_for_production else ():
+    compose = applied_compose(project)
+    for each in compose.variables:
         if each.value and not compose.service_in(each):
             yield ExampleValue(each.name, each.value, each.place, in_readme=False, is_command=False)
 
