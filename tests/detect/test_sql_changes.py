@@ -61,3 +61,6 @@ class ChangeTests(SynchronousTestCase):
         self.assertEqual(
             changes_to(OLD.replace("id int", "id text")), [f"{BY_HAND}in t, id int becomes id text"]
         )
+
+    def test_table_that_a_script_begins_to_recreate_is_not_dropped(self) -> None:
+        self.assertEqual(changes_between(OLD.partition(";")[2], OLD, "postgres", ["t"]), [])

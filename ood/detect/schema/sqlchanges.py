@@ -95,15 +95,19 @@ def changes_between(old: str, new: str, engine: str, tables: Collection[str]) ->
 
     :param tables: those that the database has.
     """
-    before = [*split_statements(old, engine)]
-    known, present = {*map(_normal, before)}, {*map(_bare, tables)}
+    before, after = ([*split_statements(text, engine)] for text in (old, new))
+    known = {*map(_normal, before)}
+    # A script drops the tables that it creates only so that it can be repeated.
+    unwanted = {*map(_bare, tables)} - {
+        _bare(each[1]) for each in map(_CREATE.match, after) if each
+    }
     bodies = {_bare(found[1]): found[2] for found in map(_CREATE.match, before) if found}
     changes: list[str] = []
-    for statement in (each for each in split_statements(new, engine) if _normal(each) not in known):
+    for statement in (each for each in after if _normal(each) not in known):
         created, dropped = _CREATE.match(statement), _DROP.fullmatch(statement)
         if created and (body := bodies.get(_bare(created[1]))):
             changes += _table_changes(created[1], body, created[2])
-        elif not dropped or _bare(dropped[1]) in present:
+        elif not dropped or _bare(dropped[1]) in unwanted:
             changes += single_changes(statement)
     return changes
 
