@@ -14,6 +14,8 @@ TABLE = "table"
 ANY_TABLE = f"{TABLE}:*"
 """In ``done_by``: any table but those of migrations and sessions."""
 MISSING_DATABASE = "missing_database"
+TASK_WITH_SECRET = "missing_task_with_secret"  # noqa: S105 - a kind of finding
+"""Its command is left out of the status, which viewers can read."""
 TABLES_NOT_SET_UP = "tables_not_set_up"
 
 

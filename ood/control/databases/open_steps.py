@@ -15,7 +15,13 @@ from ood.model.data.tables import has_own_tables
 from ood.model.document import App, Document, to_plain
 from ood.model.monitoring.findings import ADVICE, Finding
 from ood.model.plan import DATABASE, UNCODED
-from ood.model.plan_findings import ANY_TABLE, MISSING_DATABASE, TABLE, PlanFinding
+from ood.model.plan_findings import (
+    ANY_TABLE,
+    MISSING_DATABASE,
+    TABLE,
+    TASK_WITH_SECRET,
+    PlanFinding,
+)
 from ood.notify.core.secrets import mask_excerpt
 
 DISMISSALS_KEPT = 200
@@ -55,13 +61,16 @@ class OpenSteps:
         dismissal = Remedy(
             "to dismiss this", f"ood dismiss {quote(name)} --step {quote(finding.id)}"
         )
+        remedies = remedies_of(finding.remedies)
+        if finding.kind == TASK_WITH_SECRET:
+            remedies = (Remedy("to see the command", f"ood plan {quote(name)} --current"),)
         return Finding(
             kind=finding.kind,
             subject=prefix + finding.subject,
             cause=prefix + mask_excerpt(finding.cause, self._deps.secrets(name)),
             severity=ADVICE,
             evidence=finding.evidence,
-            remedies=(*remedies_of(finding.remedies), dismissal),
+            remedies=(*remedies, dismissal),
             is_step=finding.is_step,
         )
 

@@ -23,7 +23,9 @@ from ood.model.apps.tasks import (
 )
 from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
 from ood.model.document import App, to_plain
-from ood.model.plan_findings import PlanFinding, plan_advice, plan_step
+from ood.model.plan_findings import TASK_WITH_SECRET, PlanFinding, plan_advice, plan_step
+from ood.model.secrecy.settings import secrets_in
+from ood.model.secrecy.values import Form
 
 
 def suggest_unused_commands(situation: Situation) -> Iterator[PlanFinding]:
@@ -63,8 +65,9 @@ def _tasks(situation: Situation) -> Iterator[PlanFinding]:
         numbered = (f"{stem[: NAME_LENGTH_MAX - 4]}-{number}" for number in count(2))
         name = next(name for name in chain([stem], numbered) if name not in taken)
         taken.add(name)
+        declared = f"http://localhost{process.path}" if process.path else process.command
         yield plan_step(
-            "missing_task",
+            TASK_WITH_SECRET if secrets_in(RELEASE_COMMAND, declared, Form.KEY) else "missing_task",
             f"The {TASK_NOUNS[kind]} {name} doesn't run until you add it.",
             add_task_command(
                 situation.name, name, process.command, process.schedule, process.timezone
