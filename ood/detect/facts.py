@@ -11,7 +11,7 @@ from ood.detect.building.facts import BuildFacts, ServingFacts
 from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.orms.facts import Orm
 from ood.detect.runtime.facts import RuntimeFacts
-from ood.detect.schema.facts import SchemaFacts, StartupFacts
+from ood.detect.schema.facts import ADAPTS, SchemaFacts, StartupFacts
 from ood.detect.variables.facts import VariableFacts
 
 
@@ -40,3 +40,18 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
             runtime=built.runtime,
             failure=self.failure or built.failure,
         )
+
+    def table_update_command(self, directory: str) -> str:
+        """Return a release command for a directory that updates the tables and keeps their data.
+
+        It is empty if the project has none, or has declared its own.
+        """
+        steps = [
+            step
+            for step in self.schema.steps
+            if step.is_repeatable and step.directory == directory
+            if not (step.title or step.unseeded or step.has_own_login or self.schema.release)
+        ]
+        outdated = {orm.name for orm in self.orms if orm.unmigrated}
+        pushes = (step for step in steps[1:] if step.kind == ADAPTS and step.orm in outdated)
+        return " && ".join(step.command for step in (*steps[:1], *pushes))

@@ -97,6 +97,13 @@ class InferredTests(SynchronousTestCase):
         found = decision([CHANGED], FILLED, release())
         self.assertEqual((found.changes, found.is_held), (("up.js",), False))
 
+    def test_models_are_only_followed_in_a_database_that_can_be_compared(self):
+        models = SchemaStep(orm="typeorm", diff="typeorm schema:log", inputs={"user.ts": "1"})
+        changed, current = replace(models, inputs={"user.ts": "2"}), release(SETS_UP, "typeorm")
+        for database, followed in ((FILLED, changed), (SQLITE, None)):
+            found = decision([changed], database, current, before=(models,))
+            self.assertEqual((found.followed, found.is_held), (followed, False))
+
     def test_script_with_a_journal_is_repeated_until_it_begins_to_erase(self):
         current = release(MIGRATES, "migrate")
         self.assertEqual(decision([CHANGED], FILLED, current).steps, (CHANGED,))

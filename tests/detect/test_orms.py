@@ -115,3 +115,36 @@ class ConfigurationTests(SynchronousTestCase):
             ("@mikro-orm/core", "up.js", "orm.getMigrator().up()", False),
         ):
             self.assertEqual(orm_of({path: code}, name).syncs_at, f"{path}:1" * syncs, code)
+
+
+class ColumnTests(SynchronousTestCase):
+    def test_only_stored_columns_without_a_migration_are_listed(self) -> None:
+        migration = {"prisma/migrations/1/migration.sql": "CREATE TABLE users (full_name text);"}
+        attributes = "fullName: T.TEXT, a: { type: T.STRING(9), field: 'shelf' }, b: T.VIRTUAL"
+        for name, path, code in (
+            ("sequelize", "user.js", f"sequelize.define('users', {{ {attributes} }})"),
+            (
+                "sequelize",
+                "user.js",
+                f"A.init({{ {attributes} }}, {{ sequelize, tableName: 'users' }})",
+            ),
+            (
+                "sequelize-typescript",
+                "user.ts",
+                "@Table class users { @Column shelf: string; @Column(T.VIRTUAL) b: string }",
+            ),
+            (
+                "typeorm",
+                "user.ts",
+                "@Entity('users') export class A { @Column() fullName: string; b: string;"
+                " @Column('text', { name: 'shelf' }) a: string; @Column(() => C) c: C }",
+            ),
+            (
+                "prisma",
+                "prisma/schema.prisma",
+                'model A {\n fullName String\n a Json @default("{}") @map("shelf")\n b A[]\n'
+                ' c Int @ignore\n // d Int\n @@map("users")\n}',
+            ),
+        ):
+            orm = orm_of({path: code, **migration}, name)
+            self.assertEqual(orm.unmigrated, ("users.shelf",), code)

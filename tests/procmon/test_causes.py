@@ -136,6 +136,15 @@ class CauseTests(SynchronousTestCase):
             site = collect_app_facts(app, err, facts_of(app), logins={"{mariadb.port}": port})
             self.assertEqual(cause(code=1, err=err, app_facts=site).kind, kind)
 
+    def test_missing_column_has_the_project_s_own_command_unless_one_is_set(self) -> None:
+        directory = Path(self.mktemp()).absolute()
+        write_sources(directory, {"package.json": {"scripts": {"migrate": "node up.js"}}})
+        err, facts = ('error: column "shelf" does not exist',), facts_of(App(cwd=str(directory)))
+        for own, advice in ((None, "releaseCommand 'npm run migrate' &&"), ("true", "-- COMMAND")):
+            app = App(cwd=str(directory), release="1", release_command=own)
+            site = collect_app_facts(app, err, facts)
+            self.assertIn(advice, cause(code=1, err=err, app_facts=site).advice)
+
     def test_sealed_code_is_not_to_be_given_to_the_site(self) -> None:
         directory = Path(self.mktemp()).absolute()
         write_sources(directory, {"config.js": ""})

@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+from collections.abc import Sequence
 from shlex import quote
 
 from ood.control.databases.checks import missing_databases, row_counts, unusable_database_warnings
 from ood.control.dependencies import Dependencies
-from ood.errors import OodError, Remedy
-from ood.interfaces.data import IDescribingEngine
+from ood.deploy.releases.rowcounts import list_app_columns
+from ood.errors import Remedy
 from ood.model.data.engines import MONGODB, PORTS, SQL
-from ood.model.data.tables import has_own_tables
+from ood.model.data.tables import any_case, has_own_tables
 from ood.model.document import App
-from ood.model.logins import Login
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import DOUBT, NOT_READY
 from ood.notify.core.secrets import mask_excerpt
 from ood.procmon.core.advice import SERVICES
-from ood.procmon.core.causes import CrashCause, explain_error_page, last_error
+from ood.procmon.core.causes import CrashCause, last_error
 from ood.procmon.core.missing_schema import schema_still_lacks
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
 from ood.system.listeners import has_listener, loopback_port
@@ -94,7 +92,7 @@ async def unresolved_log_errors(deps: Dependencies, name: str, since: str) -> li
         return []
     app = deps.apps.find(name)
     log = await first_start.workers_log(name, app, since)
-    cause = explain_error_page(name, log)
+    cause = first_start.logged_cause(name, placed, log)
     if cause is not None and cause.kind not in (NO_TABLE, NO_COLUMN):  # a restart may have helped
         cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
     if cause is None or not await _is_missing(deps, name, cause, log):
@@ -108,8 +106,10 @@ async def _is_missing(
     """Whether an app lacks what an error names; None if that can't be known."""
     if cause.kind not in (NO_TABLE, NO_COLUMN):
         return cause.kind == NO_SQLITE or await _is_locked_out(deps, name, cause) or None
-    placed, login = _running(deps, name), _sql_login(deps, name)
-    if placed is None or login is None or (columns := await _columns(deps, login)) is None:
+    if (
+        not _running(deps, name)
+        or (columns := await list_app_columns(deps.databases, name)) is None
+    ):
         return None
     is_lacking = schema_still_lacks(columns, cause, log)
     if is_lacking and cause.kind == NO_COLUMN:
@@ -121,7 +121,7 @@ async def _is_missing(
 async def _is_own_column(deps: Dependencies, name: str, column: str) -> bool:
     """Whether an app's code names a column; a visitor can ask to sort by any other."""
     facts = await deps.facts(name, deps.store.document.app(name))
-    word = column.replace("_", "").lower()
+    word = any_case(column)
     return word in IMPLIED or word.removesuffix("id") in facts.databases.words
 
 
@@ -138,18 +138,3 @@ async def _is_locked_out(deps: Dependencies, name: str, cause: CrashCause) -> bo
 def _running(deps: Dependencies, name: str) -> App | None:
     app = deps.store.document.apps.get(name)
     return deps.releases.placed(name, app) if app and app.running and app.is_program else None
-
-
-def _sql_login(deps: Dependencies, name: str) -> Login | None:
-    """Return the credentials of an app's SQL database, if it has exactly one."""
-    logins = deps.databases.of(name)
-    found = [login for login in logins if login.engine in SQL]
-    return found[0] if len(found) == 1 else None
-
-
-async def _columns(deps: Dependencies, login: Login) -> Collection[tuple[str, str]] | None:
-    engine = deps.databases.engine_of(login)
-    if IDescribingEngine.providedBy(engine):
-        with suppress(OodError):
-            return await IDescribingEngine(engine).column_types(login)
-    return None

@@ -26,7 +26,6 @@ from ood.model.remarks import DOUBT, HOME_PAGE_FAILS, HOME_PAGE_LOOPS
 from ood.model.remedies import see_why
 from ood.procmon.core.advice import AppFacts
 from ood.procmon.core.causes import CrashCause, explain_error_page, explain_failed_check
-from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.crashes.history import early_death_error
 from ood.procmon.verification.home_page import (
@@ -278,9 +277,8 @@ class FirstStartCheck:
 
     def logged_cause(self, name: str, placed: App, log: Sequence[str]) -> CrashCause | None:
         """Return the error of a database that an app has logged, and survived."""
-        cause = explain_error_page(name, log)
-        if cause is None or cause.kind in (NO_TABLE, NO_COLUMN):
-            return cause
+        if explain_error_page(name, log) is None:
+            return None
         return explain_error_page(name, log, self._app_facts(name, placed, log), placed.cwd)
 
     def _app_facts(self, name: str, placed: App, log: Sequence[str]) -> AppFacts:

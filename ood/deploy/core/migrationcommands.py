@@ -28,6 +28,10 @@ CLIENTS = {
 _FORCING = {"drizzle-kit push": "--force", "db push": "--accept-data-loss"}
 
 
+def is_push(step: SchemaStep) -> bool:
+    return any(words in step.expanded for words in _FORCING)
+
+
 def forced_push(step: SchemaStep) -> str:
     """Return a push's command with the option that lets it drop data; empty for other steps."""
     last = step.expanded.rpartition("&&")[2]

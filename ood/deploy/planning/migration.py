@@ -15,6 +15,7 @@ from msgspec import structs
 from ood.deploy.planning.databases import ProvidedDatabases
 from ood.deploy.planning.serving import can_wrap_start
 from ood.deploy.planning.situation import Situation
+from ood.detect.orms.facts import SEQUELIZE_DIFF
 from ood.detect.schema.facts import (
     ADAPTS,
     MIGRATES,
@@ -24,7 +25,7 @@ from ood.detect.schema.facts import (
     SchemaStep,
 )
 from ood.model.data.engines import MONGODB, POSTGRES, SQL, SQLITE
-from ood.model.data.tables import has_own_tables, is_migrations_table
+from ood.model.data.tables import any_case, has_own_tables, is_migrations_table
 from ood.model.deployment.release import SchemaSetup
 from ood.model.plan import NONE
 
@@ -60,7 +61,7 @@ class MigrationDecision:
         dropped that table.
     :ivar at_start: runs before the server, which alone knows where its SQLite file is.
     :ivar skipped: a step that isn't run, for ``reason``.
-    :ivar followed: the models or SQL from which ood has created the tables, and now updates them.
+    :ivar followed: the models or SQL from which the tables were created, and ood updates them.
     :ivar changes: the changed inputs of either, or else new migrations that nothing applies.
     :ivar is_held: whether the update has to wait for the administrator's decision.
     :ivar is_empty: whether the database is new, and has no data.
@@ -103,6 +104,19 @@ def decide_migration(
 ) -> MigrationDecision:
     """Decide which migration or setup commands a deployment runs, and which it skips."""
     return _Policy(situation, provided, database).decide()
+
+
+def new_columns(situation: Situation) -> list[str]:
+    """Return the columns that an update adds to the models, but to no migration."""
+    now, before = situation.facts, situation.current_facts
+    if before is None or before.failure or not before.orms:
+        return []
+    known = {any_case(column) for orm in before.orms for column in orm.unmigrated}
+    new = [each for orm in now.orms for each in orm.unmigrated if any_case(each) not in known]
+    if now.schema.server_syncs and not now.schema.migrations:  # it creates a new model's table
+        tables = {column.partition(".")[0] for column in known}
+        return [column for column in new if any_case(column).partition(".")[0] in tables]
+    return new
 
 
 class _Policy:
@@ -222,12 +236,9 @@ class _Policy:
 
     def _push_after(self, step: SchemaStep, *, is_empty: bool) -> list[SchemaStep]:
         """Return the push for new columns that the developer has made no migration for."""
-        now, before = self._situation.facts, self._situation.current_facts
-        columns = {column for orm in now.orms for column in orm.unmigrated}
-        if not is_empty:
-            earlier = before if before and before.orms else now
-            columns -= {column for orm in earlier.orms for column in orm.unmigrated}
-        if not columns or self._database.is_bypassed or "push" in step.expanded:
+        pushes = any(orm.pushes_unmigrated for orm in self._situation.facts.orms)
+        is_due = pushes and (is_empty or new_columns(self._situation))
+        if not is_due or self._database.is_bypassed or "push" in step.expanded:
             return []
         return [each for each in self._schema.steps if (each.orm, each.kind) == (step.orm, ADAPTS)]
 
@@ -296,15 +307,15 @@ class _Policy:
         is_update = not (decision.is_empty or order.repeat or order.security)
         if self._before is None or is_applied or not (is_own and is_update):
             return decision
+        before, inputs = (each.inputs if each else {} for each in (self._previous, step))
+        changes = tuple(name for name in inputs if before.get(name) != inputs[name])
+        if step and self._follows(step, has_changed=bool(changes)):
+            return replace(decision, skipped=None, followed=self._built(step), changes=changes)
         if step is None or schema.server_syncs:
             new = (
                 () if schema.server_migrates else {*schema.migrations} - {*self._before.migrations}
             )
             return replace(decision, changes=tuple(sorted(new)))
-        before = self._previous.inputs if self._previous else {}
-        changes = tuple(name for name in step.inputs if before.get(name) != step.inputs[name])
-        if self._has_created_tables(step):
-            return replace(decision, skipped=None, followed=self._built(step), changes=changes)
         # ood's own commands and a forced sync are nothing to make a release command of.
         is_script = not step.title and not (step.orm and step.kind == SETS_UP)
         is_held = bool(changes and self._earlier.step) and is_script and not schema.server_creates
@@ -312,10 +323,16 @@ class _Policy:
             decision = _recording(decision, step=SETS_UP, origin="")
         return replace(decision, changes=changes, is_held=is_held)
 
-    def _has_created_tables(self, step: SchemaStep) -> bool:
-        """Whether ood has made the tables from these models or SQL files, and the app doesn't."""
-        earlier, previous = self._earlier, self._previous
-        if earlier.step != SETS_UP or self._database.is_bypassed or previous is None:
+    def _follows(self, step: SchemaStep, *, has_changed: bool) -> bool:
+        """Whether these models or SQL files have made the tables, which the app doesn't update."""
+        earlier, previous, database = self._earlier, self._previous, self._database
+        if database.engine not in SQL or database.is_bypassed or previous is None:
+            return False
+        if self._schema.server_syncs:  # Sequelize's sync() only creates missing tables
+            schema, startup = self._schema, self._situation.facts.startup
+            alters = schema.server_alters or schema.server_migrates or startup.may_add_columns
+            return step.diff.startswith(SEQUELIZE_DIFF) and has_changed and not alters
+        if earlier.step != SETS_UP:
             return False
         if step.sql:
             return bool(previous.sql) and not self._schema.server_creates

@@ -8,7 +8,7 @@ from shlex import join, quote
 
 from msgspec import structs
 
-from ood.deploy.core import drizzle
+from ood.deploy.core.migrationcommands import is_push
 from ood.deploy.planning.databases import ProvidedDatabases
 from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY, MigrationDecision
 from ood.deploy.planning.orms import unknown_orm_advice
@@ -78,14 +78,13 @@ def entry_of(situation: Situation, *steps: SchemaStep, name: str = "") -> PlanEn
 
 
 def push_configurations(situation: Situation) -> Iterator[PushConfiguration]:
-    """Yield the files to edit for ``drizzle-kit push``, which still refuses to drop data."""
+    """Yield the files to edit for an ORM's push, which still refuses to drop data."""
     schema = situation.facts.schema
     if situation.commands.get(RELEASE_COMMAND) == NONE:
         return
-    steps = (
-        schema.steps if any(orm.unmigrated for orm in situation.facts.orms) else schema.steps[:1]
-    )
-    if not any(drizzle.is_push(step.expanded) for step in (*schema.release, *steps)):
+    pushes = any(orm.pushes_unmigrated for orm in situation.facts.orms)
+    steps = (*schema.release, *(schema.steps if pushes else schema.steps[:1]))
+    if not any(map(is_push, steps)):
         return
     for file in filter(None, (orm.push_configuration for orm in situation.facts.orms)):
         if edits := [edit for edit in file.edits if f"{EDIT}:{edit.name}" not in situation.skipped]:
@@ -155,7 +154,7 @@ def not_repeated_note(situation: Situation, step: SchemaStep) -> str:
 
 
 def _about_unapplied(situation: Situation, decision: MigrationDecision) -> Iterator[PlanFinding]:
-    """Yield what the tables may lack. That outlasts a release, until a command takes them over."""
+    """Yield what the tables may lack. A step outlasts its release, until a command takes over."""
     current, facts, schema = situation.current, situation.current_facts, situation.facts.schema
     shell = f"ood database shell {quote(situation.name)}"
     if failure := decision.record.failure:
@@ -168,7 +167,7 @@ def _about_unapplied(situation: Situation, decision: MigrationDecision) -> Itera
     if is_taken_over or situation.declared(RELEASE_COMMAND) or current is None:
         return
     for earlier in current.plan.findings:
-        if earlier.kind == UNAPPLIED:
+        if earlier.kind == UNAPPLIED and earlier.is_step:
             yield earlier
         elif earlier.kind == TABLES_NOT_SET_UP:  # no update retries it once there are rows
             remedy = Remedy("to complete its tables yourself", shell)

@@ -1,14 +1,15 @@
-"""Counts the rows of an app's tables, at a cost that doesn't grow with the data."""
+"""Counts rows and lists columns of an app's tables, at a cost that doesn't grow with the data."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from contextlib import suppress
 
 from msgspec import structs
 from twisted.logger import Logger
 
 from ood.errors import OodError
-from ood.interfaces.data import ICountingEngine, IDatabases
+from ood.interfaces.data import ICountingEngine, IDatabases, IDescribingEngine
 from ood.model.data.engines import SQL
 from ood.model.data.tables import ROWS_COUNTED_MAX, has_own_tables
 from ood.model.deployment.release import Release
@@ -35,6 +36,15 @@ async def count_app_rows(
             return await count_rows(databases, login)
         except OodError as error:
             _log.warn("can't count the rows of {name}: {error}", name=name, error=error.message)
+    return None
+
+
+async def list_app_columns(databases: IDatabases, name: str) -> Collection[tuple[str, str]] | None:
+    """Return the tables and columns of an app's only SQL database; None if that fails."""
+    logins = [login for login in databases.of(name) if login.engine in SQL]
+    if len(logins) == 1 and (engine := IDescribingEngine(databases.engine_of(logins[0]), None)):
+        with suppress(OodError):
+            return await engine.column_types(logins[0])
     return None
 
 

@@ -26,12 +26,13 @@ from ood.deploy.planning.migration import (
     decide_migration,
     main_database,
 )
+from ood.deploy.planning.missing_columns import ColumnCheck
 from ood.deploy.planning.pending_migrations import MONGODB_JOURNAL, count_applied
 from ood.deploy.planning.schema_changes import SchemaChoice
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.inherited_state import build_settings_digest
-from ood.deploy.releases.rowcounts import count_app_rows
+from ood.deploy.releases.rowcounts import count_app_rows, list_app_columns
 from ood.deploy.releases.steps import StepRunner
 from ood.deploy.stages.schema_update import SchemaUpdate
 from ood.detect.databases.diagnosis import database_remedy, diagnose_refused_login
@@ -49,7 +50,7 @@ from ood.model.data.tables import abbreviate_names, has_own_tables, is_migration
 from ood.model.deployment.release import MIGRATING, SchemaSetup
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Plan
-from ood.model.plan_findings import TABLE
+from ood.model.plan_findings import TABLE, PlanFinding
 from ood.model.remedies import unlock_remedy
 from ood.system.command import OWN_PROGRAMS
 from ood.system.requirements import provide_command, unmet_requirement
@@ -84,6 +85,7 @@ class MigrationStage:
         self._env: dict[str, str] = {}
         self._observed: dict[str, object] = {}  # fields of the record
         self._update: SchemaStep | None = None
+        self._missing_columns: tuple[PlanFinding, ...] = ()
         self.notes: list[str] = []
         self.in_build = self._schema.build_migrates
         self.is_due = False
@@ -94,7 +96,7 @@ class MigrationStage:
         plan = migrationplan.plan_of(self._situation, self._provided, decision)
         tables = {f"{TABLE}:{table}" for table in self._database.rows or ()}
         left = (finding for finding in plan.findings if tables.isdisjoint(finding.done_by))
-        return Plan(entries=plan.entries, findings=tuple(left))
+        return Plan(entries=plan.entries, findings=(*left, *self._missing_columns))
 
     @property
     def record(self) -> SchemaSetup:
@@ -139,7 +141,7 @@ class MigrationStage:
         self._provided, self._database = provided, main_database(provided)
         if self._database.rows is None:
             await self._count()
-        expected = StartupFacts(migrates=self._schema.start_migrates)
+        expected = StartupFacts(migrates=self._schema.start_migrates, may_add_columns=False)
         self._decide(structs.replace(self._situation.facts, startup=expected))
 
     def _decide(self, facts: Facts) -> None:
@@ -188,6 +190,8 @@ class MigrationStage:
         self.is_due = bool(
             self._update or decision.steps or decision.namespaces or decision.sessions
         )
+        if not self.is_due:
+            await self._check_columns()
         # A seed may put back as many rows as it has removed, so counting wouldn't show the loss.
         erases = self._schema.build_erases or any(step.erases for step in decision.steps)
         if erases and situation.current and not decision.is_empty:
@@ -258,6 +262,14 @@ class MigrationStage:
                     await self._record_drift(decision.steps[-1])
         if decision.sessions and not self.record.failure:
             await self._add_sessions(decision.sessions, before)
+        if not self.record.failure:
+            await self._check_columns()
+
+    async def _check_columns(self) -> None:
+        check, present = ColumnCheck(self._situation, self._database, self._decision), None
+        if check.columns and self._deps.databases is not None:
+            present = await list_app_columns(self._deps.databases, self._situation.name)
+        self._missing_columns = tuple(check.findings(present or ()))
 
     async def _apply_update(self, update: SchemaStep, source: SchemaStep) -> None:
         try:

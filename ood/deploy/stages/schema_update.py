@@ -1,4 +1,4 @@
-"""Finds the SQL that brings tables which ood has created up to date with a release."""
+"""Finds the SQL that brings tables made from models or SQL files up to date with a release."""
 
 from __future__ import annotations
 
@@ -49,19 +49,22 @@ class SchemaUpdate:
         step, engine = decision.followed, self._database.engine
         assert step is not None, "other tables aren't ood's to change"
         choice = SchemaChoice(self._situation, step)
+        is_synced = bool(self._situation.facts.schema.server_syncs)
         if choice.skips:
             return None
         try:
             changes = await self._changes(step, decision.record.drift)
         except ReleaseError as error:
-            if not decision.changes:
+            if is_synced or not decision.changes:
                 return None
             raise UndecidedMigrationError(
                 f"the schema has changed ({abbreviate_names(decision.changes)}), but ood can't "
                 f"update the tables: {error.message}",
-                (*([choice.by_hand()] if engine in SQL else []), choice.to_skip()),
+                (choice.by_hand(), choice.to_skip()),
                 error.log,
             ) from None
+        if is_synced and not any(" ADD COLUMN " in change for change in changes):
+            return None  # the app creates new tables itself, and can do without the rest
         chosen = select_changes(self._situation, step, changes, is_new=bool(decision.changes))
         if not chosen:
             return None
@@ -80,7 +83,7 @@ class SchemaUpdate:
     async def _changes(self, step: SchemaStep, drift: Sequence[str]) -> list[str]:
         engine, facts = self._database.engine, self._situation.current_facts
         previous = facts.schema.step_for(engine) if facts else None
-        if step.sql and previous and previous.sql and engine in SQL:
+        if step.sql and previous and previous.sql:
             return changes_between(previous.sql, step.sql, engine, self._database.rows or ())
         self._seen = await self._of_models(step)
         return [change for change in self._seen if fingerprint(change) not in drift]

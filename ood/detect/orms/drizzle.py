@@ -7,11 +7,11 @@ import posixpath
 import re
 from collections.abc import Iterator
 from hashlib import sha256
-from itertools import islice
 from shlex import join, quote
 
 from msgspec.structs import replace
 
+from ood.detect.orms.columns import unmigrated_columns
 from ood.detect.orms.commands import command_for_file
 from ood.detect.orms.facts import Orm, OrmCommand, PushConfiguration, TextEdit
 from ood.detect.orms.provider import OrmProvider, PackageIndex, engine_of, url_variables
@@ -21,9 +21,6 @@ from ood.detect.source.file import SourceFile
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import Node
 from ood.model.plan import DECLARED, INFERRED
-
-COLUMNS_MAX = 2_000
-"""Columns to report; a large schema has half as many."""
 
 _JOURNAL = "meta/_journal.json"
 _DEFAULTS = ("drizzle.config.ts", "drizzle.config.js", "drizzle.config.json")
@@ -70,8 +67,10 @@ def _detect(package: PackageIndex) -> Orm:
     if file is not None and project.uses("drizzle-kit"):
         is_misplaced = bool(out and folder and not configured and "/" not in file.path)
         orm = _with_kit(orm, file, is_old=is_old, can_migrate=not (is_old or is_misplaced))
-        if folder and any("drizzle-kit push" in line for line in project.scripts.values()):
-            orm = replace(orm, unmigrated=tuple(islice(_unmigrated(package, folder), COLUMNS_MAX)))
+    if folder:
+        unmigrated = unmigrated_columns(package, _columns(package), orm.migrations)
+        pushes = any("drizzle-kit push" in line for line in project.scripts.values())
+        orm = replace(orm, unmigrated=unmigrated, pushes_unmigrated=pushes and bool(unmigrated))
     return _with_own_migrator(orm, package, folder) if is_old else orm
 
 
@@ -121,30 +120,13 @@ def _table_calls(files: list[SourceFile]) -> Iterator[Node]:
     return (call for call in calls if "table" in call.name.lower())
 
 
-def _unmigrated(package: PackageIndex, folder: str) -> Iterator[str]:
-    """Yield the columns that no statement of a migration names together with their table."""
-    project = package.project
-    scripts = [*map(project.text, project.matching(f"{folder}/*.sql"))]
-    if not all(scripts):  # one is too large to read
-        return
-    statements = _any_case(";".join(scripts)).split(";")
+def _columns(package: PackageIndex) -> Iterator[tuple[str, str]]:
     for call in _table_calls(_schema_files(package)):
         name, columns = call.argument(0), call.argument(1)
         if name and columns and (table := name.string):
-            word = _any_case(table)
-            own = " ".join(each for each in statements if word in each)
-            if "rename to" in own or "rename table" in own:
-                continue
-            known = {*re.findall(r"\w+", own)}
-            for key, value in columns.entries.items():
-                written = _COLUMN_NAME.match(value.text)
-                if written and _any_case(written[1] or key) not in known:
-                    yield f"{table}.{written[1] or key}"
-
-
-def _any_case(text: str) -> str:
-    """Make camel case and snake case alike, since the option ``casing`` may convert names."""
-    return text.lower().replace("_", "")
+            for key, value in next(iter(columns.results), columns).entries.items():
+                if written := _COLUMN_NAME.match(value.text):
+                    yield table, written[1] or key
 
 
 def _schema_digest(package: PackageIndex) -> str:

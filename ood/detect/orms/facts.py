@@ -53,7 +53,7 @@ class TextEdit(msgspec.Struct, frozen=True):
 
 
 class PushConfiguration(msgspec.Struct, frozen=True):
-    """An ORM's configuration, and the edits with which its push can run unattended.
+    """An ORM's configuration or schema, and the edits with which its push can run unattended.
 
     :ivar path: relative to the root of the sources.
     """
@@ -87,7 +87,8 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     :ivar schema_digest: changes with the files that ``push`` applies; may be empty.
     :ivar migrations: their files.
     :ivar has_migrations: also true if they are configured, but their files aren't known.
-    :ivar unmigrated: the schema's columns that they lack, if the developer has a script to push.
+    :ivar unmigrated: the columns of its models that they lack, as ``table.column``.
+    :ivar pushes_unmigrated: whether the developer adds those with ``push``.
     :ivar migrate: applies the migrations that the tool's migrations table doesn't list yet.
     :ivar prefers_migrate: whether scripts named "migrate" are usually meant for development.
     :ivar refuses_newer_journal: whether ``migrate`` fails once a later release has migrated.
@@ -112,6 +113,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     migrations: tuple[str, ...] = ()
     has_migrations: bool = False
     unmigrated: tuple[str, ...] = ()
+    pushes_unmigrated: bool = False
     migrate: OrmCommand | None = None
     prefers_migrate: bool = False
     refuses_newer_journal: bool = False

@@ -10,8 +10,16 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
+from ood.detect.orms.columns import unmigrated_columns
 from ood.detect.orms.facts import DetectedValue, Orm, OrmCommand
-from ood.detect.orms.prismaschema import SCHEMAS, SchemaLocation, find_schema, read_datasource
+from ood.detect.orms.prismaschema import (
+    SCHEMAS,
+    SchemaLocation,
+    find_schema,
+    keeping_sessions,
+    read_columns,
+    read_datasource,
+)
 from ood.detect.orms.provider import ENGINES, OrmProvider, PackageIndex, url_variables
 from ood.detect.orms.versions import range_of, version_of
 from ood.detect.source.file import SourceFile
@@ -74,6 +82,9 @@ def _with_schema(
     beside = project.matching(posixpath.join(posixpath.dirname(schema.path), "*/*/migration.sql"))
     migrations = tuple(beside) or tuple(package.named(r"/migration\.sql\Z"))
     orm = replace(orm, engine=engine, url_variables=tuple(urls), migrations=migrations)
+    if migrations:
+        columns = read_columns(package, schema)
+        orm = replace(orm, unmigrated=unmigrated_columns(package, columns, migrations))
     program, fetched = _cli(project)
     if not program:
         return orm
@@ -91,6 +102,7 @@ def _with_schema(
         orm,
         migrate=command("migrate deploy", *(path.rsplit("/", 2)[0] for path in migrations[:1])),
         push=command("db push"),
+        push_configuration=keeping_sessions(package, schema),
         generate=command("generate") if found and range_of(project, "@prisma/client") else None,
         seed=OrmCommand(f"npx {program} db seed", seeds[0], DECLARED) if seeds else None,
         resolve=f"npx {fetched} migrate resolve{option}",

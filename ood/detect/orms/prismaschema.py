@@ -1,4 +1,4 @@
-"""Locates Prisma's schema as its CLI does, up to version 7, and reads the data source."""
+"""Locates Prisma's schema as its CLI does, up to version 7, and reads it."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from ood.detect.core.project import Project
-from ood.detect.orms.facts import DetectedValue
+from ood.detect.orms.facts import DetectedValue, PushConfiguration, TextEdit
 from ood.detect.orms.provider import ENGINES, PackageIndex
+from ood.detect.orms.sessions import session_table
 from ood.detect.source.file import SourceFile
 from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import Node
@@ -26,6 +27,22 @@ _COMMENT = re.compile(r'("[^"\n]*")|//.*')
 _DATASOURCE = re.compile(r"\bdatasource\s+\w+\s*\{[^{}]*")
 _PROVIDER = re.compile(r'\bprovider\s*=\s*"(\w+)"')
 _URL = re.compile(r'\b(?:url|directUrl)\s*=\s*env\(\s*"(\w+)"')
+_MODEL = re.compile(r"(?ms)^[ \t]*model\s+(\w+)\s*\{(.*?)(?:^[ \t]*\}|\Z)")
+_FIELD = re.compile(r"(?m)^[ \t]*(\w+)[ \t]+(\w+)(.*)")
+_MAPPED = r'map\(\s*(?:name:\s*)?"([^"]*)"'
+_SESSION_STORE = "connect-pg-simple"
+_SESSION_MODEL = """
+model OodSessionStore {{
+  sid    String   @id @db.VarChar
+  sess   Json     @db.Json
+  expire DateTime @db.Timestamp(6)
+
+  @@index([expire], map: "IDX_{0}_expire")
+  @@map("{0}")
+  @@ignore
+}}
+"""
+"""Describes that store's table, and leaves it out of the generated client."""
 
 
 class SchemaLocation(NamedTuple):
@@ -104,3 +121,43 @@ def _values(pattern: re.Pattern[str], block: re.Match[str], place: str) -> Itera
     for found in pattern.finditer(block.string, *block.span()):
         line = block.string.count("\n", 0, found.start()) + 1
         yield DetectedValue(found[1], f"{place}:{line}", DECLARED)
+
+
+def _models(package: PackageIndex, schema: SchemaLocation) -> dict[str, str]:
+    texts = (
+        _COMMENT.sub(r"\1", package.project.text(path)) for path in _files(package, schema.path)
+    )
+    return {model[1]: model[2] for text in texts for model in _MODEL.finditer(text)}
+
+
+def _mapped(prefix: str, text: str, name: str) -> str:
+    return found[1] if (found := re.search(prefix + _MAPPED, text)) else name
+
+
+def read_columns(package: PackageIndex, schema: SchemaLocation) -> Iterator[tuple[str, str]]:
+    """Yield the table and the name of each column that Prisma's client uses."""
+    models = _models(package, schema)
+    for model, body in models.items():
+        table = _mapped("@@", body, model)
+        for name, kind, attributes in () if "@@ignore" in body else _FIELD.findall(body):
+            if kind not in models and "@ignore" not in attributes:
+                yield table, _mapped("@", attributes, name)
+
+
+def keeping_sessions(package: PackageIndex, schema: SchemaLocation) -> PushConfiguration | None:
+    """Return the edit with which a push keeps a session store's table; Prisma has no filter."""
+    project = package.project
+    if not any(package.index.imports(_SESSION_STORE)):
+        return None
+    table, models = session_table(package.index, _SESSION_STORE), _models(package, schema)
+    if any(_mapped("@@", body, name) == table for name, body in models.items()):
+        return None
+    for path in _files(package, schema.path):
+        block = _datasource(project, path)
+        # With several schemas, each model has to name one.
+        if block and '"postgres' in block[0] and "schemas" not in block[0]:
+            text, place = project.text(path), project.path(path)
+            end, summary = len(text.encode(errors="replace")), f"declares the table {table}"
+            edit = TextEdit("push-sessions", summary, place, end, end, _SESSION_MODEL.format(table))
+            return PushConfiguration(place, text, (edit,))
+    return None

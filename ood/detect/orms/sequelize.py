@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from shlex import join
 
 from ood.detect.core.project import Project
+from ood.detect.orms.columns import decorated_columns, name_in, unmigrated_columns
 from ood.detect.orms.commands import compiled_path
 from ood.detect.orms.facts import SEQUELIZE_DIFF, Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
@@ -32,6 +33,7 @@ _SYNC_FILES = (
 _TITLE = "the models of sequelize"
 _ASSOCIATIONS = ("belongsTo", "belongsToMany", "hasOne", "hasMany")
 _CREATES = re.compile(r"(?i)CREATE\s+TABLE")
+_STORED_TYPE = re.compile(r"(?!VIRTUAL)[A-Z]+\Z")
 _SWITCH = re.compile(r"(?i)env\Z|dev|prod|sync")
 """Names in a condition that depends on the environment."""
 
@@ -49,10 +51,28 @@ def _detect(package: PackageIndex) -> Orm:
         engine=engine_of(file.properties("dialect"), INFERRED) if file else None,
         is_for_development=file is not None and is_for_development(file),
         migrations=migrations,
+        unmigrated=unmigrated_columns(package, _columns(package), migrations),
         migrate=_migrate(package.project, file, migrations),
         push=push,
         syncs_at=next((call.place for call in in_server if not _is_switched(call)), ""),
     )
+
+
+def _columns(package: PackageIndex) -> Iterator[tuple[str, str]]:
+    yield from decorated_columns(package, "Table")
+    for file in package.files("sequelize", "Sequelize", "DataTypes"):
+        for call in file.calls("define", "init"):
+            parts = call.arguments
+            if call.receiver and call.name == "init" and parts[1:]:
+                model = call.receiver.name
+            elif call.receiver and parts[1:]:
+                model, parts = parts[0].string or "", parts[1:]
+            else:
+                continue
+            table = name_in(parts[1:], ("tableName", "modelName"), model)
+            for key, value in parts[0].entries.items():
+                if _STORED_TYPE.match((value.get("type") or value).name):
+                    yield table, name_in([value], ("field",), key)
 
 
 def _configuration(package: PackageIndex) -> SourceFile | None:

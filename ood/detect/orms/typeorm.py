@@ -8,6 +8,7 @@ from shlex import join, quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
+from ood.detect.orms.columns import decorated_columns, unmigrated_columns
 from ood.detect.orms.commands import compiled_path
 from ood.detect.orms.facts import DetectedValue, Orm, OrmCommand
 from ood.detect.orms.migrationfiles import orm_migrations
@@ -40,11 +41,15 @@ def _detect(package: PackageIndex) -> Orm:
     else:
         cli = OrmCommand("typeorm", ormconfig.place) if ormconfig.text else None
     typed = package.files("MigrationInterface")
+    migrations = orm_migrations(package) or tuple(file.path for file in typed)
+    # The options in such a file, which may synchronize the tables, aren't all read.
+    columns = () if any(package.named(r"\Aormconfig\.")) else decorated_columns(package, "Entity")
     return Orm(
         name="typeorm",
         engine=engine_of(ormconfig.properties("type")) or _other_engine(package),
         configuration=(source.path,) if source else (),
-        migrations=orm_migrations(package) or tuple(file.path for file in typed),
+        migrations=migrations,
+        unmigrated=unmigrated_columns(package, columns, migrations),
         migrate=cli and replace(cli, line=f"{cli.line} migration:run"),
         push=replace(cli, line=f"{cli.line} schema:sync", diff=f"{cli.line} schema:log")
         if cli

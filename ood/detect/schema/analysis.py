@@ -88,6 +88,7 @@ def analyse_schema(
         server_creates=creates,
         server_migrates=_first(server.find_migration_calls(index)),
         server_syncs=syncs,
+        server_alters=_first(server.find_alterations(project, index.files())) if orms else "",
         start_migrates=_migrates(project, _expected_start(project, build), steps),
         auth_tables=auth_tables,
         unknown_version=next((orm.unknown_version for orm in orms if orm.unknown_version), ""),
@@ -200,6 +201,9 @@ def analyse_startup(project: Project, request: AnalysisRequest) -> StartupFacts:
         or "seed" in line
         or erases_tables(CommandSources(project, line)),
         may_reshape=not is_read or bool(_PUSHES.search(line)) or _has_reshaping_orm(index),
+        may_add_columns=not is_read
+        or bool(_PUSHES.search(line))
+        or any(server.find_alterations(project, before.code)),
         erases=place or ("its start command" if erases_tables(before) else ""),
         refuses_newer_journal=APPLIED not in line
         and any(

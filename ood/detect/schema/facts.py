@@ -99,7 +99,8 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar server_creates: where the server may create or migrate tables by itself.
     :ivar server_migrates: where it may apply migrations.
     :ivar server_syncs: where its ORM is set up to do either.
-    :ivar start_migrates: whether the start command does, as far as the sources tell.
+    :ivar server_alters: where it may change the tables of its ORM, other than by migrations.
+    :ivar start_migrates: whether the start command migrates, as far as the sources tell.
     :ivar auth_tables: where Better Auth is set up to use tables that no ORM has.
     :ivar unknown_version: an ORM whose commands ood doesn't know, such as ``prisma 9``.
     :ivar former: its step in earlier versions, only for an app that has used that.
@@ -120,6 +121,7 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     server_creates: str = ""
     server_migrates: str = ""
     server_syncs: str = ""
+    server_alters: str = ""
     start_migrates: bool = False
     auth_tables: str = ""
     unknown_version: str = ""
@@ -143,6 +145,7 @@ class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar built_diffs: the same for their ``diff``.
     :ivar may_erase: whether it has the means to empty a table.
     :ivar may_reshape: whether it has the means to drop a column.
+    :ivar may_add_columns: whether its start command seems to, other than by migrations.
     :ivar erases: where it seems to drop or empty tables at each start.
     :ivar refuses_newer_journal: whether it fails once a later release has migrated.
     """
@@ -153,5 +156,6 @@ class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
     built_diffs: Mapping[str, str] = {}
     may_erase: bool = True
     may_reshape: bool = True
+    may_add_columns: bool = True
     erases: str = ""
     refuses_newer_journal: bool = False

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import chain
 
+from ood.detect.core.project import Project
 from ood.detect.core.scripts import expand_command, files_named_by
+from ood.detect.orms.migrationfiles import migration_files
 from ood.detect.schema.sqltext import CREATES_TABLE
+from ood.detect.source.file import SourceFile
 from ood.detect.source.index import SourceIndex
 from ood.detect.source.roles import FileRole
 from ood.detect.source.scopes import definition_of
@@ -19,6 +22,7 @@ CALLERS_MAX = 200
 
 _MIGRATORS = ("migrate", "migrate.latest", "runMigrations", "migrateToLatest", "Umzug", "umzug.up")
 _SYNCS = ("synchronize", "updateSchema", "createSchema", "schema.update", "schema.create")
+_ALTERS = re.compile(r"(?i)\bALTER\s+TABLE\b|\.sql\b|(?:\bdb|drizzle-kit)[: ]push\b|:memory:")
 _MODE = re.compile(r"(?i)NODE_ENV|(?:is_?)?(?:dev|prod)(?:elopment|uction)?|\w*_(?:SYNC|INIT)\w*")
 _CALLS_BACK = frozenset(
     {"then", "once", "listen", "connect", "serialize", "transaction", "$transaction", "forEach"}
@@ -63,6 +67,28 @@ def find_table_creation(index: SourceIndex) -> Iterator[Node]:
     return chain(
         find_migration_calls(index), (node for node in nodes if _runs_in_production(index, node))
     )
+
+
+def find_alterations(project: Project, files: Iterable[SourceFile]) -> Iterator[Node]:
+    """Yield where files other than migrations may alter or recreate tables, in production."""
+    synchronizes = project.uses("typeorm")  # with Sequelize, that option only creates tables
+    migrations = {*migration_files(project)}
+    for file in (file for file in files if file.path not in migrations):
+        options = [*file.properties("alter", *["synchronize"] * synchronizes)]
+        forced = (each.get("force") for call in file.calls("sync") for each in call.arguments)
+        options += (each for each in forced if each and each.type == "true")
+        nodes = [*file.strings(_ALTERS), *file.calls("addColumn", "alterTable", "synchronize")]
+        for node in (*nodes, *(each for each in options if not _is_off(each, holds=True))):
+            if not any(_is_off(test, holds=holds) for test, holds in node.conditions()):
+                yield node
+
+
+def _is_off(test: Node, *, holds: bool) -> bool:
+    """Whether a test certainly lacks this result in production; other variables may be set."""
+    value = definition_of(test)
+    if value.type == "false":
+        return holds
+    return "NODE_ENV" in value.text and _in_production(value) == (not holds)
 
 
 def _takes_only_options(call: Node) -> bool:

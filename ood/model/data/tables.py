@@ -29,6 +29,11 @@ def has_own_tables(tables: Iterable[str]) -> bool:
     return any(not (is_migrations_table(table) or _SESSIONS.fullmatch(table)) for table in tables)
 
 
+def any_case(name: str) -> str:
+    """Make camel case and snake case alike, since an ORM's options may convert names."""
+    return name.lower().replace("_", "")
+
+
 def abbreviate_names(names: Sequence[str]) -> str:
     """Join names with commas, ending in "and others" if there are too many."""
     return ", ".join(names[:NAMES_SHOWN]) + " and others" * (len(names) > NAMES_SHOWN)

@@ -61,6 +61,7 @@ class AppFacts:
     :ivar url_variables: unset variables from which its code reads a database's URL.
     :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
     :ivar resolving_script: a script of its package.json that starts it with those; may be empty.
+    :ivar table_command: a release command that would update its tables; may be empty.
     :ivar is_serving: whether it has survived the error, and so needs no restart.
     :ivar unset_on_line: the unset variables that the failing line reads.
     """
@@ -103,6 +104,7 @@ class AppFacts:
     url_variables: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     resolving_script: str = ""
+    table_command: str = ""
     is_serving: bool = False
     unset_on_line: tuple[str, ...] = ()
 
@@ -469,6 +471,19 @@ def _advise_own_database(facts: AppFacts, tried: str) -> str | Remedy:
         "the variable from which it reads the URL",
         variables_command(names[:1] or ("NAME",), f"{{{engine}.url}}"),
     )
+
+
+def advise_on_missing_tables(facts: AppFacts, _subject: str) -> Hint:
+    """Suggest the project's own command; only a deployment is sure to have its tools."""
+    by_file = Remedy(
+        "to apply an SQL file (except with SQLite)", f"ood database shell {{app}} < FILE{RESTART}"
+    )
+    if facts.table_command and facts.released:
+        text = "to update the tables at every deployment, after a snapshot"
+        quoted = shlex.quote(facts.table_command)
+        return Remedy(text, f"ood config -a {{app}} -s releaseCommand {quoted}{REBUILD}"), by_file
+    text = "the app's README may give a command that creates or migrates the tables; to run it"
+    return Remedy(text, f"ood run {{app}} -- COMMAND{RESTART}"), by_file
 
 
 def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> Hint:

@@ -21,6 +21,7 @@ from ood.procmon.core.advice import (
     advise_on_missing_file,
     advise_on_missing_module,
     advise_on_missing_program,
+    advise_on_missing_tables,
     advise_on_mongodb_login,
     advise_on_mysql_database,
     advise_on_mysql_login,
@@ -52,15 +53,6 @@ _CODE = r"^(?:\w+ )?"
 _WITHOUT_TLS = Remedy(
     "a local database needs no encryption: remove the ssl option from the source code, then",
     "ood update {app}",
-)
-_SET_UP_TABLES = (
-    Remedy(
-        "the app's README may give a command that creates or migrates the tables; to run it",
-        f"ood run {{app}} -- COMMAND{RESTART}",
-    ),
-    Remedy(
-        "to apply an SQL file (except with SQLite)", f"ood database shell {{app}} < FILE{RESTART}"
-    ),
 )
 _WITHOUT_OPTIONS = Remedy("remove the options", f"ood config -a {{app}} --unset nodeArgs{RESTART}")
 
@@ -315,7 +307,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|Unknown column '([\w.]+)' in|(?:no such column:|has no column named) ([\w.]+)"
         r"|The column `([\w.]+)` does not exist",
         "its database lacks a column",
-        _SET_UP_TABLES,
+        advise_on_missing_tables,
     ),
     _error(
         NO_TABLE,
@@ -323,7 +315,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|Table '([^'\n]+)' doesn't exist"
         r"|no such table: ([\w.]+)|The table `([^`\n]+)` does not exist",
         "its database lacks a table",
-        _SET_UP_TABLES,
+        advise_on_missing_tables,
     ),
     _error(
         "database-tls",

@@ -123,6 +123,9 @@ def collect_app_facts(
         url_variables=tuple(_url_variables(app, facts)),
         aliases=facts.runtime.aliases,
         resolving_script=facts.runtime.alias_script,
+        table_command=""
+        if app.release_command
+        else facts.table_update_command(app.directory or ""),
     )
 
 

@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
+import copy
 import json
+from typing import Any
 
 from tests.integration.databases.orms import ORMS
 from tests.integration.databases.test_tables import HOST, OrmCase, SiteCase, plain_site
 from tests.support.databases import NO_MARIADB
+from tests.support.http import get
 
 ACCEPT = "lose what it removes"
+PSQL = ("run", HOST, "--", "psql", "-Xc")
+
+
+def with_sessions(orm: str) -> dict[str, Any]:
+    files = copy.deepcopy(dict(ORMS[orm]))
+    files["package.json"]["dependencies"]["connect-pg-simple"] = "10.0.0"
+    files["server.js"] += "require('connect-pg-simple');"
+    return files
 
 
 def follows_a_column(case: SiteCase, path: str, old: str, new: str) -> None:
@@ -52,6 +63,13 @@ class StepTests(SiteCase):
         self.ood("run", HOST, "--", "psql", "-Xf", "tables.txt")
         self.assertNotIn("step left", self.ood("start", HOST))
 
+    def test_status_leaves_out_the_command_of_a_step_that_has_a_secret(self) -> None:
+        job = {"command": "node report.js --token Zq81xT0pLw7", "schedule": "0 0 1 1 *"}
+        self.init(plain_site() | {"app.json": {"cron": [job]}}, "--database", "none")
+        status = self.ood("status", HOST)
+        self.assertNotIn("Zq81xT0pLw7", status)
+        self.assertIn(job["command"], self.follow(status, "to see the command"))
+
     def test_failed_setup_stays_a_step_although_it_has_made_a_table(self) -> None:
         script = "psql -Xc 'CREATE TABLE users AS SELECT 1'; exit 1"
         self.init(plain_site(migrate=script), "--database", "postgres", status=3)
@@ -85,19 +103,16 @@ class ModelTests(OrmCase):
         self.follows("mikro-orm-push", "mikro-orm.config.js", "properties = {", column)
 
     def test_push_of_drizzle_keeps_sessions_even_if_it_is_forced(self) -> None:
-        files = json.loads(json.dumps(ORMS["drizzle-push"]))
-        files["package.json"]["dependencies"]["connect-pg-simple"] = "10.0.0"
-        files["server.js"] += "require('connect-pg-simple');"
+        files = with_sessions("drizzle-push")
         self.init(files, "--database", "postgres")
-        psql = ("run", HOST, "--", "psql", "-Xc")
-        self.ood(*psql, "INSERT INTO session VALUES ('of-ada', '{}', now())")
+        self.ood(*PSQL, "INSERT INTO session VALUES ('of-ada', '{}', now())")
         self.write({"schema.js": files["schema.js"].replace("name:", "shelf: text(), name:")})
         self.update()
-        self.ood(*psql, "INSERT INTO users (name, shelf) VALUES ('ada', 'top')")
+        self.ood(*PSQL, "INSERT INTO users (name, shelf) VALUES ('ada', 'top')")
         self.write(files)
         self.follow(self.update(status=1), ACCEPT)
-        self.assertNotIn("shelf", self.ood(*psql, "TABLE users"))
-        self.assertIn("of-ada", self.ood(*psql, "TABLE session"))
+        self.assertNotIn("shelf", self.ood(*PSQL, "TABLE users"))
+        self.assertIn("of-ada", self.ood(*PSQL, "TABLE session"))
 
     def test_push_of_prisma_drops_a_column_only_if_that_is_accepted(self) -> None:
         files, path = ORMS["prisma-push"], "prisma/schema.prisma"
@@ -105,3 +120,39 @@ class ModelTests(OrmCase):
         self.ood("run", HOST, "--", "psql", "-Xc", "INSERT INTO users (name) VALUES ('ada')")
         self.write({path: files[path].replace(" name String\n", "")})
         self.assertIn("users.name", self.follow(self.update(status=1), ACCEPT))
+
+    def test_push_of_prisma_keeps_sessions(self) -> None:
+        files, path = with_sessions("prisma-push"), "prisma/schema.prisma"
+        self.init(files, "--database", "postgres")
+        self.ood(*PSQL, "INSERT INTO session VALUES ('of-ada', '{}', now())")
+        self.write({path: files[path].replace(" name ", " shelf String?\n name ")})
+        self.update()
+        self.assertIn("shelf", self.ood(*PSQL, "TABLE users"))
+        self.assertIn("of-ada", self.ood(*PSQL, "TABLE session"))
+
+    def test_tables_that_the_app_syncs_get_new_columns_and_keep_old_ones(self) -> None:
+        files, path = copy.deepcopy(dict(ORMS["sequelize-models-mariadb"])), "models/index.js"
+        files["package.json"]["dependencies"] = {"sequelize": "6.37.8", "pg": "8.23.1"}
+        files["server.js"] += "sequelize.sync();"
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.write({path: files[path].replace("name: TEXT", "name: TEXT, shelf: TEXT")})
+        self.assertIn("applied 1 change", self.update())
+        self.assertEqual(self.users("ada"), ["ada"])
+        self.write(files)
+        self.update()
+        self.assertIn("shelf", self.ood(*PSQL, "TABLE users"))
+
+    def test_column_without_a_migration_stops_the_update_and_has_a_remedy(self) -> None:
+        files = copy.deepcopy(dict(ORMS["drizzle"]))
+        del files["package.json"]["scripts"]["db:push"]
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.write({"schema.js": files["schema.js"].replace("name:", "shelf: text(), name:")})
+        output = self.update(status=1)
+        self.assertIn("nothing adds: users.shelf", output)
+        self.assertEqual(self.users("ada"), ["ada"])
+        self.assertIn("1 step left", self.follow(output, "to update without them"))
+        self.assertEqual(get(self.service.http_port, HOST, "/users/").status, 500)
+        self.assertNotIn("step left", self.follow(output, "after a snapshot"))
+        self.assertEqual(self.users(), ["ada"])

@@ -77,7 +77,8 @@ class SiteCase(SynchronousTestCase):
         """Run the commands that ``output`` has after ``lead``."""
         found = re.search(rf"{lead}(?:: |.*\n +)(ood .*)", output)
         assert found is not None, output
-        return "".join(self.ood(*shlex.split(line)[1:]) for line in found[1].split(" && "))
+        lines = re.split(" && (?=ood )", found[1])
+        return "".join(self.ood(*shlex.split(line)[1:]) for line in lines)
 
     def users(self, new: str = "") -> list[str]:
         answer = get(self.service.http_port, HOST, f"/users/{new}")
