@@ -54,6 +54,11 @@ def cause(**facts: object) -> CrashCause:
 class CauseTests(SynchronousTestCase):
     """Causes derived from the exit status, the signal and the last output."""
 
+    def test_address_of_an_awaited_database_is_not_taken_for_the_apps_own(self) -> None:
+        log = ["Error: connect ECONNREFUSED 127.0.0.1:6379"]
+        found = cause(ending=Ending.NOT_LISTENING, log=log, app_facts=AppFacts(handed=True))
+        self.assertIn("ood database add shop redis", found.remedies[0].command)
+
     def test_browser_that_ubuntu_restricts_is_explained(self) -> None:
         for line in ("No usable sandbox! If you", "/system.slice/ood.service is not a snap cgroup"):
             thrown = UncaughtException(message=f"Failed to launch the browser process!\n{line}")

@@ -362,14 +362,16 @@ def _silent(facts: ExitFacts) -> CrashCause:
             return crash
     if waits := next(filter(None, map(WAITS.fullmatch, facts.err)), None):
         return _by_logged(facts, "", "", waits[1])
+    lines = (*facts.err, *facts.log)
+    if failure := _of_database(lines, facts.app_facts):  # its address would pass for the app's own
+        return failure
     if facts.app_facts.handed and any(LISTENS.search(line) for line in facts.log):
         return CrashCause(
             NO_PORT,
             "it opened a port other than PORT, as some programs do if PORT is already in use",
             Remedy("give the app its own port", f"ood config -a {{app}} -s handoff never{RESTART}"),
         )
-    lines = (*facts.err, *facts.log)
-    return _of_database(lines, facts.app_facts) or CrashCause(
+    return CrashCause(
         NO_PORT,
         "it started, but didn't open a port",
         advise_on_no_port(facts.app_facts),
