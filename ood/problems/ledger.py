@@ -45,8 +45,8 @@ AFTERMATH_SECONDS = 90.0
 """A cause explains symptoms for this long after its end: workers restart, and errors age."""
 CALM_SECONDS = (30.0, 600.0, 3600.0, 6 * 3600.0)
 """Time without a problem before its end is announced, by the number of times it has returned."""
-STILL_DOWN_SECONDS = AFTERMATH_SECONDS + SYMPTOM_SETTLE_SECONDS + SETTLE_SECONDS
-"""The same while one of its apps is down: by then that has recovered, or has its own alert."""
+DOUBT_SECONDS = AFTERMATH_SECONDS + SYMPTOM_SETTLE_SECONDS + SETTLE_SECONDS
+"""The same for a doubtful end: by then, whatever still fails is listed again."""
 RETURN_WITHIN = timedelta(hours=6)
 """A problem that begins within this time after its announced end has returned."""
 START_SECONDS = 60.0
@@ -424,18 +424,29 @@ class ProblemLedger:
                 self._remove(id_)
                 self.record.past = [*self.record.past, entry][-ENDED_KEPT:]
             else:
+                if news is News.WORSENED and entry.relation is TroubleRelation.SYMPTOM:
+                    self._trends[id_].worsenings.update(
+                        entry.impact.signs - entry.told_impact.signs
+                    )
                 entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
                 entry.told_impact = entry.impact.with_signs_of(entry.told_impact)
                 entry.returns += news is News.CAME_UP
-                del self._trends[id_]
+                self._trends[id_].reset()
             yield news, self._shown(entry.problem)
 
     def _end_due(self, entry: LedgerEntry, now: ClockReading) -> News | None:
         age = now.seconds - self._turned.get(entry.problem.id, self._start.seconds)
-        is_down = entry.told and not self._maybe_down.isdisjoint(entry.problem.apps)
-        if is_down and age < STILL_DOWN_SECONDS:
+        if entry.told and age < DOUBT_SECONDS and self._is_end_doubtful(entry):
             return None
         return News.ENDED if self._is_calm(entry, age, now) else None
+
+    def _is_end_doubtful(self, entry: LedgerEntry) -> bool:
+        """Whether an app is down, has shown no success, or may have lost only its newest fault."""
+        problem, trend = entry.problem, self._trends.get(entry.problem.id)
+        if not self._maybe_down.isdisjoint(problem.apps):
+            return True
+        is_unproven = problem.expired and problem.kind in FAILED_REQUESTS
+        return bool(is_unproven or (trend and trend.worsenings)) and not self._is_closed(problem)
 
     def _is_calm(self, entry: LedgerEntry, seconds: float, now: ClockReading) -> bool:
         """Whether an improvement has lasted long enough to be announced.

@@ -62,6 +62,14 @@ class WorseningTests(ConditionCase):
             self.have(15 * MINUTE, replace(BUG, codes=("GET /cart", *BUG.codes)))
         self.assertEqual(self.heads(), ["errors", "Getting worse", "Getting worse"])
 
+    def test_route_that_breaks_soon_after_its_cure_is_told_until_it_flaps(self) -> None:
+        self.have(MINUTE, BUG)
+        self.silence()
+        for _ in range(8):
+            self.have(2 * MINUTE, replace(BUG, codes=("GET /cart", *BUG.codes)))
+            self.have(MINUTE, BUG)
+        self.assertEqual(self.heads()[1:], ["Getting worse"] * 4)
+
     def test_outage_is_shown_instead_of_an_old_symptom_from_an_earlier_source(self) -> None:
         self.have(5 * MINUTE, symptom("regression"))
         self.have(MINUTE, symptom("regression"), OUTAGE)
@@ -136,7 +144,16 @@ class EndingTests(ConditionCase):
         self.have(5)
         self.closed = ""
         self.have(MINUTE)
+        self.assertEqual(self.heads()[1:], [])
+        self.have(2 * MINUTE)
         self.assertEqual(self.heads()[1:], ["Expired"])
+
+    def test_cure_of_a_newer_fault_does_not_resolve_the_old_bug(self) -> None:
+        self.have(2 * MINUTE, BUG)
+        self.have(2 * MINUTE, replace(BUG, codes=("GET /cart", *BUG.codes)))
+        self.have(MINUTE)
+        self.have(5 * MINUTE, BUG)
+        self.assertEqual(self.heads(), ["errors", "Getting worse"])
 
     def test_cured_crashes_are_not_called_unresolved(self) -> None:
         self.have(2 * MINUTE, CRASH)

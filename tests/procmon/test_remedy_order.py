@@ -102,3 +102,7 @@ class OrderTests(SynchronousTestCase):
             first, *others = commands(error, has_worked=True, env=env)
             self.assertIn(f"env.{next(iter(env))} VALUE", first)
             self.assertEqual(others, [RESTART])
+
+    def test_damaged_database_file_gets_a_restore_and_no_restart(self) -> None:
+        found = commands("SqliteError: file is not a database", has_worked=True)
+        self.assertEqual(found, ["", REPORT, "ood restore shop --path FILE"])

@@ -59,3 +59,9 @@ class RestartTests(SynchronousTestCase):
 
     def test_restart_counts_if_the_failures_began_with_it(self) -> None:
         self.assertTrue(self.run_worker(2, serves=None, fails=605))
+
+    def test_outage_that_was_cured_is_not_continued_by_a_later_worker(self) -> None:
+        self.run_worker(1, serves=0, fails=300)
+        for now in (400, 590):
+            self.streaks.add_success(now, "1", "GET /", 2)
+        self.assertFalse(self.run_worker(3, serves=601, fails=630))

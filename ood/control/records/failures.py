@@ -27,6 +27,7 @@ from ood.model.document import App, Document
 from ood.model.monitoring.findings import ADVICE
 from ood.model.monitoring.notify import Event
 from ood.model.monitoring.problems import Trouble, with_full_stop
+from ood.model.remedies import is_pointer
 
 TRIES_MAX = 3
 """Failures in a row after which one that may pass by itself is a problem."""
@@ -325,7 +326,7 @@ def _with_retry(name: str, work: Work, failure: Failure) -> tuple[Remedy, ...]:
     remedies = tuple(remedy for remedy in failure.remedies if remedy.command != pointer)
     if not retry or any(retry in remedy.command for remedy in remedies):
         return failure.remedies
-    return (*remedies, Remedy("once that is fixed", retry))
+    return tuple(sorted((*remedies, Remedy("once that is fixed", retry)), key=is_pointer))
 
 
 def _for_all(remedies: Sequence[Remedy]) -> Remedy:

@@ -31,6 +31,7 @@ from ood.procmon.core.crashreport import UncaughtException
 from ood.procmon.core.ending import Ending
 from ood.procmon.core.nodeerrors import (
     CONNECTIONS,
+    DAMAGED_DATA,
     ERRORS,
     MIGRATION_LOCK,
     NO_COLUMN,
@@ -165,7 +166,7 @@ class CrashCause:
 UNKNOWN_CAUSE = CrashCause("exception")
 CERTAIN = frozenset(
     {"variable", "no-command", "no-extension", "locked", "disk-full", "openssl", NO_TABLE}
-    | {NO_COLUMN, MIGRATION_LOCK}
+    | {NO_COLUMN, MIGRATION_LOCK, DAMAGED_DATA}
 )
 """Kinds of known errors whose remedies come before an undo or a restart."""
 OF_PATHS = frozenset({"no-file", "not-allowed", NO_SQLITE})
@@ -200,7 +201,7 @@ def blame_data(cause: CrashCause) -> CrashCause:
         ),
     )
     text = "it reads damaged data (this release has started before)"
-    return CrashCause("damaged-data", text, remedies, cause.error, is_certain=True)
+    return CrashCause(DAMAGED_DATA, text, remedies, cause.error, is_certain=True)
 
 
 def _for_lack_of_database(app_facts: AppFacts, cause: CrashCause) -> CrashCause | None:

@@ -65,6 +65,7 @@ CONNECTIONS = "connections"
 """Kind of the errors that show by themselves that an app's connections have worked."""
 SERVICE_FAULT = "service-fault"
 """Kind of the error codes with which a server reports a fault of its own."""
+DAMAGED_DATA = "damaged-data"
 REJECTED_DATA = "rejected-data"
 UNREACHABLE = frozenset({"refused", "no-host", "unreachable"})
 MAIL_REFUSES = r"Invalid login: [45]\d\d|(?<![^\s'\"])EAUTH\b"
@@ -351,8 +352,20 @@ ERRORS: tuple[KnownError, ...] = (
         Remedy("correct that query or migration in the source code, then", "ood update {app}"),
     ),
     _error(
+        DAMAGED_DATA,
+        r"SQLITE_(?:CORRUPT|NOTADB)|file is not a database|database disk image is malformed",
+        "the file of its SQLite database is damaged",
+        (
+            Remedy("copy that file, and try sqlite3's command .recover on the copy"),
+            LossyRemedy(
+                "restore that file from a backup, which loses newer changes to it",
+                "ood restore {app} --path FILE",
+            ),
+        ),
+    ),
+    _error(
         "tables",
-        r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked",
+        r"SQLITE_ERROR|Migrations?AreLocked",
         "its database tables are in an unexpected state: a migration may have been interrupted",
         "restore the database from a backup; if the app has no content yet, let it create a new "
         "one: stop the app, remove the file or empty the database, and start it again",

@@ -104,7 +104,8 @@ def access_command(app: App, path: Path) -> str:
             return f"ood run {{app}} -- chmod u+rwX -- {shlex.quote(relative)}"
         option = "-h" if _is_protected(app, path) else "-R"
         quoted = shlex.join((option, name_of(app.user, app.group), f"./{path.name}"))
-        return f"{enter_command(str(path.parent))} && sudo chown {quoted}"
+        script = f"{enter_command(str(path.parent))} && chown {quoted}"
+        return shlex.join(("sudo", "sh", "-c", script))  # only root may enter the directory
     return ""
 
 

@@ -102,6 +102,11 @@ def _joined(runs: list[_Run]) -> Streak | None:
     failing = [run for run in full if served_at - run.latest < KEPT_SECONDS]
     if not failing:
         return None
+    lasting = (
+        run for run in runs if (run.served_at or 0.0) - run.first_served_at >= RELAPSE_SECONDS
+    )
+    cured_at = max((run.first_served_at + RELAPSE_SECONDS for run in lasting), default=-math.inf)
+    failing = [run for run in failing if run.latest >= cured_at] or failing
     first = min(run.since for run in failing)
     return Streak(
         max((run.since for run in failing if run.has_lasted), default=first),

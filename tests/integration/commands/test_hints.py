@@ -28,7 +28,7 @@ COMMAND = re.compile(
 )
 """The command to run comes at the end of a hint."""
 FOLLOW_SECONDS = 180
-PROGRAMS = ("ood", "sed", "chown", "chmod", "install", "openssl", "getent", "ss", "sysctl")
+PROGRAMS = ("ood", "sh", "sed", "chown", "chmod", "install", "openssl", "getent", "ss", "sysctl")
 """All that a hint may use: a server has neither npm nor Node in its PATH."""
 NOT_FOLLOWED = {
     "the user must supply a name, or change the code": (
@@ -37,6 +37,7 @@ NOT_FOLLOWED = {
         "correct that query",
         "deploy a version that has them",
         "ood snapshots {app}",
+        "ood restore {app} --path",
         "in the source code, remove that name",
         "in the app's package.json, change the version",
     ),
