@@ -49,6 +49,7 @@ SOURCES = (
             *("machine", "message", "count", "routes", "firstSeen", "lastSeen", "firstRelease"),
         ),
     ),
+    ReportSource("deaths", "/apps/{app}/deaths", ("deaths", "time", "cause", "stack")),
     ReportSource("profile", "/apps/{app}/profile"),
     ReportSource("history", "/apps/{app}/history?hours=24"),
     ReportSource("recentHistory", "/apps/{app}/history?hours=3"),

@@ -426,7 +426,9 @@ class ProblemLedger:
             else:
                 if news is News.WORSENED and entry.relation is TroubleRelation.SYMPTOM:
                     self._trends[id_].worsenings.update(
-                        entry.impact.signs - entry.told_impact.signs
+                        entry.impact.signs
+                        - entry.told_impact.signs
+                        - {CRASH}  # crashes come in bursts
                     )
                 entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
                 entry.told_impact = entry.impact.with_signs_of(entry.told_impact)

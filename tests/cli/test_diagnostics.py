@@ -16,7 +16,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.common.html_report import SOURCES, report_template
 from ood.diagnostics.merging import merge_diagnoses, merge_machines
 from ood.interfaces.diagnostics import IDiagnostics
-from ood.model.death import DeathList
+from ood.model.death import DeathList, DeathReport
 from ood.model.monitoring.diagnostics import (
     AppDiagnostics,
     CodeLocation,
@@ -134,6 +134,16 @@ class ReportTests(DiagnosticsCase):
         data = json.loads(file.read_text("utf-8").split('json">')[1].split("<")[0])
         self.assertEqual(data["diagnostics"]["diagnoses"][0]["summary"], "</script><!--")
         self.assertIn("Not included: history", result.err)
+
+    def test_hang_is_included_with_its_stack_but_without_its_log(self) -> None:
+        hang = DeathReport(
+            time="", instance=0, pid=1, reason="", stack=("post.js:4",), log=("Ann's card",)
+        )
+        self.controller.dead = DeathList(deaths=(hang,))
+        self.serve(FAILING)
+        self.ood("report", "shop.example", "-o", file := self.mktemp())
+        self.assertIn("post.js:4", text := Path(file).read_text("utf-8"))
+        self.assertNotIn("Ann's card", text)
 
     def test_script_has_no_imports_or_clashing_names(self) -> None:
         if not nodes():

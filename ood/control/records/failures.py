@@ -325,8 +325,10 @@ def _with_retry(name: str, work: Work, failure: Failure) -> tuple[Remedy, ...]:
     retry, pointer = work.retry.format(quote(name)), f"ood why {quote(name)}"
     remedies = tuple(remedy for remedy in failure.remedies if remedy.command != pointer)
     if not retry or any(retry in remedy.command for remedy in remedies):
-        return failure.remedies
-    return tuple(sorted((*remedies, Remedy("once that is fixed", retry)), key=is_pointer))
+        remedies = failure.remedies
+    else:
+        remedies += (Remedy("once that is fixed", retry),)
+    return tuple(sorted(remedies, key=is_pointer))
 
 
 def _for_all(remedies: Sequence[Remedy]) -> Remedy:

@@ -75,6 +75,8 @@ class RouteAdvisor:
         cause = next((cause for cause in causes if cause != UNKNOWN_CAUSE), UNKNOWN_CAUSE)
         has_stopped = streak is not None and self.routes.has_served(app, failing.route)
         began = max(streak.tried_from if streak else failing.began, self.outages.ended_at(app))
+        if streak and has_stopped:  # its error may be known from an earlier outage
+            failing = replace(failing, began=max(failing.began, streak.since))
         is_program = app in self.monitor.apps
         failure = Failure(
             app,

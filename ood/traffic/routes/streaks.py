@@ -47,6 +47,7 @@ class _Run:
     """One worker's responses on one route; ``paths`` have failed since its last success."""
 
     release: str
+    began: float = 0.0
     latest: float = 0.0
     served_at: float | None = None
     first_served_at: float = math.inf
@@ -73,7 +74,7 @@ class FailureStreaks:
         run = self._run(release, route, worker)
         run.latest = now
         if not run.paths:
-            run.since = to_rfc3339(wall_time())
+            run.began, run.since = now, to_rfc3339(wall_time())
             run.has_lasted = now - run.first_served_at >= RELAPSE_SECONDS
         if len(run.paths) < FAILURES_MIN and (has_worked or path not in run.paths):
             run.paths += (path,)
@@ -102,11 +103,10 @@ def _joined(runs: list[_Run]) -> Streak | None:
     failing = [run for run in full if served_at - run.latest < KEPT_SECONDS]
     if not failing:
         return None
-    lasting = (
-        run for run in runs if (run.served_at or 0.0) - run.first_served_at >= RELAPSE_SECONDS
-    )
-    cured_at = max((run.first_served_at + RELAPSE_SECONDS for run in lasting), default=-math.inf)
-    failing = [run for run in failing if run.latest >= cured_at] or failing
+    # A worker that has served the route to the end separates two outages.
+    sound = (run.first_served_at for run in runs if run.served_at is not None and not run.paths)
+    cured_at = max(sound, default=-math.inf)
+    failing = [run for run in failing if run.began >= cured_at] or failing
     first = min(run.since for run in failing)
     return Streak(
         max((run.since for run in failing if run.has_lasted), default=first),

@@ -246,7 +246,7 @@ class HintTests(HintCase):
         self.add("native", {**files, "server.js": f"require('dep');{SERVER}"})
         self.cure("native", "native-module")
 
-    @follows("give the files to", "the file's directory doesn't exist. If")
+    @follows("the file's directory doesn't exist. If")
     def test_hints_give_an_app_its_own_files_and_no_others(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("only root can run an app as another user")

@@ -172,6 +172,20 @@ class RequestTests(FaultCase):
         self.service.ood("restart", self.app)
         self.assertEqual(self.commands(), [f"ood report {self.app}"])
 
+    def test_change_is_undone_although_its_error_is_known_from_a_cured_outage(self) -> None:
+        self.serve(site("if (process.env.MODE === 'bad') null.price", "/cart"))
+
+        def change(mode: str) -> None:
+            self.configure("-s", "env.MODE", mode)
+            self.service.ood("restart", self.app)
+
+        change("bad")
+        wait_until(lambda: "--undo" in str(self.commands()), "the undo is advised")
+        change("good")
+        wait_until(lambda: not self.commands(), "the route works")
+        change("bad")
+        wait_until(lambda: "--undo" in str(self.commands()), "the undo is advised again")
+
     def test_release_that_has_started_has_no_syntax_error(self) -> None:
         check = "if (require('fs').existsSync(process.env.ORDERS)) throw new SyntaxError('cut');"
         self.serve({"server.js": check + site()["server.js"]})

@@ -21,6 +21,17 @@ function reportedDiagnoses() {
   return [diagnoses.length ? diagnosisCard(diagnoses) : empty(none), errorTable(errors)];
 }
 
+function reportedDeaths() {
+  /** @type {{ time: string, cause: string, stack: string[] }[]} */
+  const deaths = report.deaths.deaths;
+  const frameRow = (/** @type {string} */ frame) => h('div', escapeControls(frame));
+  return tableSection('Crashes and hangs', deaths, [
+    ['Time', '', ({ time }) => dateTime(time)],
+    ['Cause', '', ({ cause }) => cause],
+    ['Stack', 'source', ({ stack }) => h('div', stack.map(frameRow))],
+  ]);
+}
+
 function reportedCharts() {
   const { history, recentHistory, builds, releases } = report;
   const until = Date.parse(report.time);
@@ -69,6 +80,7 @@ document.body.append(
     h('p', 'Values in error messages are masked, but names and other plain words can remain.'),
     report.missing.map((/** @type {string} */ reason) => h('p.warn', `Not included: ${reason}`)),
     report.diagnostics && reportedDiagnoses(),
+    report.deaths?.deaths?.length ? reportedDeaths() : [],
     report.history && reportedCharts(),
     report.routes && routeTable(report.routes),
     report.profile?.profile
