@@ -176,10 +176,10 @@ class DatabaseProbe(PeriodicProbe):
 
     def _is_own_fault(self, server: _Server) -> bool:
         """Whether a server fails, and not for a full disk or a cluster's outage."""
-        if str(server.login.instance).startswith(STANDBY_INSTANCE):
-            kinds = {problem.kind for app in server.apps for problem in self._problems.of_app(app)}
-            if kinds & {"machine", "standby_choice"}:  # ood keeps it stopped
-                return False
+        kinds = {problem.kind for app in server.apps for problem in self._problems.of_app(app)}
+        is_standby = str(server.login.instance).startswith(STANDBY_INSTANCE)
+        if "passive_member" in kinds or (is_standby and kinds & {"machine", "standby_choice"}):
+            return False  # ood keeps it stopped
         if not server.fault or self._now() - server.disk_full_at > RECOVERY_SECONDS:
             return bool(server.fault)
         lasting = ((problem.kind, problem.subject) for problem in self._problems.unresolved())

@@ -482,8 +482,11 @@ def advise_on_missing_tables(facts: AppFacts, _subject: str) -> Hint:
         text = "to update the tables at every deployment, after a snapshot"
         quoted = shlex.quote(facts.table_command)
         return Remedy(text, f"ood config -a {{app}} -s releaseCommand {quoted}{REBUILD}"), by_file
-    text = "the app's README may give a command that creates or migrates the tables; to run it"
-    return Remedy(text, f"ood run {{app}} -- COMMAND{RESTART}"), by_file
+    by_command = Remedy(
+        "the app's README may give a command that creates or migrates the tables; to run it",
+        f"ood run {{app}} -- COMMAND{RESTART}",
+    )
+    return by_command, by_file
 
 
 def advise_on_mongodb_login(_facts: AppFacts, _subject: str) -> Hint:
