@@ -45,6 +45,7 @@ NOT_FOLLOWED = {
         "ood config -a {app} -s {} '{port}'",
         "give the app its own port",
     ),
+    "it needs an ORM from npm": ("{}: ood config -a {app} -s releaseCommand",),
     "it installs a package of the system": (
         "{}: sudo apt",
         "{}: ood config -a {app} {}{}",
