@@ -36,6 +36,7 @@ BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
 SWAPS_MAX = 100
 """Attempts to put back an app's file; one fails only if the app saves it at that instant."""
+_FRESH = ".ood-moving.new"
 MOVING = ".ood-moving"
 """Name of the temporary links of :meth:`UserTree.move_and_link`."""
 
@@ -396,16 +397,17 @@ class UserTree:
                 self.replace_link(path, text)
 
     def forget_move(self, path: str) -> None:
-        """Remove the temporary link beside ``path``, once no entry there needs it."""
-        if self.link_text(_beside(path, MOVING)):
-            self.remove(_beside(path, MOVING))
+        """Remove the temporary links beside ``path``, once no entry there needs them."""
+        for name in (MOVING, _FRESH):
+            if self.link_text(_beside(path, name)):
+                self.remove(_beside(path, name))
 
     def replace_link(self, path: str, text: str) -> None:
         """Create a link, or change one atomically.
 
         :raises FileExistsError: ``path`` is no link, as when the app has just saved a file there.
         """
-        fresh = _beside(path, f"{MOVING}.new")
+        fresh = _beside(path, _FRESH)
         self.remove(fresh)
         self.symlink(fresh, text)
         link = self.status(fresh)

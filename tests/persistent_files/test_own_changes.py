@@ -6,6 +6,7 @@ import os
 import shutil
 import sqlite3
 from contextlib import closing
+from itertools import count, product
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -184,7 +185,9 @@ class ParkingTests(WikiCase):
     def test_crash_in_a_move_leaves_both_paths_working_and_is_repaired(self) -> None:
         exchange = usertree.exchange
 
-        def crash(*arguments: object) -> None:
+        def crash(*arguments: object) -> bool:
+            if next(calls) < moment:
+                return exchange(*arguments)
             if is_swapped:
                 exchange(*arguments)
             patches.extend(
@@ -192,8 +195,9 @@ class ParkingTests(WikiCase):
             )
             raise RuntimeError
 
-        for is_swapped in (False, True):  # noqa: B007
+        for moment, is_swapped in product(range(2, 5), (False, True)):  # noqa: B007
             self.update()
+            calls = count()
             patches = [self.patch(usertree, "exchange", crash)]
             self.assertRaises(self.failureException, self.update)
             for patch in patches:
