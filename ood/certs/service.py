@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
 from ood.certs.context import CertificateContext
-from ood.certs.core.plan import EMPTY_PLAN, is_local, plan_certificates, why_not_public
+from ood.certs.core.plan import EMPTY_PLAN, plan_certificates, why_not_public
 from ood.certs.report import DomainState, app_certificate, certificate_metrics
 from ood.common.clock import wall_time
 from ood.interfaces import Certificate, ICertificateAdmin, ICertificateExports, Metric, RunCommand
@@ -204,8 +204,11 @@ class CertificateService(Service):
         )
 
     def has_certificate(self, name: str) -> bool:
-        """Whether a public name has a certificate; expiry doesn't move an app back to HTTP."""
-        return bool(self._manager and not is_local(name) and self._manager.certificate_for(name))
+        """Whether a name has a certificate, other than the local CA's.
+
+        Expiry doesn't move an app back to HTTP.
+        """
+        return bool(self._manager and self._manager.certificate_for(name))
 
     def is_member(self, address: str) -> bool:
         """Whether an IP address leads to a cluster member."""

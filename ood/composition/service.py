@@ -255,19 +255,28 @@ def _converge(subsystems: Subsystems, document: Document) -> None:
 
 
 def _follow_urls(subsystems: Subsystems) -> None:
-    """Give new workers the ``{url}`` that a certificate has changed."""
+    """Give apps the ``{url}`` that a certificate has changed: they may refuse any other origin."""
     if moved := subsystems.runtime.effective.forget_old_urls():
+        due = [name for name in moved if _may_restart(subsystems, name)]
         subsystems.state.apps.converge(subsystems.runtime.effective.of(subsystems.store.document))
-    for name in moved:
-        restart = partial(_restart_if_private, subsystems, name)
-        subsystems.base.retries.add(f"restarting {name} for its new URL", restart)
+        for name in due:
+            restart = partial(_restart_if_pending, subsystems, name)
+            subsystems.base.retries.add(f"restarting {name} for its new URL", restart)
 
 
-async def _restart_if_private(subsystems: Subsystems, name: str) -> bool:
-    """Restart an app whose setup page may refuse its new address; False while it is starting."""
+def _may_restart(subsystems: Subsystems, name: str) -> bool:
+    """Whether an app is private, or a restart would bring no other code or settings into use."""
+    with suppress(OodError):
+        app, status = subsystems.store.document.app(name), subsystems.state.apps.find(name).status()
+        return bool(app.private) or (app.release is not None and not status.pending_restart)
+    return False
+
+
+async def _restart_if_pending(subsystems: Subsystems, name: str) -> bool:
+    """Restart an app whose workers have older settings; return False while it is starting."""
     with suppress(OodError):  # it was deleted, or the failed restart is in its status
         app = subsystems.state.apps.find(name)
-        if subsystems.store.document.app(name).private and app.status().pending_restart:
+        if app.status().pending_restart:
             if app.status().state != "online":
                 return False
             await app.restart()

@@ -50,3 +50,16 @@ class OwnAddressTests(SynchronousTestCase):
             service.add_script("shop", f"console.log(process.env.URL); {SERVER}", *options)
             service.ood("cert", "add", *write_pair(service.directory / "tls", [NEW], wall_time()))
             wait_until(lambda: f"https://{NEW}" in service.ood("log", "shop"), "it has its URL")
+
+    def test_release_restarts_for_a_certificate_unless_other_changes_are_pending(self) -> None:
+        with RunningOod() as service:
+            site, names = service.directory / "site", [OLD, "shop.test"]
+            write_sources(site, {"server.js": f"console.log(process.env.URL); {SERVER}"})
+            for name in names:
+                service.ood("init", name, str(site), "--env", "URL={url}")
+                service.ood("start", name)
+            service.ood("env", OLD, "UNFINISHED=1")
+            service.ood("cert", "add", *write_pair(service.directory / "tls", names, wall_time()))
+            wait_until(lambda: "https://shop.test" in service.ood("log", "shop.test"), "the URL")
+            wait_until(lambda: not service.json("status", "shop.test")["pendingRestart"], "the end")
+            self.assertNotIn(f"https://{OLD}", service.ood("log", OLD))
