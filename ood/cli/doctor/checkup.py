@@ -19,7 +19,7 @@ from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, NODES_DIRECTORY
 from ood.errors import OodError, remedies_of
 from ood.model.document import Document
 from ood.model.monitoring.findings import ADVICE, PROBLEM, Finding
-from ood.model.remarks import CHECKUP
+from ood.model.remarks import CANNOT_START, CHECKUP
 from ood.model.security.sandbox import SandboxStatus
 from ood.system.command import NodeRuntime
 
@@ -41,8 +41,11 @@ ANSWER_SECONDS = 10.0
 """Timeout for each response of the service, which asks databases and other members."""
 
 
-def main(request: tuple[str, int]) -> list[Finding]:
-    """Check the service with this state directory and process ID."""
+def main(request: tuple[str, int]) -> tuple[list[Finding], list[str]]:
+    """Check the service with this state directory and process ID.
+
+    :return: the findings, and the codes that couldn't be checked.
+    """
     home, pid = Path(request[0]), request[1]
     stored, fault = gather.try_read_document(home / DOCUMENT_FILE)
     document, answers = gather.with_local_apps(home, stored or Document()), _ask(home)
@@ -64,7 +67,11 @@ def main(request: tuple[str, int]) -> list[Finding]:
         synchronised=gather.is_synchronised(),
         unit=unit if unit and unit.pid == pid else None,
     )
-    return list(_findings(facts))
+    unchecked = [CANNOT_START, "notify_program"] if stored is None else []
+    if (home / MEMBER_FILE).exists() and "addresses" not in answers:
+        unchecked += ["address_shared", "address_unassigned"]
+        unchecked += [] if facts.cluster else ["member_certificate"]
+    return list(_findings(facts)), unchecked
 
 
 def _ask(home: Path) -> ServiceAnswers:
@@ -87,6 +94,8 @@ def _ask(home: Path) -> ServiceAnswers:
                 if present == members["machines"]:  # an absent one may have an address
                     floating = await ask(routes.list_addresses(), timeout=ANSWER_SECONDS)
                     answers["addresses"] = floating["addresses"]
+            elif members["majority"]:
+                answers["addresses"] = []
 
     with suppress(OodError):
         Invocation(Output(sys.stdout, sys.stderr), str(home)).run(work)

@@ -22,7 +22,9 @@ from ood.system.accounts import find_account
 from ood.system.programs.protocol import HelperProgram, HelperProgramError
 from ood.system.runner import Runner
 
-PROGRAM = HelperProgram("the checkup", "ood.cli.doctor.checkup", tuple[str, int], list[Finding])
+PROGRAM = HelperProgram(
+    "the checkup", "ood.cli.doctor.checkup", tuple[str, int], tuple[list[Finding], list[str]]
+)
 LOOK_SECONDS = 60.0
 """Interval between checkups while there is a problem to confirm, or to see repaired."""
 ROUND_SECONDS = 600.0
@@ -52,29 +54,32 @@ class CheckupProbe(PeriodicProbe):
 
     async def _survey(self) -> Iterable[Trouble]:
         now = self._problems.clock.seconds()
-        if now >= self._due and (findings := await self._check()) is not None:
-            found = [*map(self._trouble, findings)]
+        if now >= self._due and (found := await self._check()) is not None:
             self._confirmed = [trouble for trouble in found if trouble.identity in self._seen]
             self._seen = {trouble.identity for trouble in found}
             if found == self._confirmed and all(one.severity != PROBLEM for one in found):
                 self._due = now + ROUND_SECONDS
         return self._confirmed
 
-    async def _check(self) -> list[Finding] | None:
+    async def _check(self) -> list[Trouble] | None:
         env = {
             **SYSTEM_ENVIRONMENT,
             "PATH": os.environ.get("PATH", ""),
         }  # to find the same programs
         request, account = (str(self._home), os.getpid()), find_account(None, None)
         try:
-            found = await self._runner.call(PROGRAM, request, account, seconds=SECONDS_MAX, env=env)
+            found, unchecked = await self._runner.call(
+                PROGRAM, request, account, seconds=SECONDS_MAX, env=env
+            )
         except (HelperProgramError, OodError, OSError):
             self._failures += 1
             if self._failures > FAILURES_MAX:
                 raise
             return None
         self._failures = 0
-        return [one for one in found if not (one.code == "clock" and shared_machine_paths())]
+        own = (one for one in found if not (one.code == "clock" and shared_machine_paths()))
+        kept = (trouble for trouble in self._confirmed if trouble.code in unchecked)
+        return [*map(self._trouble, own), *kept]
 
     def _trouble(self, finding: Finding) -> Trouble:
         apps = (finding.subject,) if finding.code == CANNOT_START else ()

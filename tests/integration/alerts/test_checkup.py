@@ -22,7 +22,11 @@ class CheckupTests(WatchedTests):
         self.follow(mail)
         self.told(OVER, "other users can read")
 
-    def test_configuration_that_an_edit_has_broken_is_told(self) -> None:
+    def test_configuration_that_an_edit_has_broken_is_told_and_resolves_nothing(self) -> None:
         self.start()
+        self.service.add_script("shop", SITE)
+        (self.service.directory / "shop/server.js").unlink()
+        self.told("shop: ", "Its next start will fail")
         (self.service.home / DOCUMENT_FILE).write_text("{")
         self.told("config.json can't be used", "restore an earlier version")
+        self.assertIn("Its next start will fail", str(self.service.json("problems")["problems"]))
