@@ -16,7 +16,7 @@ from ood.detect.databases.advice import known_variables, set_command, unmet_need
 from ood.detect.databases.diagnosis import database_remedy
 from ood.detect.databases.facts import DatabaseNeed
 from ood.errors import LossyRemedy, OodError, Remedy
-from ood.model.data.engines import SQL, TITLES, default_url_variable
+from ood.model.data.engines import SQL, TITLES
 from ood.model.data.tables import has_own_tables
 from ood.model.deployment.release import Release, SchemaSetup
 from ood.model.document import Document
@@ -86,7 +86,7 @@ async def missing_database_warnings(deps: Dependencies, name: str) -> list[Findi
         app_advice(
             f"it seems to need {TITLES[need.engine]} ({need.evidence})",
             database_remedy(name, need.engine),
-            Remedy("if it needs none", set_command(name, default_url_variable(need.engine), "")),
+            await _declining(deps, name, need),
             kind=DOUBT,
             code="database_missing",
             subject=need.engine,
@@ -94,6 +94,12 @@ async def missing_database_warnings(deps: Dependencies, name: str) -> list[Findi
         for need in await missing_databases(deps, name)
         if await _is_in_code(deps, name, need)
     ]
+
+
+async def _declining(deps: Dependencies, name: str, need: DatabaseNeed) -> Remedy:
+    facts = await deps.facts(name, deps.store.document.app(name))
+    variable = facts.databases.url_variable(need.engine)
+    return Remedy("if it needs none", set_command(name, variable, ""))
 
 
 async def _is_in_code(deps: Dependencies, name: str, need: DatabaseNeed) -> bool:

@@ -1,4 +1,4 @@
-"""Reports a front end's calls to localhost that ood doesn't point at the app."""
+"""Reports the calls and links to localhost that ood doesn't point at the app."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from ood.deploy.planning.frontend_api import LOCALHOST
 from ood.deploy.planning.situation import Situation
 from ood.detect.building.facts import LocalhostCall
 from ood.errors import Remedy
-from ood.model.plan_findings import PlanFinding, as_step, plan_advice
+from ood.model.data.tables import abbreviate_names
+from ood.model.plan_findings import PlanFinding, as_step, plan_advice, plan_step
 
 
 def stray_calls(situation: Situation, replaced: Collection[int]) -> list[LocalhostCall]:
@@ -43,10 +44,28 @@ def localhost_findings(
         yield as_step(finding, when=is_needed and built is not None)
 
 
+def link_findings(situation: Situation) -> Iterator[PlanFinding]:
+    """Yield a step if the server's mails or redirects lead to localhost."""
+    if places := situation.facts.build.local_links:
+        yield plan_step(
+            "links_to_localhost",
+            "Emails or redirects lead to localhost, which is each visitor's own computer.",
+            _change_source(situation),
+            evidence=abbreviate_names(places),
+        )
+
+
+def _change_source(situation: Situation) -> Remedy:
+    return Remedy("change that address in the source code, then", _update(situation))
+
+
+def _update(situation: Situation) -> str:
+    return f"ood update {quote(situation.name)}"
+
+
 def _remedy(situation: Situation, call: LocalhostCall) -> Remedy:
-    update = f"ood update {quote(situation.name)}"
     if not call.variable:
-        return Remedy("change that address in the source code, then", update)
+        return _change_source(situation)
     setting = config_command(situation, f"env.{call.variable}", call.value or "URL")
     text = "to point it at this app" if call.value else "to set that service's public address"
-    return Remedy(text, f"{setting} && {update}")
+    return Remedy(text, f"{setting} && {_update(situation)}")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from shlex import join, quote
 
 from msgspec import structs
@@ -14,8 +14,9 @@ from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, NOT_EMPTY
 from ood.deploy.planning.orms import unknown_orm_advice
 from ood.deploy.planning.situation import Situation
 from ood.detect.orms.facts import PushConfiguration
-from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, SchemaStep
+from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, SchemaStep, SqlFile
 from ood.errors import ReleaseError, Remedy
+from ood.model.data.engines import SQLITE
 from ood.model.data.tables import abbreviate_names
 from ood.model.plan import (
     DATABASE,
@@ -160,9 +161,14 @@ def _about_unapplied(situation: Situation, decision: MigrationDecision) -> Itera
     if failure := decision.record.failure:
         remedy = Remedy("to set up its tables again", f"ood update {quote(situation.name)}")
         yield plan_step(TABLES_NOT_SET_UP, f"{failure}.", remedy)
-    if files := [path for step in decision.steps for path in step.left_out]:
-        text = f"ood doesn't apply {abbreviate_names(files)}."
-        yield plan_advice("sql_left_out", text, Remedy("if the app needs one", f"{shell} < FILE"))
+    for first in decision.steps:
+        if needed := [file for file in first.left_out if file.is_needed]:
+            yield _about_files(situation, first, needed)
+        if others := [file for file in first.left_out if not file.is_needed]:
+            text = f"ood doesn't apply {abbreviate_names([file.path for file in others])}."
+            command = _applying(situation, first, others[-1:])
+            remedy = Remedy(f"if the app needs {others[-1].path}", command)
+            yield plan_advice("sql_left_out", text, remedy)
     is_taken_over = decision.steps or situation.facts.startup.migrates
     if is_taken_over or situation.declared(RELEASE_COMMAND) or current is None:
         return
@@ -176,9 +182,11 @@ def _about_unapplied(situation: Situation, decision: MigrationDecision) -> Itera
                 remedy = Remedy("to run it at every deployment, after a snapshot", command)
             yield structs.replace(earlier, remedies=(remedy,))
     changes = () if decision.followed or decision.is_held else decision.changes
-    if decision.followed and facts and not decision.changes:
-        known = {path for step in facts.schema.steps for path in step.left_out}
-        changes = tuple(path for path in decision.followed.left_out if path not in known)
+    if decision.followed and facts:
+        known = {file.path for step in facts.schema.steps for file in step.left_out}
+        new = (file for file in decision.followed.left_out if file.path not in known)
+        if needed := [file for file in new if file.is_needed or not decision.changes]:
+            yield _about_files(situation, decision.followed, needed)
     if changes:
         finding = plan_advice(
             UNAPPLIED,
@@ -193,6 +201,30 @@ def _about_unapplied(situation: Situation, decision: MigrationDecision) -> Itera
         is_sql = decision.skipped is None or bool(decision.skipped.sql)
         is_certain = is_sql or not {*changes}.isdisjoint(schema.migrations)
         yield as_step(finding, when=is_certain and not schema.server_creates)
+
+
+def _about_files(situation: Situation, step: SchemaStep, files: Sequence[SqlFile]) -> PlanFinding:
+    """Return the step to apply SQL files. ood can't see it done, so its command dismisses it."""
+    schema, names = situation.facts.schema, abbreviate_names([file.path for file in files])
+    text = f"ood has not applied {names} to the database."
+    finding = plan_advice(UNAPPLIED, text, subject=files[0].path, warning=True)
+    dismiss = join(("ood", "dismiss", situation.name, "--step", finding.id))
+    remedy = Remedy("check the SQL, then", f"{_applying(situation, step, files)} && {dismiss}")
+    is_certain = not (schema.server_creates or schema.server_migrates)
+    return as_step(structs.replace(finding, remedies=(remedy,)), when=is_certain)
+
+
+def _applying(situation: Situation, step: SchemaStep, files: Sequence[SqlFile]) -> str:
+    """Return the command that applies SQL files of the current release."""
+    if step.engine == SQLITE:  # it has no shell
+        return f"{_setting(situation, 'COMMAND')} && ood update {quote(situation.name)}"
+    app, commands = quote(situation.name), []
+    for file in files:
+        path = posixpath.relpath(f"/{file.path}", f"/{situation.facts.build.directory}")
+        reader = f"head -n {file.lines}" if file.lines else "cat"
+        shell = f"ood database shell {app} {quote(step.engine)}"
+        commands.append(f"ood run {app} -- {reader} {quote(f'./{path}')} | {shell}")
+    return " && ".join(commands)
 
 
 def _about_erasing(situation: Situation) -> Iterator[PlanFinding]:

@@ -22,7 +22,7 @@ from ood.deploy.planning.build import (
     unwrapped_neon_step,
 )
 from ood.deploy.planning.frontend_api import local_ports, plan_api_connection
-from ood.deploy.planning.localhost_calls import localhost_findings, stray_calls
+from ood.deploy.planning.localhost_calls import link_findings, localhost_findings, stray_calls
 from ood.deploy.planning.processes import suggest_unused_commands
 from ood.deploy.planning.request import analysis_request, is_set_up_in_place
 from ood.deploy.planning.serving import (
@@ -106,7 +106,7 @@ class BuildStage:
         decisions = (self._frontend, self._job, self._serving, self._connection)
         calls = localhost_findings(self._situation, self._replaced_ports, self._built_ports)
         return merge_plans(
-            Plan(findings=tuple(calls)),
+            Plan(findings=(*calls, *link_findings(self._situation))),
             sources_plan(self._situation),
             *(each.plan for each in decisions if each),
             *self._advice,

@@ -26,6 +26,7 @@ from ood.detect.building.facts import (
     DeclaredProcess,
     Frontend,
 )
+from ood.detect.building.localhost_links import local_links
 from ood.detect.building.overlay import FileOverlay
 from ood.detect.building.start import expected_serving
 from ood.detect.core.application import Application
@@ -232,7 +233,9 @@ def _frontend(editor: SourceEditor, server: BuildPlan, request: AnalysisRequest)
 
 
 def _with_api(facts: BuildFacts, project: Project, request: AnalysisRequest) -> BuildFacts:
-    """Add how the app's pages call their API."""
+    """Add how the app's pages call their API, and how that links back to them."""
+    links = local_links(project, has_frontend=facts.frontend is not None)
+    facts = replace(facts, local_links=tuple(links))
     if API in request.answers:
         question = detection.plan_build(project.files).question
         return replace(facts, api=backends.api_use(project, question.site if question else None))

@@ -27,7 +27,7 @@ from ood.model.values.placeholders import URL
 
 CALLS_MAX = 200
 """Addresses on localhost to examine; a front end has a few dozen."""
-_LOCAL_URL = re.compile(r"https?://(?:localhost|127\.0\.0\.1):(\d{1,5})([\w/-]*)")
+LOCAL_URL = re.compile(r"https?://(?:localhost|127\.0\.0\.1):(\d{1,5})([\w/-]*)")
 _OWN_ADDRESS = re.compile(r"(?:https?://(?:[\w-]+|127\.0\.0\.1)(?::\d+)?)?(/[\w/-]*)?")
 """A path, or a URL on localhost or a container."""
 _WITH_PREFIX = re.compile(r"(?:\$\{\}/?|/)api(?:/|\Z)")
@@ -65,7 +65,7 @@ def find_frontend_with_api(
         api=apis[0].directory,
         paths=tuple(sorted(mounted)) if knows_api else (API_PREFIX,),
         strip=not knows_api,
-        port=next(_ports(apis[0]), 0),
+        port=next(server_ports(apis[0]), 0),
     )
 
 
@@ -90,7 +90,7 @@ def _mounted(code: Iterable[SourceFile]) -> Iterator[str]:
             yield segment[0]
 
 
-def _ports(server: Project) -> Iterator[int]:
+def server_ports(server: Project) -> Iterator[int]:
     """Yield the ports that a server may have on its developer's machine, the likeliest first."""
     examples = example_files(server) if index_of(server).reads_code else ()
     values = [file_variables(server, (name,)).get("PORT", "") for name in (".env", *examples)]
@@ -143,7 +143,7 @@ def local_calls(pages: Project, server: Project) -> tuple[LocalhostCall, ...]:
         node.text for file in frontends.bundler_files(pages) for node in file.properties("proxy")
     ]
     proxies.append(string_entries(pages.package).get("proxy", ""))
-    own = {*_ports(server), *(int(port) for port, _ in _LOCAL_URL.findall(" ".join(proxies)))}
+    own = {*server_ports(server), *(int(port) for port, _ in LOCAL_URL.findall(" ".join(proxies)))}
     called = {call.port for call, _ in urls}
     if not own and len(called) == 1:
         own = called
@@ -167,13 +167,13 @@ def _local_urls(pages: Project, server: Project) -> Iterator[tuple[LocalhostCall
     others = {file.place for file in frontends.bundler_files(pages)}
     others |= {file.place for file in frontends.loaded_by_start(server)}
     for file in browser_files(pages, nested=False):
-        urls = [] if file.place in others else _LOCAL_URL.findall(file.text)
+        urls = [] if file.place in others else LOCAL_URL.findall(file.text)
         requests = dict(_requests(script_of(file))) if urls else {}
         for port, path in urls:
             yield _call(file.place, port, path, requests.get((port, path))), path
     for name in (*ENV_FILES, *_examples(pages)):
         for variable, value in file_variables(pages, (name,)).items():
-            for port, path in _LOCAL_URL.findall(value):
+            for port, path in LOCAL_URL.findall(value):
                 yield _call(pages.path(name), port, path, variable), path
 
 
@@ -195,8 +195,8 @@ def _requests(script: SourceFile) -> Iterator[tuple[tuple[str, str], str]]:
     variables = {
         definition_of(read.fallback).text: read.name for read in reads_in(script) if read.fallback
     }
-    for string in script.strings(_LOCAL_URL):
-        url = _LOCAL_URL.match(string.template())
+    for string in script.strings(LOCAL_URL):
+        url = LOCAL_URL.match(string.template())
         if url and (string.text in variables or _is_requested(string)):
             yield (url[1], url[2]), variables.get(string.text, "")
 
@@ -230,7 +230,7 @@ def api_url_defaults(pages: Project) -> dict[str, str]:
     :param pages: the front end's package.
     """
     examples, own = file_variables(pages, _examples(pages)), file_variables(pages)
-    local = {name: value for name, value in examples.items() if _LOCAL_URL.match(value)}
+    local = {name: value for name, value in examples.items() if LOCAL_URL.match(value)}
     values = dict(_base_paths(pages)) | local
     return {name: value for name, value in values.items() if name not in own}
 
@@ -278,7 +278,7 @@ def api_use(pages: Project, with_api: FrontendWithApi | None) -> ApiUse:
         for table in index_of(pages).configuration("nuxt.config").properties("public")
         for key, value in table.entries.items()
         for string in value.find(*STRINGS)
-        if _LOCAL_URL.match(string.name)
+        if LOCAL_URL.match(string.name)
     }
     return ApiUse(
         variables=api_url_defaults(pages),

@@ -192,6 +192,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar runs_bun: whether a command that installs, builds or starts it calls Bun.
     :ivar is_built: whether the configured start script can run without a build.
     :ivar local_calls: the localhost ports that the front end's code calls.
+    :ivar local_links: the places where its server mails or redirects to a fixed localhost URL.
     :ivar api: how the app calls its API, if that is a separate app.
     :ivar expected: how the app will be served, as far as is known before the build.
     :ivar unshown_frontend: a likely front end's directory, to suggest if the app has no home page.
@@ -217,6 +218,7 @@ class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
     edits: tuple[SourceEdit, ...] = ()
     frontend: Frontend | None = None
     local_calls: tuple[LocalhostCall, ...] = ()
+    local_links: tuple[str, ...] = ()
     api: ApiUse | None = None
     expected: ServingFacts = ServingFacts()
     unshown_frontend: str = ""

@@ -97,7 +97,7 @@ def unmet_finding(facts: DatabaseFacts, app: str, need: DatabaseNeed) -> PlanFin
     finding = plan_advice(
         MISSING_DATABASE,
         f"The app {verb} {title}, but has no database. If you don't want one, set "
-        f"{default_url_variable(engine)} to an empty value.",
+        f"{facts.url_variable(engine)} to an empty value.",
         add_command(app, engine),
         subject=engine,
         done_by=[

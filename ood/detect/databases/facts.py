@@ -125,6 +125,12 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
         usual = LoginVariable(default_url_variable(engine), "url", f"{{{engine}.url}}")
         return self.accesses.get(engine) or DatabaseAccess(variables=(usual,))
 
+    def url_variable(self, engine: str) -> str:
+        """Return the variable from which the app reads a database's URL, or else the usual one."""
+        read = (one.name for one in self.access(engine).variables if one.part == "url")
+        usual = default_url_variable(engine)
+        return min(read, key=usual.__ne__, default=usual)
+
     @property
     def sql_engine(self) -> str:
         """The engine of the app's SQL server; empty if there is none."""

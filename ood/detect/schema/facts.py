@@ -20,6 +20,18 @@ APPLIED = ".ood-applied-"
 """Prefix of the files by which a start command knows that it has migrated."""
 
 
+class SqlFile(msgspec.Struct, frozen=True, kw_only=True):
+    """A file that alters tables.
+
+    :ivar lines: those before the section that undoes it; 0 if it has no such section.
+    :ivar is_needed: whether it adds a column that the code names and the schema lacks.
+    """
+
+    path: str
+    lines: int
+    is_needed: bool
+
+
 class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
     """A command or SQL script that creates or changes an app's tables.
 
@@ -63,7 +75,7 @@ class SchemaStep(msgspec.Struct, frozen=True, kw_only=True):
     adds_accounts: bool = False
     expanded: str = ""
     diff: str = ""
-    left_out: tuple[str, ...] = ()
+    left_out: tuple[SqlFile, ...] = ()
 
     @property
     def name(self) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Sequence
+from itertools import pairwise
 
 from ood.detect.schema.sqltext import split_statements
 
@@ -79,8 +80,33 @@ def extends(changes: Sequence[str], schema: Sequence[str]) -> bool:
     """Whether changes add columns to the tables of a schema, and can be repeated without harm."""
     tables = {_bare(found[1]) for found in map(_CREATE.match, schema) if found}
     altered = {_bare(found[2]) for found in map(_ALTER.match, changes) if found}
-    is_safe = all(is_addition(change) and "IF NOT EXISTS" in change.upper() for change in changes)
+    # If the schema has all of the columns, its constraints may be the newer ones.
+    renewed = {*_renewed_constraints(changes)} if missing_columns(changes, schema) else set()
+    rest = (change for change in changes if change not in renewed)
+    is_safe = all(is_addition(change) and "IF NOT EXISTS" in change.upper() for change in rest)
     return is_safe and bool(altered) and altered <= tables
+
+
+def _renewed_constraints(changes: Sequence[str]) -> Iterator[str]:
+    """Yield the pairs of changes that drop a constraint, if it exists, only to add it again."""
+    for drop, add in pairwise(changes):
+        table, _, name = " ".join(drop.upper().split()).partition(" DROP CONSTRAINT IF EXISTS ")
+        if name and " ".join(add.upper().split()).startswith(f"{table} ADD CONSTRAINT {name} "):
+            yield from (drop, add)
+
+
+def missing_columns(changes: Sequence[str], schema: Sequence[str]) -> set[str]:
+    """Return the columns that changes add to a schema's tables, and that it doesn't mention."""
+    words: dict[str, set[str]] = {}
+    for found in filter(None, (_CREATE.match(each) or _ALTER.match(each) for each in schema)):
+        table, body = found.groups()[-2:]
+        words.setdefault(_bare(table), set()).update(re.findall(r"\w+", body.lower()))
+    added = (
+        (_bare(alter[2]), _bare(_first_name(_ADDS_COLUMN.sub("", alter[3]))))
+        for alter in map(_ALTER.match, changes)
+        if alter and _ADDS_COLUMN.match(alter[3])
+    )
+    return {column for table, column in added if table in words and column not in words[table]}
 
 
 def printed_changes(output: str, engine: str) -> list[str]:

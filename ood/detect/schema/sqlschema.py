@@ -10,10 +10,10 @@ from graphlib import CycleError, TopologicalSorter
 
 from ood.detect.orms.sessions import session_table
 from ood.detect.schema import sqltext
-from ood.detect.schema.facts import SchemaStep
+from ood.detect.schema.facts import SchemaStep, SqlFile
 from ood.detect.schema.program import SQL_FILE, checksum
 from ood.detect.schema.server import find_migration_calls, is_server_code
-from ood.detect.schema.sqlchanges import extends, single_changes
+from ood.detect.schema.sqlchanges import extends, missing_columns, single_changes
 from ood.detect.schema.sqltext import CREATES_TABLE
 from ood.detect.source.index import SourceIndex
 from ood.detect.source.roles import FileRole
@@ -83,9 +83,23 @@ def sql_step(index: SourceIndex, engine: str, app: SourceIndex) -> SchemaStep | 
                 evidence=index.project.path("README" if title == README else paths[0]),
                 inputs={title: checksum(sql)},
                 adds_accounts=sqltext.adds_accounts(kept),
-                left_out=tuple(index.project.path(path) for path in others if path not in added),
+                left_out=tuple(
+                    _left_out(index, path, missing_columns(changes, kept), app)
+                    for path, changes in others.items()
+                    if path not in added
+                ),
             )
     return None
+
+
+def _left_out(index: SourceIndex, path: str, columns: set[str], app: SourceIndex) -> SqlFile:
+    forward, *undoing = _UNDOING.split(index.project.text(path))
+    named = re.compile(rf"(?i)\b(?:{'|'.join(map(re.escape, columns))})\b")
+    return SqlFile(
+        path=index.project.path(path),
+        lines=forward.count("\n") if undoing else 0,
+        is_needed=bool(columns) and any(named.search(file.text) for file in app.files()),
+    )
 
 
 def _alterations(

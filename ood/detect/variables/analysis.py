@@ -8,6 +8,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
+from ood.detect.building.backends import server_ports
 from ood.detect.core.project import Project
 from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.hosting.compose import applied_compose
@@ -51,6 +52,7 @@ _SECRET = re.compile(
 _DEMANDS = re.compile(r"(?is)(?!.*\b(?:if|when|unless|for|to)\b).*\b(?:is required|must be set)\b")
 """A message that asks for a variable without any condition."""
 _OWN_HOST = re.compile(r"(?:(?:APP|BASE|DEFAULT|PUBLIC|SITE)_)?DOMAIN=localhost(?::\d+)?")
+_OWN_DEFAULT = re.compile(r"(?:(?:APP|BASE|PUBLIC|SITE)_){1,2}URL=http://localhost:(\d{1,5})")
 _FRONTEND_ORIGIN = re.compile(
     r"(?:(?:FRONT_?END|CLIENT)_(?:BASE_)?(?:URL|ORIGIN)|(?:CORS_|ALLOWED_){1,2}ORIGIN)S?="
     r"(?:https?://(?:localhost|127\.0\.0\.1)(?::\d+)?(?:, ?)?)+"
@@ -135,7 +137,9 @@ class _Survey:
                 variable = replace(
                     variable, alternatives=variable.alternatives + usage.alternatives
                 )
-            elif has_frontend and self._is_frontend_origin(usage):
+            elif self._defaults_to_own_url(usage) or (
+                has_frontend and self._is_frontend_origin(usage)
+            ):
                 variable = replace(self._of_code(usage), value=URL, declared=True, required=False)
             elif usage.reads or usage.rules:
                 variable = self._with_composed_value(self._of_code(usage), usage)
@@ -145,6 +149,17 @@ class _Survey:
                 variable = self._of_example(example, usage)
             if variable is not None and not variable.is_set(self.files):
                 yield variable
+
+    def _defaults_to_own_url(self, usage: VariableUsage) -> bool:
+        """Whether a variable falls back to the server's own address, other than to call itself."""
+        own = usage.default and _OWN_DEFAULT.fullmatch(f"{usage.name}={usage.default.text}")
+        if not own or int(own[1]) not in server_ports(self._index.project):
+            return False
+        return not any(
+            file.mentions("fetch(", "axios")
+            for file in self._index.files(usage.name)
+            if any(file.words(usage.name))
+        )
 
     def _is_frontend_origin(self, usage: VariableUsage) -> bool:
         given = (self._composed.get(usage.name), self._examples.get(usage.name))
