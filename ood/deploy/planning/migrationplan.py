@@ -218,12 +218,12 @@ def _applying(situation: Situation, step: SchemaStep, files: Sequence[SqlFile]) 
     """Return the command that applies SQL files of the current release."""
     if step.engine == SQLITE:  # it has no shell
         return f"{_setting(situation, 'COMMAND')} && ood update {quote(situation.name)}"
-    app, commands = quote(situation.name), []
+    shell, commands = join(("ood", "database", "shell", situation.name, step.engine)), []
     for file in files:
         path = posixpath.relpath(f"/{file.path}", f"/{situation.facts.build.directory}")
-        reader = f"head -n {file.lines}" if file.lines else "cat"
-        shell = f"ood database shell {app} {quote(step.engine)}"
-        commands.append(f"ood run {app} -- {reader} {quote(f'./{path}')} | {shell}")
+        reader = ("head", "-n", str(file.lines)) if file.lines else ("cat",)
+        read = join(("ood", "run", situation.name, "--", *reader, f"./{path}"))
+        commands.append(f"{read} | {shell}")
     return " && ".join(commands)
 
 

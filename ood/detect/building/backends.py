@@ -90,11 +90,14 @@ def _mounted(code: Iterable[SourceFile]) -> Iterator[str]:
             yield segment[0]
 
 
-def server_ports(server: Project) -> Iterator[int]:
-    """Yield the ports that a server may have on its developer's machine, the likeliest first."""
+def server_ports(server: Project, *more: SourceFile) -> Iterator[int]:
+    """Yield the ports that a server may have on its developer's machine, the likeliest first.
+
+    :param more: further files that may start it, such as the sources of a bundle.
+    """
     examples = example_files(server) if index_of(server).reads_code else ()
     values = [file_variables(server, (name,)).get("PORT", "") for name in (".env", *examples)]
-    code = frontends.server_sources(server)
+    code = [*frontends.server_sources(server), *more]
     nodes = [read.fallback for file in code for read in reads_in(file) if read.name == "PORT"]
     nodes += [call.argument(0) for file in code for call in file.calls("listen")]
     nodes += [value for file in code for value in file.properties("port") if len(value.keys) < 3]

@@ -153,7 +153,8 @@ class _Survey:
     def _defaults_to_own_url(self, usage: VariableUsage) -> bool:
         """Whether a variable falls back to the server's own address, other than to call itself."""
         own = usage.default and _OWN_DEFAULT.fullmatch(f"{usage.name}={usage.default.text}")
-        if not own or int(own[1]) not in server_ports(self._index.project):
+        listeners = (self._index.file(call.path) for call in self._index.calls("listen"))
+        if not own or int(own[1]) not in server_ports(self._index.project, *listeners):
             return False
         return not any(
             file.mentions("fetch(", "axios")
