@@ -224,7 +224,7 @@ def _applying(situation: Situation, step: SchemaStep, files: Sequence[SqlFile]) 
         reader = ("head", "-n", str(file.lines)) if file.lines else ("cat",)
         read = join(("ood", "run", situation.name, "--", *reader, f"./{path}"))
         commands.append(f"{read} | {shell}")
-    return " && ".join(commands)
+    return join(("bash", "-o", "pipefail", "-c", " && ".join(commands)))
 
 
 def _about_erasing(situation: Situation) -> Iterator[PlanFinding]:
