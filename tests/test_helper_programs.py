@@ -227,7 +227,7 @@ class OtherUserTests(PrivatePythonCase):
             AddressQuery: (AddressQuery(("a.example",), 0.1, f"127.0.0.1:{port}"), b"", "None"),
             GrowthQuery: (growth, b"", "^{}$"),
             list[int]: ([port], b"", r"^\[\]$"),
-            tuple[str, int]: ((str(target), 0), b"", r"^\["),
+            tuple[str, int]: ((str(target), 0), b"", r"^\(\["),
             PruneOrder: (prune, b"", "no backups|need restic"),
             AnalysisRequest: (
                 AnalysisRequest(stage=SOURCES, root=str(app), app="shop"),
