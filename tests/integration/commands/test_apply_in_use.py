@@ -208,7 +208,7 @@ class LossTests(InUseCase):
         )
 
     def test_terminal_is_asked_before_an_emergency_rule_is_lifted(self) -> None:
-        self.apply(self.text(allow="127.0.0.1"))
+        self.apply(self.text(allow=["127.0.0.1", "::1"]))
         self.set("allow", "192.0.2.1")
         for answer, expected in (("n", (1, 403)), ("y", (0, 200))):
             with Terminal(
