@@ -36,9 +36,9 @@ BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
 """Errors that mean that a file or link is in the way."""
 SWAPS_MAX = 100
 """Attempts to put back an app's file; one fails only if the app saves it at that instant."""
-_FRESH = ".ood-moving.new"
 MOVING = ".ood-moving"
 """Name of the temporary links of :meth:`UserTree.move_and_link`."""
+_FRESH = f"{MOVING}.new"
 
 _RENAME_EXCHANGE = 2
 _libc = ctypes.CDLL(None, use_errno=True)
