@@ -36,7 +36,9 @@ from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingI
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.incidents import IncidentHandlers
+from ood.api.operations.mail import MailHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
+from ood.api.operations.owners import ChangeOwners, OwnerHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.privacy import PrivacyHandlers
 from ood.api.operations.problems import ProblemHandlers
@@ -71,6 +73,7 @@ from ood.interfaces.clones import IClones
 from ood.interfaces.data import IDatabaseAdmin
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.interfaces.incidents import IIncidentCommands
+from ood.interfaces.mail import IMail
 from ood.interfaces.privacy import IPrivacy
 from ood.interfaces.problems import IProblems
 from ood.interfaces.profiles import IProfiles
@@ -155,6 +158,8 @@ class Api:
         variables: FindVariables | None = None,
         resolved_variables: ResolveVariables | None = None,
         renames: IRenames | None = None,
+        mail: IMail | None = None,
+        change_owners: ChangeOwners | None = None,
         server_file: Callable[[], IServerFile] | None = None,
         settings_history: ISettingsHistory | None = None,
         snapshots: ISnapshotCommands | None = None,
@@ -217,6 +222,8 @@ class Api:
             ProfileHandlers(controller, profiles),
             PrivacyHandlers(controller, privacy),
             RenameHandlers(controller, renames),
+            MailHandlers(mail),
+            OwnerHandlers(change_owners),
             build_handlers,
             ServiceHandlers(controller, store, openapi_document),
             SettingsHistoryHandlers(controller, store, settings_history),

@@ -39,6 +39,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
     },
     "Data": {
         "database": ("data.database", "Manage databases"),
+        "chown": ("data.chown", "Give an app the files that were copied in with another owner"),
         "snapshots": ("data.snapshots", "List, take or remove snapshots of an app's data"),
         "backup": ("data.backup", "Create and manage backups"),
         "restore": ("data.backup", "Restore from a backup, on this server or a new one"),
@@ -75,6 +76,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "token": ("accounts.token", "Manage API tokens for CI and developers"),
         "node": ("server.node", "Show or update Node.js versions"),
         "notify": ("server.notify", "Manage notification channels for alerts"),
+        "mail": ("server.mail", "Give apps a mail server"),
         "cluster": ("cluster.commands", "Run apps on several servers"),
         "standby": ("cluster.standby", "Keep a second copy of an app's data, for failover"),
         "lb": ("lb.commands", "Manage the TCP and UDP load balancer"),

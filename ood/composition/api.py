@@ -16,7 +16,7 @@ from ood.api.operations.cluster import ClusterAccess
 from ood.api.publiclistener import WEB_INTERFACE_APP
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite, WebInterfaceFiles
-from ood.common.background import collect_in_slices
+from ood.common.background import collect_in_slices, deferred
 from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
 from ood.composition.assembly import Subsystems
 from ood.composition.diagnostics import DiagnosticsSubsystem
@@ -26,6 +26,7 @@ from ood.control.databases.provisioning import DatabaseAdmin
 from ood.control.incidents.commands import IncidentCommands
 from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.logs.search import LogSearch
+from ood.control.mail import MailCommands
 from ood.control.metrics import (
     app_metrics,
     backup_metrics,
@@ -37,17 +38,27 @@ from ood.control.metrics import (
 from ood.databases.clients import ClientRunner
 from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, Metric
+from ood.model.apps.mail import mail_placeholders, with_mail
+from ood.model.data.persistent_files import ChangedOwners
 from ood.model.deployment.release import resolve_app
 from ood.model.monitoring.resources import MachineUsage
-from ood.model.values.placeholders import INSTANCE, with_databases
+from ood.model.values.placeholders import INSTANCE, with_logins
 
 
 def _resolve_variables(subsystems: Subsystems, name: str) -> dict[str, str]:
     """Return an app's own variables as its first worker gets them."""
-    app, apps = subsystems.store.document.app(name), str(subsystems.base.home.apps)
+    document, apps = subsystems.store.document, str(subsystems.base.home.apps)
+    app = with_mail(document.app(name), document.settings)
     filled = resolve_app(apps, name, app, subsystems.public_url).env
-    known = {**subsystems.runtime.context.logins(name), INSTANCE: "0"}
-    return with_databases({key: filled[key] for key in app.env}, known)
+    known = {**subsystems.runtime.context.logins(name), **mail_placeholders(app), INSTANCE: "0"}
+    return with_logins({key: filled[key] for key in app.env}, known)
+
+
+@deferred
+async def _change_owners(subsystems: Subsystems, name: str) -> ChangedOwners:
+    app = subsystems.store.document.app(name)
+    async with subsystems.controller.locked(name):
+        return ChangedOwners(await subsystems.runtime.data.take_ownership(name, app))
 
 
 def make_api(
@@ -89,6 +100,8 @@ def make_api(
         variables=subsystems.control.variables.table,
         resolved_variables=partial(_resolve_variables, subsystems),
         renames=subsystems.renames,
+        change_owners=partial(_change_owners, subsystems),
+        mail=MailCommands(controller.deps, controller.settings, subsystems.control.variables.table),
         server_file=partial(
             controller.make_server_file,
             subsystems.runtime.databases,

@@ -22,6 +22,7 @@ class EffectiveDocument:
         self._overrides = overrides
         self._placed = placed
         self._known: dict[str, tuple[App, App]] = {}
+        self._mail: tuple[object, ...] = ()
         self.is_out = False
 
     def withdraw(self, *, is_out: bool) -> None:
@@ -43,9 +44,10 @@ class EffectiveDocument:
         """Return the document with the options' ports and each app's real working directory."""
         settings = changed_settings(document.settings, self._overrides)
         before, self._known = self._known, {}
+        old_mail, self._mail = self._mail, (settings.smtp, settings.mail_from)
         for name, app in document.apps.items():
             known = before.get(name)
-            if known is None or known[0] is not app:
+            if known is None or known[0] is not app or (app.mail and old_mail != self._mail):
                 wanted = msgspec.structs.replace(app, running=False) if self.is_out else app
                 known = (app, self._placed(name, wanted))
             self._known[name] = known  # same identity, so consumers see that nothing has changed

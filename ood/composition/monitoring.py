@@ -26,6 +26,7 @@ from ood.problems.sources.interpreter import interpreter_probe
 from ood.problems.sources.machine import CpuProbe, MemoryProbe
 from ood.problems.sources.node_versions import NodeVersionSource
 from ood.problems.sources.old_managers import old_manager_probe
+from ood.problems.sources.owners import owner_probe
 from ood.problems.sources.reachability import DnsProbe, FirewallProbe, public_domains
 from ood.problems.sources.readiness import ReadinessProbe
 from ood.problems.sources.requester import AppRequester
@@ -137,6 +138,7 @@ class MonitoringSubsystem:
             "side effects": subsystems.records.losses,
             "deployments": subsystems.control.interruptions,
             "the apps' files": set_aside_probe(clock, home.apps, store, deferToThread),
+            "the owners of files": owner_probe(clock, home.apps, store, deferToThread),
             "the takeovers": old_manager_probe(clock, home.path, store, deferToThread),
             "the database servers": servers,
             "the disks": self._disks,

@@ -10,6 +10,7 @@ from ood.control.apps.registry import AppRegistry
 from ood.databases.service import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
+from ood.model.apps.mail import mail_passwords, with_mail
 from ood.model.monitoring.notify import Event
 from ood.model.secrecy.settings import secrets_of
 from ood.notify.core.message import LOG_LINES, AppDiagnostics
@@ -46,6 +47,8 @@ class SecretMasker:
         app = self._store.document.apps[name]
         logins = self._databases.placeholders(name).items()
         passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
+        mailing = with_mail(app, self._store.document.settings)
+        passwords += (("{smtp.password}", text) for text in mail_passwords(mailing))
         secrets = [*secrets_of(app), *self._former.of(name), *passwords]
         return secrets_to_mask(secrets, {name, *app.domains})
 

@@ -506,6 +506,7 @@ class Draft:
             plan=self._plan(),
             new_variables=new_unset_variables(self._variable_table),
             build_settings=build_settings_digest(app),
+            recipe=app.recipe,
         )
         if record.is_built or record.prebuilt or self._may_build_when_installing():
             record = with_variables(record, app, self._inherited.url)

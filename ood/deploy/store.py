@@ -48,6 +48,7 @@ from ood.detect.core.plan import PackageManager
 from ood.errors import OodError, ReleaseError, Remedy
 from ood.interfaces import IReleaseDraft, IReleases
 from ood.interfaces.data import IDatabases
+from ood.model.apps.mail import with_mail
 from ood.model.deployment.command_line import correcting_source
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app
@@ -146,6 +147,7 @@ class ReleaseStore(TaskService):
             in_thread=in_thread,
             url=url,
             apps=configured,
+            settings=settings,
         )
         self._inherited = os.environ if inherited is None else inherited
         self._sandboxer = sandboxer or Sandboxer(apps, inherited=self._inherited)
@@ -168,8 +170,8 @@ class ReleaseStore(TaskService):
     # -- IReleases
 
     def placed(self, name: str, app: App) -> App:
-        """Return ``app`` with its real working directory as ``cwd``."""
-        return resolve_app(str(self._apps), name, app, self._deps.url)
+        """Return ``app`` with its real working directory as ``cwd``, and its mail server."""
+        return resolve_app(str(self._apps), name, with_mail(app, self._settings()), self._deps.url)
 
     def with_draft(
         self,

@@ -95,7 +95,7 @@ class INotifier(Interface):
     def statuses() -> list[TargetStatus]:
         """Return the targets, each with its undelivered messages and its last error."""
 
-    def test_target(target: NotifyTarget) -> Deferred[NotificationResult]:
+    def test_target(target: NotifyTarget, text: str = "") -> Deferred[NotificationResult]:
         """Send a test message to a target, which needn't be in the setting."""
 
     def test() -> Deferred[list[NotificationResult]]:

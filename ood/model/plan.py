@@ -44,6 +44,8 @@ COMMANDS = ("installCommand", "buildCommand", "releaseCommand", "startCommand")
 PLAN_SETTINGS = (*COMMANDS, SKIP, "sourceAnalysis", "hostingFiles")
 """After a change of one of these, ``ood update`` deploys even the same sources."""
 
+FROM_RECIPE = "the recipe"
+"""The evidence of what an app's recipe has set."""
 ADVICE_PRINTED = 3
 """Pieces of advice that a deployment prints; nobody reads more, and ``ood plan`` has them all."""
 UNCODED = "suggestion"
@@ -196,7 +198,11 @@ def diff_plans(before: Plan, after: Plan) -> PlanChanges:
             for key, entry in new.items()
             if key not in old or not (entry.pending or _is_same(old[key], entry))
         ),
-        removed=tuple(entry for key, entry in old.items() if key not in new),
+        removed=tuple(
+            entry
+            for key, entry in old.items()
+            if key not in new and entry.evidence != FROM_RECIPE  # a user has asked for that
+        ),
         findings=findings[:printed],
         omitted=len(findings[printed:]),
     )

@@ -234,11 +234,11 @@ class Notifier(Service):
     def test(self) -> Deferred[list[NotificationResult]]:
         return gatherResults([self.test_target(queue.target) for queue in self._queues.values()])
 
-    def test_target(self, target: NotifyTarget) -> Deferred[NotificationResult]:
-        return self._background.start(self._try(target))
+    def test_target(self, target: NotifyTarget, text: str = "") -> Deferred[NotificationResult]:
+        return self._background.start(self._try(target, text))
 
-    async def _try(self, target: NotifyTarget) -> NotificationResult:
-        text = "This is a test of ood's notifications."
+    async def _try(self, target: NotifyTarget, text: str = "") -> NotificationResult:
+        text = text or "This is a test of ood's notifications."
         event = Event(id=0, time=to_rfc3339(self._now()), kind="test", app="", text=text)
         error = ""
         try:

@@ -41,7 +41,7 @@ from ood.model.data.persistent_files import (
 )
 from ood.model.deployment.release import Release, data_directory
 from ood.model.document import App
-from ood.persistent_files import parking, records, switch_steps
+from ood.persistent_files import owners, parking, records, switch_steps
 from ood.persistent_files.finish_switch import LateWriteCollector
 from ood.persistent_files.handover import written_files
 from ood.persistent_files.release_tree import AppFiles, create_data_directory, directories_in_use
@@ -159,6 +159,13 @@ class AppData(Service):
                 and self._data(name).lstat().st_uid != find_account(app.user, None).uid
             )
         return False
+
+    async def take_ownership(self, name: str, app: App) -> int:
+        """Give an app's data to its user; return the number of changed files and directories."""
+        if os.geteuid() != 0:
+            raise ConflictError("ood doesn't run as root, so it can't change owners")
+        changed: int = await self._do(partial(owners.take_ownership, self._apps / name, app))
+        return changed
 
     async def lend(self, name: str, app: App) -> int | None:
         if os.geteuid() != 0:

@@ -9,6 +9,7 @@ from typing import Final
 import msgspec
 
 from ood.interfaces import ICertificates, ReservedRequests
+from ood.model.access.privacy import LINK_PREFIX
 from ood.model.deployment.pushes import ADDRESS
 from ood.model.document import App, Document, Settings
 from ood.model.http.rules import header_key
@@ -24,6 +25,9 @@ ACME_PREFIX: Final = b"/.well-known/acme-challenge/"
 """Prefix of http-01 validations (RFC 8555 8.3)."""
 WEBHOOK_PREFIX: Final = ADDRESS.encode()
 """Prefix of push webhooks."""
+ENTRY_PREFIX: Final = LINK_PREFIX.encode()
+"""Prefix of private links."""
+RESERVED_PREFIXES: Final = (ACME_PREFIX, WEBHOOK_PREFIX, ENTRY_PREFIX)
 HTTP_PORT = 80
 HTTPS_PORT = 443
 
@@ -151,7 +155,7 @@ class HttpsPolicy:
         if self._settings.trusted_proxies_only:
             return False
         proxied = self._hsts if entry.scheme == b"https" else self._redirecting
-        return app not in proxied and not target.startswith((ACME_PREFIX, WEBHOOK_PREFIX))
+        return app not in proxied and not target.startswith(RESERVED_PREFIXES)
 
     def reserved(self, app: str) -> ReservedRequests:
         """Return the requests that workers must send back on handed-off connections."""
@@ -161,7 +165,7 @@ class HttpsPolicy:
             for scheme, apps in proxied.items()
             if app in apps or self._settings.trusted_proxies_only
         )
-        return ReservedRequests(schemes, (ACME_PREFIX.decode(), WEBHOOK_PREFIX.decode()))
+        return ReservedRequests(schemes, tuple(each.decode() for each in RESERVED_PREFIXES))
 
     # For requests.
 

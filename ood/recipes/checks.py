@@ -45,6 +45,9 @@ def _field_faults(recipe: Recipe) -> Iterator[Fault]:
     for key, kind, values in (
         ("package", program.PACKAGE_NAMES, [[recipe.package]]),
         ("memory", kinds.SIZE, filter(None, [recipe.memory])),
+        ("installMemory", kinds.SIZE, filter(None, [recipe.install_memory])),
+        ("mail", program.ENVIRONMENT, [recipe.mail]),
+        ("rename", program.DIRECTORY, (*recipe.rename, *recipe.rename.values())),
         ("secrets", program.VARIABLE_NAMES, [[*recipe.secrets]]),
         ("files", program.DIRECTORY, recipe.files),
         ("databases", kinds.choice(*TITLES, SQLITE), recipe.databases),
@@ -61,11 +64,13 @@ def _field_faults(recipe: Recipe) -> Iterator[Fault]:
 
 def _placeholder_faults(recipe: Recipe) -> Iterator[Fault]:
     values = {f"settings.{key}": recipe.settings.get(key) for key in ("env", "args")}
-    for key, value in {**values, "databases": recipe.databases}.items():
+    for key, value in {**values, "databases": recipe.databases, "mail": recipe.mail}.items():
         for found in dict.fromkeys(_PLACEHOLDER.findall(str(value))):
             engine, dot, _ = found[1:].partition(".")
             if not placeholders.find_placeholders(found):
                 yield Fault(key, f"{found} is no placeholder; as text, write {{literal:{found[1:]}")
+            elif placeholders.MAIL.fullmatch(found):
+                yield from [] if key == "mail" else [Fault(key, f"{found} belongs under mail")]
             elif dot and engine not in recipe.databases:
                 yield Fault(key, f"{found} needs {engine} in databases")
 

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
+from ood.model.values.units import parse_size_bytes
 
 PREFIX = "app:"
 """Begins a source that names a recipe."""
@@ -31,11 +32,25 @@ class Detected(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_field
     health: str = ""
 
 
-class Recipe(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class Guide(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """The sections of an app's help page, in Markdown; ``{app}`` stands for the app's name."""
+
+    login: str = ""
+    users: str = ""
+    files: str = ""
+    configuration: str = ""
+    mail: str = ""
+    moving: str = ""
+
+
+class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
     """The instructions for installing an app from npm.
 
     :ivar description: empty for an app that ood only recognizes, and doesn't offer.
     :ivar repository: the name of its git repository, if that differs from the package's.
+    :ivar install_memory: what its installation needs, if that is more than ``memory``.
+    :ivar mail: the variables that it gets while it has a mail server.
+    :ivar rename: new names for the package's files, which a persistent path would hide.
     :ivar database: the recommended one of ``databases``.
     :ivar databases: the variables for each engine that it supports.
     """
@@ -45,14 +60,26 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     description: str = ""
     website: str = ""
     repository: str = ""
+    license: str = ""
     memory: str = ""
+    install_memory: str = ""
     note: str = ""
     secrets: tuple[str, ...] = ()
     database: str = ""
     databases: Mapping[str, Mapping[str, str]] = {}
+    mail: Mapping[str, str] = {}
     files: Mapping[str, str] = {}
+    rename: Mapping[str, str] = {}
     settings: Mapping[str, Any] = {}
+    guide: Guide = Guide()
     detected: Detected | None = None
+
+
+def peak_memory_bytes(recipe: Recipe) -> int:
+    """Return the memory that installing or running the app needs; 0 if unknown."""
+    return max(
+        map(parse_size_bytes, filter(None, (recipe.memory, recipe.install_memory))), default=0
+    )
 
 
 def split_source(source: str) -> tuple[str, str | None]:

@@ -23,18 +23,19 @@ _NAMES = {
     for alias in re.findall(r"(?m)^(?:package|repository): ['\"]?([\w@/.-]+)", content.decode())
 }
 _MENTION = re.compile(rf"(?:^npm:|/)({'|'.join(map(re.escape, _NAMES))})(?:\.git|@[^/]*)?(?=/|$)")
+_SOURCE = re.compile(r"npm:(@?[^@]+).*")
 _OWNER = re.compile(r"^[\w+]+://[^/]+/[^/]+(?=/[^-])")
 """A repository's URL up to its owner, who may have the name of an app. ``/-/`` is npm's."""
 
 
 @cache
-def _recipe(name: str) -> Recipe:
+def shipped_recipe(name: str) -> Recipe:
     return parse_recipe(name, _FILES[name])
 
 
 def shipped_recipes() -> dict[str, Recipe]:
     """Return all recipes by name, including those of apps that ood only recognizes."""
-    return {name: _recipe(name) for name in _FILES}
+    return {name: shipped_recipe(name) for name in _FILES}
 
 
 def catalog() -> dict[str, Recipe]:
@@ -43,7 +44,7 @@ def catalog() -> dict[str, Recipe]:
 
 
 def recipe_for_package(package: str) -> Recipe | None:
-    return _recipe(_NAMES[package]) if package in _NAMES else None
+    return shipped_recipe(_NAMES[package]) if package in _NAMES else None
 
 
 def recipe_of(app: App) -> Recipe | None:
@@ -52,6 +53,16 @@ def recipe_of(app: App) -> Recipe | None:
         if found := _MENTION.findall(text.lower()):
             return recipe_for_package(found[-1])
     return None
+
+
+def catalog_name(app: App) -> str:
+    """Return the name of the recipe in the catalog that an app was installed from, if any."""
+    if app.recipe is None or app.recipe.local:
+        return ""
+    found = _SOURCE.fullmatch(app.source or "")
+    name = _NAMES.get(found[1], "") if found else ""
+    recipe = shipped_recipe(name) if name else None
+    return name if recipe and recipe.description and recipe.title == app.recipe.title else ""
 
 
 def shipped_settings(app: App) -> Mapping[str, Any]:

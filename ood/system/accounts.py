@@ -196,8 +196,12 @@ def _obstacle(account: SystemUser, path: Path, bit: int) -> Path | None:
 def describe_permissions(path: Path) -> str:
     """Return mode and owner of ``path`` for an error message, as ``drwx------ root``."""
     status = path.stat()
+    return f"{stat.filemode(status.st_mode)} {user_name(status.st_uid)}"
+
+
+def user_name(uid: int) -> str:
+    """Return a user's name, or else the number."""
     try:
-        owner = pwd.getpwuid(status.st_uid).pw_name
+        return pwd.getpwuid(uid).pw_name
     except KeyError:
-        owner = str(status.st_uid)
-    return f"{stat.filemode(status.st_mode)} {owner}"
+        return str(uid)

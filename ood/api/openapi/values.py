@@ -14,6 +14,7 @@ from ood.api.public.accounts import User
 from ood.api.sessions import Caller
 from ood.events.bus import KINDS, Event
 from ood.model.access.privacy import PrivateLink
+from ood.model.apps.mail import MailResult, MailStatus
 from ood.model.apps.recipes import CatalogApp
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
@@ -36,6 +37,7 @@ from ood.model.data.backups import (
     RestoreResult,
 )
 from ood.model.data.moves import MemberMoveOrder, MemberMoveResult, MoveOrder, MoveState, MoveStep
+from ood.model.data.persistent_files import ChangedOwners
 from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot
 from ood.model.data.storage import AppStorage, LastBackup
 from ood.model.death import DeathList
@@ -114,6 +116,9 @@ def struct_schemas() -> Schema:
             NodeUpdate,
             NodeUse,
             CatalogApp,
+            ChangedOwners,
+            MailResult,
+            MailStatus,
             DeployOrder,
             JoiningMachine,
             MachineUsage,

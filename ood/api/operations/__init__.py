@@ -12,7 +12,9 @@ from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.operations.incidents import IncidentHandlers
+from ood.api.operations.mail import MailHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
+from ood.api.operations.owners import OwnerHandlers
 from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.privacy import PrivacyHandlers
 from ood.api.operations.problems import ProblemHandlers
@@ -43,6 +45,8 @@ GROUPS = (
     ProfileHandlers,
     PrivacyHandlers,
     RenameHandlers,
+    MailHandlers,
+    OwnerHandlers,
     ServiceHandlers,
     SettingsHistoryHandlers,
     ServerFileHandlers,

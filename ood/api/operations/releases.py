@@ -86,6 +86,7 @@ _ORDER = RequestBody(
         "security": _SWITCH,
         "fresh": _SWITCH,
         "repeat": _SWITCH,
+        "newRecipe": _SWITCH,
         "verify": _SWITCH,
         "wait": _SWITCH,
         "prebuilt": _SWITCH,
@@ -122,7 +123,7 @@ def _without_tokens(records: object) -> object:
 
 def _order(body: Mapping[str, Any]) -> DeployOrder:
     others = (key for key in ("source", "ref", "build", "script", "prebuilt") if body.get(key))
-    same = next((key for key in ("security", "repeat") if body.get(key) is True), "")
+    same = next((key for key in ("security", "repeat", "newRecipe") if body.get(key) is True), "")
     faults = [
         Fault(key, "can't be changed when the current release is rebuilt", f"{key} or {same}")
         for key in others
@@ -134,6 +135,8 @@ def _order(body: Mapping[str, Any]) -> DeployOrder:
     elif body.get("commit"):
         faults.append(Fault("commit", "is only for a prebuilt source", "ref, or prebuilt as well"))
     values = _ORDER.parse(body, faults)
+    if values.get("newRecipe"):
+        values = {**values, "repeat": True, "ifNew": False}
     return msgspec.convert(
         {key: one for key, one in values.items() if one is not None}, DeployOrder
     )
@@ -157,8 +160,9 @@ def parse_init_order(body: Mapping[str, Any]) -> tuple[DeployOrder, Mapping[str,
     order, config = parse_order_with_config({key: body[key] for key in body if key != RECIPE})
     if RECIPE in body:
         config = {**config, RECIPE: body[RECIPE]}
-    if order.security:
-        raise InvalidError([Fault("security", "needs an existing app", "false")])
+    if order.security or order.new_recipe:
+        key = "security" if order.security else "newRecipe"
+        raise InvalidError([Fault(key, "needs an existing app", "false")])
     return order, with_entries_nested(config)
 
 
@@ -182,7 +186,7 @@ class ReleaseHandlers(AppChangeHandlers):
     async def list_releases(self, request: WebRequest, app: str) -> object:
         """An app's releases, newest first."""
         releases = [
-            msgspec.structs.replace(one, build_variables=None)
+            msgspec.structs.replace(one, build_variables=None, recipe=None)
             for one in self._controller.releases(app)
         ]
         if caller_of(request).read_only:  # a configuration may contain passwords

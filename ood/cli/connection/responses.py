@@ -404,6 +404,9 @@ if TYPE_CHECKING:
         ownLogin: NotRequired[bool]
         adminProbe: NotRequired[str]
         adminProbeAnswer: NotRequired[str]
+        mail: NotRequired[bool]
+        smtp: NotRequired[AppSmtp | None]
+        mailFrom: NotRequired[str | None]
         maintenance: AppMaintenance | None
         running: bool
         release: str | None
@@ -436,6 +439,14 @@ if TYPE_CHECKING:
         schedule: str
         command: str
         timezone: NotRequired[str]
+
+    class AppSmtp(TypedDict):
+        host: str
+        user: NotRequired[str]
+        password: NotRequired[str]
+        ca: NotRequired[str]
+        port: NotRequired[int]
+        tls: NotRequired[str]
 
     class AppMaintenance(TypedDict):
         message: NotRequired[str]
@@ -691,6 +702,7 @@ if TYPE_CHECKING:
         carried: NotRequired[dict[str, Declaration]]
         archiveHash: NotRequired[str]
         newVariables: NotRequired[list[str]]
+        recipe: NotRequired[AppliedRecipe | None]
 
     class NodeChoice(TypedDict):
         version: str
@@ -774,6 +786,19 @@ if TYPE_CHECKING:
     class Declaration(TypedDict):
         origin: str
         file: str
+
+    class AppliedRecipe(TypedDict):
+        title: str
+        memory: int
+        files: dict[str, str]
+        settings: dict[str, object]
+        env: dict[str, str]
+        secrets: list[str]
+        ref: str | None
+        mail: dict[str, str]
+        rename: dict[str, str]
+        local: bool
+        first: AppliedRecipe | None
 
     class Deployed(TypedDict):
         app: AppStatus
@@ -923,6 +948,13 @@ if TYPE_CHECKING:
         database: str
         memoryBytes: int
         fits: bool
+        installMemoryBytes: NotRequired[int]
+        license: NotRequired[str]
+        guide: NotRequired[list[GuideSection]]
+
+    class GuideSection(TypedDict):
+        title: str
+        text: str
 
     class Cloned(TypedDict):
         app: AppStatus
@@ -978,6 +1010,26 @@ if TYPE_CHECKING:
         app: AppStatus
         notes: list[str]
 
+    class MailStatus(TypedDict):
+        default: MailAccount | None
+        ofAlerts: MailAccount | None
+        recipient: str
+        apps: dict[str, MailAccount | None]
+
+    class MailAccount(TypedDict):
+        server: str
+        user: str
+        sender: str
+
+    class MailResult(TypedDict):
+        account: MailAccount
+        recipient: str
+        proposed: dict[str, str]
+        isMapped: bool
+
+    class ChangedOwners(TypedDict):
+        changed: int
+
     class Settings(TypedDict):
         httpPort: int | None
         httpsPort: int | None
@@ -990,6 +1042,8 @@ if TYPE_CHECKING:
         metricsAccess: str
         balancerEngine: str
         notify: list[SettingsNotify]
+        smtp: NotRequired[SettingsSmtp | None]
+        mailFrom: NotRequired[str | None]
         errorPages: dict[str, str]
         trustedProxies: list[str]
         trustedProxiesOnly: NotRequired[bool]
@@ -1038,6 +1092,14 @@ if TYPE_CHECKING:
         apps: NotRequired[list[str]]
 
     class SettingsNotifySmtp(TypedDict):
+        host: str
+        user: NotRequired[str]
+        password: NotRequired[str]
+        ca: NotRequired[str]
+        port: NotRequired[int]
+        tls: NotRequired[str]
+
+    class SettingsSmtp(TypedDict):
         host: str
         user: NotRequired[str]
         password: NotRequired[str]

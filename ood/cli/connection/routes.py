@@ -231,6 +231,22 @@ def rename_app(app: str) -> Request[responses.Renamed]:
     return Request("POST", app_path(app, "rename"))
 
 
+def get_mail() -> Request[responses.MailStatus]:
+    return Request("GET", "/mail")
+
+
+def set_mail() -> Request[responses.MailResult]:
+    return Request("POST", "/mail")
+
+
+def enable_mail(app: str) -> Request[responses.MailResult]:
+    return Request("POST", app_path(app, "mail"))
+
+
+def chown_app(app: str) -> Request[responses.ChangedOwners]:
+    return Request("POST", app_path(app, "chown"))
+
+
 def get_settings() -> Request[responses.Settings]:
     return Request("GET", "/settings")
 

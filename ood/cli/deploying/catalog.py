@@ -19,10 +19,19 @@ async def catalog_command(session: CommandContext) -> None:
         output.value(answer)
         return
     rows = [
-        (app["source"], format_size(app["memoryBytes"]), app["database"] or "-", app["description"])
+        (
+            app["source"],
+            format_size(app["memoryBytes"]),
+            format_size(app.get("installMemoryBytes", app["memoryBytes"])),
+            app["database"] or "-",
+            app.get("license", "").partition(";")[0] or "-",
+            app["description"],
+        )
         for app in answer["apps"]
     ]
-    output.table(("source", "memory", "database", "description"), rows, {"memory"})
+    headers = ("source", "memory", "to install", "database", "licence", "description")
+    output.table(headers, rows, {"memory", "to install"})
     if large := [app["title"] for app in answer["apps"] if not app["fits"]]:
         output.sentence(f"This server has too little memory available for {', '.join(large)}.")
+    output.advise("For an app's login, files, mail and licence terms", "ood help NAME")
     output.advise("To install one", "ood init DOMAIN SOURCE")

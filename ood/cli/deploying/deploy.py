@@ -381,6 +381,11 @@ def show_webhook(session: CommandContext, hook: responses.PushHook, events: str)
 @click.option(
     "--fresh", is_flag=True, help="Install and build from scratch, even if nothing has changed."
 )
+@click.option(
+    "--new-recipe",
+    is_flag=True,
+    help="Apply the catalog's current recipe, and keep the deployed version and your own settings.",
+)
 @click.option("--rehearse", is_flag=True, help="Test the update on a temporary clone instead.")
 @unisolated_option
 @_no_snapshot
@@ -404,6 +409,7 @@ async def update_command(session: CommandContext, app: str, **options: bool) -> 
     snapshot = {"snapshot": NO_SNAPSHOT_WANTED} if options.pop("no_snapshot") else {}
     verify = {"verify": False} if options.pop("no_verify") else {}
     wait = {"wait": True} if options.pop("wait") else {}
+    options["newRecipe"] = options.pop("new_recipe")
     chosen = {option: True for option, is_given in options.items() if is_given}
     await deploy(session, app, {**(chosen or {"ifNew": True}), **snapshot, **verify, **wait})
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import sys
-from pathlib import Path
 
 import click
 from click.shell_completion import get_completion_class
@@ -15,17 +14,24 @@ from ood.cli.session import Invocation
 from ood.cli.topics import GUIDES, find_page
 
 
-def _show(page: Path, footer: str) -> None:
+def _show(text: str, folder: str) -> None:
     """Show a page: formatted and paged on a terminal, otherwise verbatim."""
-    text = page.read_text("utf-8") + footer
     if not is_terminal(sys.stdout):
         click.echo(text, nl=False)
         return
     from ood.cli.manual.rendering import render_page
 
-    click.echo_via_pager(
-        render_page(text, page.parent.name)
-    )  # less shows colours only if it is told to
+    click.echo_via_pager(render_page(text, folder))  # less shows colours only if it is told to
+
+
+def _recipe_page(topic: str) -> str:
+    """Return the page of a well-known app; empty for any other topic."""
+    from ood.recipes.format import PREFIX
+    from ood.recipes.guides import guide_page
+    from ood.recipes.shipped import catalog
+
+    name = topic.lower().removeprefix(PREFIX)
+    return guide_page(name, recipe) if (recipe := catalog().get(name)) else ""
 
 
 @command(
@@ -34,10 +40,11 @@ def _show(page: Path, footer: str) -> None:
     "ood help cert add",
     "ood help getting-started",
     "ood help reference/https",
+    "ood help ghost",
 )
 @click.argument("command", nargs=-1)
 def help_command(_: Invocation, command: tuple[str, ...]) -> None:
-    """Show help for a command, or a page of the manual."""
+    """Show help for a command or a well-known app, or a page of the manual."""
     ctx = click.get_current_context()
     about = ctx.find_root()
     assert isinstance(ood, OodGroup)
@@ -46,7 +53,11 @@ def help_command(_: Invocation, command: tuple[str, ...]) -> None:
     # A command's name hides a reference page, but not a guide.
     if page and (page.parent.name == GUIDES or command[0] not in ood.list_commands(ctx)):
         footer = f"\nOptions of the command: `ood {topic} --help`\n"
-        _show(page, footer if ood.get_command(ctx, topic) else "")
+        text = page.read_text("utf-8") + (footer if ood.get_command(ctx, topic) else "")
+        _show(text, page.parent.name)
+        return
+    if command and command[0] not in ood.list_commands(ctx) and (text := _recipe_page(topic)):
+        _show(text, GUIDES)
         return
     for name in command:
         group = about.command

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -15,13 +15,13 @@ import click
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_line
-from ood.cli.console.output import Output
-from ood.cli.console.prompts import ask_secret, interruptible_prompt, is_interactive
+from ood.cli.console.prompts import is_interactive
 from ood.cli.names import APP
 from ood.cli.root import command, group
+from ood.cli.server.smtp_options import ask_server, given_server, smtp_options
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
-from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX, NO_TLS, TLS_MODES, is_loopback
+from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX
 from ood.model.monitoring.notify import mask_url
 from ood.text.encoding import decode_leniently
 
@@ -29,7 +29,6 @@ TO_ADD = "ood notify add you@example.org"
 NOBODY = "No notification channels are configured, so nobody is notified of problems."
 UNDELIVERED = "undelivered"
 """Code of the API's error for a failed test."""
-_SERVER = re.compile(r"(?:\[([^]]+)\]|([^:]+))(?::([0-9]{1,5}))?")
 
 TEST = click.option("--test", is_flag=True, help="Send a test message to every channel.")
 
@@ -103,22 +102,13 @@ async def _test(session: CommandContext) -> None:
     "ood notify add --program '/usr/local/bin/page --urgent' --events problem",
 )
 @click.argument("target")
-@click.option("--smtp", metavar="HOST[:PORT]", help="SMTP server (default port: 587).")
-@click.option(
-    "--tls",
-    type=click.Choice(TLS_MODES),
-    help="Encryption (default: tls on port 465, otherwise starttls). Use none for a relay without "
-    "authentication.",
-)
+@smtp_options
 @click.option(
     "--ca-file",
     type=click.File("rb"),
     metavar="FILE",
     help="Trust this private CA, in PEM format, for the mail server.",
 )
-@click.option("--user", metavar="NAME", help="User name for the mail server.")
-@click.option("--password-file", metavar="FILE", help="Read the password from a file; - is stdin.")
-@click.option("--from", "sender", metavar="ADDRESS", help="Sender address.")
 @click.option("--heartbeat", is_flag=True, help="TARGET is a URL to ping while ood is healthy.")
 @click.option("--program", is_flag=True, help="TARGET is a program, with its arguments.")
 @click.option("--app", "apps", type=APP, multiple=True, help="Notify only about this app.")
@@ -137,7 +127,9 @@ def add(invocation: Invocation, target: str, **options: Any) -> None:
         _hide(target)
     values = _address(read_line(STDIN) if target == STDIN else target, options)
     if options["smtp"]:
-        values["smtp"] = _given_server(invocation.output, options)
+        values["smtp"] = given_server(invocation.output, options)
+        if options["ca_file"]:
+            values["smtp"]["ca"] = decode_leniently(options["ca_file"].read(CA_CHARACTERS_MAX + 1))
     elif any(options[key] for key in ("tls", "ca_file", "user", "password_file")):
         raise click.UsageError("--tls, --ca-file, --user and --password-file need --smtp")
     values |= {key: options[key] for key in ("sender", "apps", "events") if options[key]}
@@ -174,43 +166,6 @@ def _address(text: str, options: Mapping[str, Any]) -> dict[str, Any]:
     return {"email": text.removeprefix("mailto:")}
 
 
-def _server(text: str) -> dict[str, Any]:
-    found = _SERVER.fullmatch(text.strip())
-    if found is None:
-        raise click.UsageError(
-            "specify the mail server as HOST or HOST:PORT, such as smtp.example.org:587"
-        )
-    return {"host": found[1] or found[2], **({"port": int(found[3])} if found[3] else {})}
-
-
-def _given_server(output: Output, options: Mapping[str, Any]) -> dict[str, Any]:
-    server = _server(options["smtp"])
-    server |= {key: options[key] for key in ("tls", "user") if options[key]}
-    if options["ca_file"]:
-        server["ca"] = decode_leniently(options["ca_file"].read(CA_CHARACTERS_MAX + 1))
-    if options["password_file"]:
-        server["password"] = read_line(options["password_file"])
-    elif options["user"] and is_interactive(output):
-        server["password"] = ask_secret(f"Password for {options['user']}: ")
-    elif options["user"]:
-        raise click.UsageError("without a terminal, --user needs --password-file")
-    return server
-
-
-def _ask_server(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Prompt for an SMTP server and sender; return the channel's settings with the answers."""
-    ask: Callable[..., Any] = partial(click.prompt, err=True)
-    with interruptible_prompt():
-        server = ask("SMTP server of your mail provider (HOST or HOST:PORT)", value_proc=_server)
-        user = ask("User name (empty for no login)", default="", show_default=False).strip()
-        if user:
-            server |= {"user": user, "password": ask_secret("Password: ")}
-        elif is_loopback(server["host"]):
-            server["tls"] = NO_TLS
-        usual = values.get("sender") or (user if "@" in user else values["email"])
-        return {**values, "smtp": server, "sender": ask("Sender's address", default=usual)}
-
-
 async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
     from ood.cli.packages import install_missing
 
@@ -222,7 +177,7 @@ async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
             await install_missing(session.invocation, error)
         elif is_interactive(output):
             output.remark(f"ood needs a mail server: {error.message}")
-            values = _ask_server(values)
+            values = {**values, **ask_server(values.get("sender"), values["email"])}
         else:
             again = f"ood notify add {shlex.quote(values['email'])}"
             hint = Remedy(

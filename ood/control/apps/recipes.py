@@ -1,4 +1,4 @@
-"""Turns ``app:NAME`` into an npm source and ordinary settings, once, when an app is created."""
+"""Turns ``app:NAME`` into an npm source and ordinary settings for a new app."""
 
 from __future__ import annotations
 
@@ -11,21 +11,17 @@ from ood.control.settings.generated_secrets import new_secret_value
 from ood.control.settings.provenance import PERSISTENT_KEY, SCRIPT
 from ood.detect.building.facts import START_COMMAND
 from ood.errors import Fault, InvalidError
-from ood.model.apps.recipes import RECIPE, AppliedRecipe
-from ood.model.apps.variables import is_credential
+from ood.model.apps.recipes import RECIPE
 from ood.model.data.engines import REDIS, SQLITE
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.plan import SECRET, SKIP
-from ood.model.schema import APP_KEYS, parse_value
-from ood.model.values.units import parse_size_bytes
+from ood.model.schema import APP_KEYS
 from ood.recipes.checks import check_recipe
 from ood.recipes.format import PREFIX, Recipe, is_path, split_source, to_recipe
+from ood.recipes.revisions import record_of, stored_form, without_credentials
 from ood.recipes.shipped import catalog
-
-DEFAULTS = {"private": True, "setupPath": "/", "updateChannel": "latest", "sourceAnalysis": False}
-"""The settings of every recipe. It says what the app needs, so nothing has to be inferred."""
 
 
 class NewApp(NamedTuple):
@@ -69,17 +65,18 @@ def apply_recipe(
     :param present: the engines of that app's databases.
     :raises InvalidError: the recipe doesn't support the request.
     """
-    order, given, source = wanted.order, _parsed(wanted.values), f"npm:{recipe.package}"
+    order, given, source = wanted.order, stored_form(wanted.values), f"npm:{recipe.package}"
     usual, kept, skipped = recipe.database, {}, given.get(SKIP, ())
     former_ref = None
     if former is not None and f"{former.source}@".startswith(f"{source}@"):
         usual = next((one for one in (*present, SQLITE) if one in _main_engines(recipe)), usual)
         kept, former_ref = dict(former.env), former.ref
     engines = _engines(recipe, order.answers.get(DATABASE, ""), usual, skipped)
-    settings = _parsed({**DEFAULTS, **recipe.settings})
+    record = record_of(recipe)
+    settings = record.settings
     if SCRIPT in order.answers or given.keys() & {SCRIPT, START_COMMAND}:
         settings = {key: settings[key] for key in settings if key not in {SCRIPT, START_COMMAND}}
-    env, ref = settings.pop("env", {}), settings.pop("ref", None)
+    env = stored_form(recipe.settings).get("env", {})
     for engine in engines:
         env |= recipe.databases.get(engine, {})
     secrets = {
@@ -87,20 +84,19 @@ def apply_recipe(
         for name in recipe.secrets
         if name not in given.get("env", {}) and f"{SECRET}:{name}" not in skipped
     }
-    record = AppliedRecipe(
-        title=recipe.title,
-        memory=parse_size_bytes(recipe.memory) if recipe.memory else 0,
-        files=recipe.files,
+    record = msgspec.structs.replace(
+        record,
         settings=settings,
-        env={name: value for name, value in env.items() if not is_credential(name)},
+        env=without_credentials(env),
         secrets=tuple(secrets),
+        local=recipe is not catalog().get(split_source(order.source or "")[0].lower()),
     )
     supplied = {**settings, "env": env | secrets, RECIPE: msgspec.to_builtins(record)}
     servers = ",".join(engine for engine in engines if engine != SQLITE) or NONE
     order = msgspec.structs.replace(
         order,
         source=source,
-        ref=_version(order) or given.get("ref") or former_ref or ref,
+        ref=_version(order) or given.get("ref") or former_ref or record.ref,
         answers={**order.answers, DATABASE: servers},
     )
     return NewApp(order, supplied | on_top_of(supplied, given), recipe.note)
@@ -108,22 +104,13 @@ def apply_recipe(
 
 def on_top_of(base: Mapping[str, Any], values: Mapping[str, Any]) -> dict[str, Any]:
     """Return ``values``, where objects and persistent paths also keep the entries of ``base``."""
-    merged = _parsed(values)
+    merged = stored_form(values)
     for key in merged.keys() & base.keys():
         if APP_KEYS[key].kind.entries:
             merged[key] = {**base[key], **merged[key]}
         elif key == PERSISTENT_KEY:
             merged[key] = [*dict.fromkeys((*base[key], *merged[key]))]
     return merged
-
-
-def _parsed(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Return settings in the form in which they are stored."""
-    return {
-        key: msgspec.to_builtins(parse_value(APP_KEYS, key, value))
-        for key, value in values.items()
-        if value is not None
-    }
 
 
 def _version(order: DeployOrder) -> str | None:

@@ -17,6 +17,7 @@ from ood.control.machines import Machines
 from ood.control.updates.versions import schedule_findings
 from ood.errors import Remedy
 from ood.model.access.auth_servers import auth_server_findings
+from ood.model.apps.mail import mail_steps, with_mail
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
@@ -26,6 +27,7 @@ from ood.model.remarks import NOT_READY, about_component
 from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
+from ood.recipes.revisions import new_recipe_advice
 from ood.system.command import depends_on
 
 UNSAVED = (
@@ -103,6 +105,8 @@ class AppStatuses:
             *schedule_findings(name, app, update),
             *([rebuild.advice] if rebuild else []),
             *self._deps.key_advice(name),
+            *mail_steps(name, with_mail(app, self._store.document.settings)),
+            *new_recipe_advice(name, app),
             *nextjs_cache_advice(name, placed),
             *self._losses(name),
         )

@@ -31,6 +31,7 @@ from ood.detect.variables.running import read_app_variables
 from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins
+from ood.model.apps.mail import mail_passwords
 from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.env_references import SYSTEM_DIRECTORIES
 from ood.model.data.tables import abbreviate_names
@@ -91,6 +92,7 @@ class Cloner:
                 from_files=await self.deps.in_thread(self._from_files, original, app),
                 logins=self.databases.of(original),
                 password_hashes=visitors,
+                mail_passwords=mail_passwords(self.deps.releases.placed(original, app)),
             )
             for original, app in apps.items()
         ]

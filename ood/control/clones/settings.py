@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from dataclasses import replace as changed
 from functools import cached_property
@@ -58,6 +58,7 @@ class CloneBlueprint:
     :ivar from_files: the variables in the original's env files.
     :ivar logins: the credentials of the original's databases.
     :ivar password_hashes: the clone's own logins for HTTP basic authentication, by user name.
+    :ivar mail_passwords: those of the original's mail server, which no clone gets.
     """
 
     original: str
@@ -68,6 +69,7 @@ class CloneBlueprint:
     from_files: Mapping[str, str]
     logins: Sequence[Login]
     password_hashes: Mapping[str, str]
+    mail_passwords: Collection[str] = ()
 
     @property
     def name(self) -> str:
@@ -89,14 +91,16 @@ class CloneBlueprint:
 
     @property
     def traces(self) -> list[str]:
-        """The strings that reveal the original's addresses or database in a build."""
-        return [*self.addresses.traces(), *filter(None, (login.password for login in self.logins))]
+        """The strings that reveal the original's addresses or logins in a build."""
+        passwords = filter(None, (login.password for login in self.logins))
+        return [*self.addresses.traces(), *passwords, *self.mail_passwords]
 
     @cached_property
     def rewriter(self) -> AddressRewriter:
         if self.order.secrets:
             return changed(self.addresses, passwords=())
         passwords = {*self.addresses.passwords, *passwords_in(self._env, self._databases)}
+        passwords.update(self.mail_passwords)
         # Overwriting breaks code, so a value that only may be secret is just withheld.
         keys = {name for name in self._private if RANDOM.search(self._env[name])}
         keys -= registry_variables(self.app).keys()

@@ -75,6 +75,7 @@ from ood.model.deployment.release import (
 from ood.model.document import App, Document
 from ood.model.plan import Plan, fill_pending_entries
 from ood.model.schema import changed_app, check_settable
+from ood.recipes.revisions import describe_differences, with_newer_recipe
 
 if TYPE_CHECKING:
     from ood.control.deploying.checkout_switch import CheckoutSwitcher
@@ -434,6 +435,8 @@ class Deployments:
             self._machines.check_here(name)
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
+        for line in describe_differences(app) if order.new_recipe else ():
+            progress.note(f"new recipe: {line}")
 
         with (
             publishing_outcome(self._deps, name, "deploy", "deployment", order=order),
@@ -443,9 +446,11 @@ class Deployments:
             await self._deps.snapshots.resumed(name)
             await self._ensure_user(name)
             await self._machines.apply_user(name)
+            own = without_release(self._app(name))
+            own = with_newer_recipe(name, own) if order.new_recipe else own
             target = ExistingAppTarget(
                 name=name,
-                app=with_parents_paths(self._store.document, without_release(self._app(name))),
+                app=with_parents_paths(self._store.document, own),
                 order=order,
                 progress=progress,
                 policy=policy,

@@ -9,7 +9,7 @@ from typing import Any
 
 from ood.control.settings.generated_secrets import generated_variables
 from ood.control.settings.provenance import OWN_WORDS, without_release
-from ood.deploy.core.releases import is_from_source, without_version
+from ood.deploy.core.releases import is_from_source
 from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.errors import mask_credentials
 from ood.interfaces.data import IDatabaseEngine
@@ -22,7 +22,7 @@ from ood.model.schema.key import values_with_defaults
 from ood.model.settings.key import declarations
 from ood.model.settings_history import SettingsRecord, as_json
 from ood.model.values.placeholders import DATABASE
-from ood.recipes.shipped import catalog
+from ood.recipes.shipped import catalog_name
 from ood.system.users import usernames
 
 Values = dict[str, Any]
@@ -152,11 +152,7 @@ class AppState:
     @property
     def recipe_name(self) -> str:
         """The name of the app's recipe in the catalog; empty if it isn't from there."""
-        if self.app.recipe is None:
-            return ""
-        own = self.app.recipe.title, without_version(self.app.source or "")
-        names = {(each.title, f"npm:{each.package}"): name for name, each in catalog().items()}
-        return names.get(own, "")
+        return catalog_name(self.app)
 
     def stays(self, key: str) -> bool:
         """Whether a setting keeps its value if its line is deleted."""

@@ -32,6 +32,7 @@ from ood.model.schema.apptypes import STATIC_KEYS
 from ood.model.schema.key import stored_key
 from ood.model.settings.cloning import clone_takes_from_release
 from ood.model.values import placeholders
+from ood.recipes.revisions import with_recipe
 
 PERSISTENT_KEY = "shared"
 """Paths that releases share; the app's own files are added to them."""
@@ -398,6 +399,8 @@ def configure_for_release(
     changed = msgspec.structs.replace(app, **changes)
     if release is None and not app.origins:
         return changed, ()
+    if release is not None and release.name != app.release:
+        changed = with_recipe(name, changed, release.recipe)
     release = release or _OWN_DIRECTORY
     kept: Mapping[str, Any] | None = None
     if order is not None and release.name > (app.release or ""):

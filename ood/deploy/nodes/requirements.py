@@ -99,9 +99,11 @@ def required_version(
     :param kept: the version that the app stays on if it requires no other; by default ``machine``.
     """
     if app.node is not None:
-        return RequiredVersion(
+        chosen = RequiredVersion(
             parse_range(app.node, today()), app.node, f"node: {app.node}", by_user=True
         )
+        is_recipes = app.recipe is not None and app.recipe.settings.get("node") == app.node
+        return _within_engines(chosen, app.cwd) if is_recipes else chosen
     packages = _package_requirements(app.cwd) if installs else PackageRequirements()
     required = _with_packages(None, packages.direct, kept or machine)
     for requirement in reversed(
@@ -122,6 +124,18 @@ def required_version(
             why = f"the system's Node.js {format_version(machine)} is too old"
             return RequiredVersion(supported_lts(today()), "Node.js", why)
     return required
+
+
+def _within_engines(chosen: RequiredVersion, directory: str) -> RequiredVersion:
+    """Make a recipe's choice yield to the ``engines`` of the version that is being installed."""
+    text = _at(read_manifest(directory), "engines", "node")
+    try:
+        allowed = parse_range(text, today()) if text else chosen.range
+    except ValueError:
+        return chosen
+    if (both := chosen.range & allowed).intervals:
+        return replace(chosen, range=both)
+    return RequiredVersion(allowed, text, f"engines of package.json: {text}")
 
 
 def allowing_fixes(

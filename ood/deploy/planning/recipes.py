@@ -7,12 +7,13 @@ from collections.abc import Iterator
 from msgspec import structs
 
 from ood.deploy.planning.serving import START_KEYS, shown_value
-from ood.deploy.planning.situation import FROM_RECIPE, Situation
+from ood.deploy.planning.situation import Situation
 from ood.model.apps.recipes import AppliedRecipe
 from ood.model.plan import (
     COMMANDS,
     DECLARED,
     EDIT,
+    FROM_RECIPE,
     NODE,
     SECRET,
     SETTING,

@@ -16,10 +16,8 @@ from ood.detect.hosting.facts import HOSTING_FILES
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
-from ood.model.plan import COMMANDS, NONE, SECRET, SKIP, YOUR_SETTING
+from ood.model.plan import COMMANDS, FROM_RECIPE, NONE, SECRET, SKIP, YOUR_SETTING
 from ood.model.project_config import ProjectConfig
-
-FROM_RECIPE = "the recipe"
 
 
 class DeclaredSetting(NamedTuple):

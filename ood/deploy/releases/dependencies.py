@@ -15,10 +15,11 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.files import ReleaseFiles
 from ood.detect.analyzer.service import Analyzer
 from ood.interfaces.data import IDatabases
+from ood.model.apps.mail import mail_placeholders, with_mail
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import resolve_app
-from ood.model.document import App
-from ood.model.values.placeholders import with_databases
+from ood.model.document import App, Settings
+from ood.model.values.placeholders import with_logins
 from ood.system.command import NodeRuntime
 
 
@@ -34,6 +35,7 @@ class BuildDependencies:
     in_thread: InThread
     url: PublicUrl = public_url
     apps: Callable[[], Mapping[str, App]] = dict
+    settings: Callable[[], Settings] = Settings
 
     def resolve_env(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
         """Replace the placeholders in ``env`` as for a worker, and leave removed variables out."""
@@ -41,5 +43,7 @@ class BuildDependencies:
             str(self.files.apps), name, structs.replace(app, env=env), self.url
         ).env
         own = {key: filled[key] for key in env if not app.is_removed(f"env.{key}")}
-        databases = self.databases
-        return own if databases is None else with_databases(own, databases.placeholders(name))
+        if self.databases is None:
+            return own
+        mail = mail_placeholders(with_mail(app, self.settings()))
+        return with_logins(own, {**self.databases.placeholders(name), **mail})

@@ -154,6 +154,10 @@ class BuildStage:
 
     async def edit(self) -> None:
         """Make the planned changes to the sources."""
+        recipe = self._situation.app.recipe
+        for path, name in recipe.rename.items() if recipe else ():
+            check_inside_release(path, name)
+            await self._steps.run(("mv", "-T", "--", path, name))
         for edit in self.facts.build.edits:
             await self._write(edit.files)
         for path, text in self._connection.files.items():

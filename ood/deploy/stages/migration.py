@@ -417,7 +417,8 @@ class MigrationStage:
             self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
         elif engine in SQL and rows is not None and not has_own_tables(rows):
             if self._schema.release:
-                self.notes.append("the release command created no tables")
+                if not self._situation.app.recipe:  # a recipe's needn't be a migration
+                    self.notes.append("the release command created no tables")
                 self._observed["lacks_schema"] = self._schema.needs_tables
             elif not self.record.failure:
                 self._report_failure(f"{step.name} created no tables")

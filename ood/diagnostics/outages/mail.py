@@ -35,6 +35,8 @@ _UNREACHABLE = _Rule(
     re.compile(r"command\W{2,4}CONN\b|connect E[A-Z]+ \S{1,45}:(?:25|465|587)\b"), 3, 900.0
 )
 """Single connections fail now and then."""
+_LOCAL = re.compile(r" (?:127\.0\.0\.1|::1):")
+"""Where Nodemailer connects if it has no host."""
 _MARKS = ("EAUTH", "Invalid login", "CONN", "connect E")
 """Output without any of these needs no search."""
 
@@ -103,6 +105,11 @@ class MailMonitor:
             facts = AppFacts(variables=frozenset(self._monitor.apps[name].settings.env))
             cause = explain_survived_error(name, series.words, facts)
             reason, remedies = cause.text, cause.remedies
+        if self._monitor.apps[name].settings.mail:
+            remedies = (Remedy("see its mail server, and how to change it", "ood mail"),)
+        elif series.rule is _UNREACHABLE:
+            offer = Remedy("give it a mail server that works", f"ood mail enable {quote(name)}")
+            remedies = (offer, *remedies) if _LOCAL.search(series.words) else (*remedies, offer)
         return Trouble(
             kind=MAIL,
             subject=name,

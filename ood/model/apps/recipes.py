@@ -14,13 +14,17 @@ RECIPE = "recipe"
 
 
 class AppliedRecipe(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The record of the recipe that an app was created from.
+    """The record of the recipe that an app, or one of its releases, was set up with.
 
-    :ivar memory: the bytes that the app needs; 0 if unknown.
+    :ivar memory: the bytes that the app needs, also during its installation; 0 if unknown.
     :ivar files: the content of the files that each release gets, by path.
-    :ivar settings: the values that it supplied, except for ``env``. They only explain the plan.
+    :ivar settings: the values that it supplied, except for ``env`` and ``ref``.
     :ivar env: likewise, its variables, except for passwords.
     :ivar secrets: the names of the generated variables.
+    :ivar mail: the variables that the app gets while it has a mail server.
+    :ivar rename: new names for files of the package.
+    :ivar local: whether it came from a file instead of the catalog.
+    :ivar first: the record for releases that have none, once a newer recipe has replaced it.
     """
 
     title: str
@@ -29,6 +33,11 @@ class AppliedRecipe(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tru
     settings: Mapping[str, Any] = {}
     env: Mapping[str, str] = {}
     secrets: tuple[str, ...] = ()
+    ref: str | None = None
+    mail: Mapping[str, str] = {}
+    rename: Mapping[str, str] = {}
+    local: bool = False
+    first: AppliedRecipe | None = None
 
 
 def _parse(value: Any) -> AppliedRecipe:
@@ -41,6 +50,16 @@ def _parse(value: Any) -> AppliedRecipe:
 APPLIED_RECIPE = kinds.ValueType(_parse, "the record of a recipe", {"type": "object"})
 
 
+class GuideSection(msgspec.Struct, frozen=True):
+    """A section of the help page of a well-known app.
+
+    :ivar text: Markdown, in which {app} stands for the app's name.
+    """
+
+    title: str
+    text: str
+
+
 class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """An app that ood has a recipe for.
 
@@ -48,7 +67,9 @@ class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar package: its name on npm.
     :ivar database: the title of the database server that it gets by default; may be empty.
     :ivar memory_bytes: the memory that it needs.
-    :ivar fits: whether this server has that much memory available.
+    :ivar install_memory_bytes: the memory that its installation and updates need.
+    :ivar fits: whether this server has enough memory available for both.
+    :ivar license: its makers' licence, and any limits on its use.
     """
 
     source: str
@@ -59,3 +80,6 @@ class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     database: str
     memory_bytes: int
     fits: bool
+    install_memory_bytes: int
+    license: str
+    guide: tuple[GuideSection, ...]

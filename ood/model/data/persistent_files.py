@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
+import msgspec
+
 FileVersion = tuple[int, int]
 """Modification time in ns, and size. A link has a negative checksum of its target as its size."""
 PACKAGES = "node_modules"
@@ -86,3 +88,9 @@ class Storage:
     held: str = ""
     has_database: bool = False
     file: str = ""
+
+
+class ChangedOwners(msgspec.Struct, frozen=True):
+    """The number of files and directories that were given to an app's user."""
+
+    changed: int

@@ -37,6 +37,8 @@ def deployment_command(name: str, app: App, order: DeployOrder) -> str:
     """Return the command that repeats a deployment; ``SOURCE`` is an upload or a secret URL."""
     if order.security:
         return join(("ood", "update", name, "--security"))
+    if order.new_recipe:
+        return join(("ood", "update", name, "--new-recipe"))
     if isinstance(order, RebuildOrder):
         return join(("ood", "update", name))
     if order.fresh and not (order.source or order.ref):

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from ood.errors import Remedy
+from ood.model.apps.recipes import AppliedRecipe
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.monitoring.actions import Actor
@@ -88,6 +89,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         worse than the previous one, or with ``no_verdict`` if its watch ends early.
     :ivar prebuilt: take a directory or archive as it is, and install and build nothing.
     :ivar commit: the hash of the git commit that a ``prebuilt`` source was built from.
+    :ivar new_recipe: ``repeat`` with the catalog's current recipe for the app.
     """
 
     source: str | None = None
@@ -104,6 +106,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     wait: bool = False
     prebuilt: bool = False
     commit: str | None = None
+    new_recipe: bool = False
 
     @property
     def is_manual_update(self) -> bool:
@@ -112,7 +115,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def may_add_database(self) -> bool:
-        return self.repeat and not isinstance(self, RebuildOrder)
+        return self.repeat and not (self.new_recipe or isinstance(self, RebuildOrder))
 
 
 class AttributedOrder(DeployOrder, frozen=True, kw_only=True):
@@ -285,6 +288,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar carried: the keys of ``config`` that an earlier release's source has declared.
     :ivar archive_hash: the SHA-256 of its source, if that was an archive on this server.
     :ivar new_variables: those that it was the first to read, and that were not set.
+    :ivar recipe: the one that it was built with; always null for clients.
     """
 
     name: str
@@ -316,6 +320,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     carried: Mapping[str, Declaration] = {}
     archive_hash: str = ""
     new_variables: tuple[str, ...] = ()
+    recipe: AppliedRecipe | None = None
 
     @property
     def is_built(self) -> bool:

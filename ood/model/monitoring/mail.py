@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable
 from contextlib import suppress
 from ipaddress import ip_address
 from typing import Any
 
 import msgspec
 
+from ood.errors import Fault, InvalidError
 from ood.model.values import kinds
 from ood.model.values.hostnames import parse_host
 from ood.model.values.kinds import ValueType
@@ -31,7 +33,7 @@ _MAILBOX = re.compile(r"(?!-)[\w+'=#$&*?^{}~-]+(\.[\w+'=#$&*?^{}~-]+)*@[\w-]+(\.
 
 
 class SmtpServer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The address and credentials of an SMTP server for sending notifications.
+    """The address and credentials of an SMTP server.
 
     :ivar tls: one of :data:`TLS_MODES`; the certificate is always verified.
     :ivar user: the login; empty if the server needs none.
@@ -53,6 +55,23 @@ class SmtpServer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def login(self) -> tuple[str, int, str, str]:
         """The host, port, user and CA to which the password belongs."""
         return self.host, self.port, self.user, self.ca
+
+    @property
+    def masked(self) -> SmtpServer:
+        return msgspec.structs.replace(self, password=HIDDEN) if self.password else self
+
+    def unmasked(self, stored: Iterable[SmtpServer | None], key: str) -> SmtpServer:
+        """Put the password of the same server and user in place of a mask.
+
+        :raises InvalidError: there is none; any other must not be sent to this server.
+        """
+        if self.password != HIDDEN:
+            return self
+        for other in stored:
+            if other and other.login == self.login:
+                return msgspec.structs.replace(self, password=other.password)
+        problem = f"no password is stored for this user of {self.shown}"
+        raise InvalidError([Fault(key, problem, "the password itself")])
 
     def __repr__(self) -> str:
         return f"SmtpServer({self.shown})"
@@ -121,6 +140,13 @@ def _certificates(value: Any) -> str:
     return "\n".join(found)
 
 
+def _app_server(value: Any) -> SmtpServer:
+    server = _server(kinds.from_json(value) if isinstance(value, str) else value)
+    if server.ca:
+        raise ValueError("apps can't use a mail server with a private CA")
+    return server
+
+
 ADDRESS = ValueType(_address, "an email address", kinds.STRING)
 SMTP = ValueType(
     _server,
@@ -135,4 +161,9 @@ SMTP = ValueType(
         "required": ["host"],
         "additionalProperties": False,
     },
+)
+APP_SMTP = ValueType(
+    _app_server,
+    "an object with host, and optionally port, tls, user and password",
+    SMTP.json_schema,
 )

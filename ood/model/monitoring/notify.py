@@ -17,7 +17,7 @@ from urllib.parse import SplitResult, urlsplit
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.monitoring.mail import ADDRESS, HIDDEN, SMTP, SmtpServer
+from ood.model.monitoring.mail import ADDRESS, SMTP, SmtpServer
 from ood.model.values import kinds as valuetypes
 from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.kinds import ValueType
@@ -195,20 +195,17 @@ def mask_url(url: str) -> str:
     return f"{scheme}://{host}{port}{MASK}#{_fingerprint(url)}"
 
 
-def _with_secret(target: NotifyTarget, secret: str) -> NotifyTarget:
-    if target.smtp is None:
-        return msgspec.structs.replace(target, **{target.kind: secret})
-    server = msgspec.structs.replace(target.smtp, password=secret)
-    return msgspec.structs.replace(target, smtp=server)
+def _with_url(target: NotifyTarget, url: str) -> NotifyTarget:
+    return msgspec.structs.replace(target, **{target.kind: url})
 
 
 def mask_targets(targets: tuple[NotifyTarget, ...]) -> tuple[NotifyTarget, ...]:
     """Return notification channels with their URLs and passwords masked."""
 
     def hide(target: NotifyTarget) -> NotifyTarget:
-        if target.smtp is not None and target.smtp.password:
-            return _with_secret(target, HIDDEN)
-        return _with_secret(target, mask_url(target.url)) if target.url else target
+        if target.smtp is not None:
+            return msgspec.structs.replace(target, smtp=target.smtp.masked)
+        return _with_url(target, mask_url(target.url)) if target.url else target
 
     return tuple(map(hide, targets))
 
@@ -218,25 +215,20 @@ def unmask_targets(
 ) -> tuple[NotifyTarget, ...]:
     """Return notification channels with the stored secret in place of each mask.
 
-    A password is only restored for the same server and user, so that it can't be sent elsewhere.
-
     :raises InvalidError: a mask matches nothing that is stored.
     """
     urls = {mask_url(target.url): target.url for target in stored if target.url}
-    passwords = {target.smtp.login: target.smtp.password for target in stored if target.smtp}
+    servers = [target.smtp for target in reversed(stored)]
 
     def restore(target: NotifyTarget) -> NotifyTarget:
-        if target.smtp is not None and target.smtp.password == HIDDEN:
-            if target.smtp.login not in passwords:
-                problem = f"no password is stored for this user of {target.smtp.shown}"
-                raise InvalidError([Fault("notify", problem, "the password itself")])
-            return _with_secret(target, passwords[target.smtp.login])
+        if target.smtp is not None:
+            return msgspec.structs.replace(target, smtp=target.smtp.unmasked(servers, "notify"))
         if MASK + "#" not in target.url:
             return target
         if target.url not in urls:
             problem = f"{target.url} is a masked URL that matches no stored URL"
             raise InvalidError([Fault("notify", problem, "the full URL")])
-        return _with_secret(target, urls[target.url])
+        return _with_url(target, urls[target.url])
 
     return tuple(map(restore, targets))
 

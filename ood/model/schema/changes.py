@@ -73,6 +73,7 @@ def changed_settings(settings: Settings, changes: Mapping[str, Any]) -> Settings
     return msgspec.structs.replace(
         new,
         notify=unmask_targets(new.notify, settings.notify),
+        smtp=new.smtp and new.smtp.unmasked([settings.smtp], "smtp"),
         acme_dns_options=unmask_options(new.acme_dns_options, settings.acme_dns_options),
     )
 

@@ -27,6 +27,7 @@ def effective_settings(settings: Settings, *, root: bool) -> dict[str, Any]:
     values = values_with_defaults(settings, SETTINGS_KEYS)
     shown = {
         "notify": msgspec.to_builtins(mask_targets(settings.notify)),
+        "smtp": msgspec.to_builtins(settings.smtp and settings.smtp.masked),
         "acmeDnsOptions": mask_options(settings.acme_dns_options),
     }
     return {**values, **shown, "httpPort": http, "httpsPort": https}

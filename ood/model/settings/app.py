@@ -9,13 +9,13 @@ from ood.model.apps.site_port import OBSERVED_PORTS, ObservedPorts
 from ood.model.http.rule_parsers import MAINTENANCE
 from ood.model.http.rules import Maintenance
 from ood.model.settings.key import Group, Holds, Key, Needs
-from ood.model.settings.privacy import PrivacySettings
+from ood.model.settings.mail import MailSettings
 from ood.model.values import kinds
 from ood.model.values.names import APP, APPS, RELEASE
 from ood.model.values.node_versions import NODE_CHOICE, NodeChoice
 
 
-class AppSettings(PrivacySettings, frozen=True, kw_only=True):
+class AppSettings(MailSettings, frozen=True, kw_only=True):
     """All settings of an app: those that users set, and those that commands record.
 
     :ivar release: None if the app runs in ``cwd``.
@@ -102,8 +102,8 @@ class AppSettings(PrivacySettings, frozen=True, kw_only=True):
         AppliedRecipe | None,
         Key(
             APPLIED_RECIPE,
-            "The files and values that the app's recipe supplied when the app was created.",
-            set_by="ood init",
+            "The files and values that the app's recipe has supplied.",
+            set_by="ood init and ood update --new-recipe",
             needs=Needs.NOTHING,
             shape=True,
         ),

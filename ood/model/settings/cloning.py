@@ -53,6 +53,7 @@ DROPPED = frozenset(
         ),
         *("onPush", "securityUpdates", "rehearse", "maintenance", "running", "release"),
         *("forwardAuth", "basicAuthHeader", "directPort", "checkout", "installed"),
+        *("mail", "smtp", "mailFrom"),
     }
 )
 """A clone begins with their defaults, and its project's ``ood.json`` can't set them."""

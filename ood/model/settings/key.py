@@ -77,6 +77,7 @@ class Group(Enum):
     SANDBOX = "User and sandbox"
     CERTIFICATES = "Certificates"
     NOTIFICATIONS = "Notifications"
+    MAIL = "Mail"
     UPDATES = "Updates"
     PREVIEWS = "Previews"
     SNAPSHOTS = "Snapshots and backups"

@@ -9,6 +9,7 @@ from ood.model.apps import program
 from ood.model.data.backups import COUNT_MAX, REPOSITORY
 from ood.model.http.api_tls import API_TLS, ApiTls
 from ood.model.http.rule_parsers import COMMON_PAGES, NETWORKS
+from ood.model.monitoring.mail import ADDRESS, APP_SMTP, SmtpServer
 from ood.model.monitoring.notify import NOTIFY, NotifyTarget
 from ood.model.settings.dns_options import DNS_OPTIONS
 from ood.model.settings.key import Group, Holds, Key, Needs
@@ -150,6 +151,27 @@ class ServiceSettings(
             group=Group.NOTIFICATIONS,
         ),
     ] = ()
+    smtp: Annotated[
+        SmtpServer | None,
+        Key(
+            APP_SMTP,
+            "Mail server for the apps whose setting mail is true, managed with ood mail. Its "
+            "password is stored in full, but masked when shown.",
+            holds=Holds.CREDENTIALS,
+            needs=Needs.NOTHING,
+            group=Group.MAIL,
+        ),
+    ] = None
+    mail_from: Annotated[
+        str | None,
+        Key(
+            ADDRESS,
+            "Sender of apps' mail, unless an app has its own.",
+            holds=Holds.NAMES,
+            needs=Needs.NOTHING,
+            group=Group.MAIL,
+        ),
+    ] = None
     error_pages: Annotated[
         Mapping[str, str],
         Key(

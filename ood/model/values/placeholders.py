@@ -26,7 +26,7 @@ def fill_placeholders(text: str, known: Mapping[str, str]) -> str:
 
 
 _LOGIN_PART = "(?:url|host|port|database|user|password)"
-DATABASE = re.compile(rf"\{{\w+\.{_LOGIN_PART}\}}")
+DATABASE = re.compile(rf"\{{(?!smtp\.)\w+\.{_LOGIN_PART}\}}")
 """The form of a placeholder such as ``{postgres.url}``, for any engine that a plugin may add.
 
 It is replaced only in the environment of processes, so that no setting contains a password.
@@ -39,9 +39,10 @@ def database_port(known: Mapping[str, str], engine: str) -> str:
 
 
 _BUILT_IN_DATABASE = re.compile(rf"\{{(?:postgres|mariadb|redis|mongodb)\.{_LOGIN_PART}\}}")
-_ANY = re.compile(
-    "|".join((*map(re.escape, (DATA, PORT, HOSTS, URL, INSTANCE)), _BUILT_IN_DATABASE.pattern))
-)
+MAIL = re.compile(r"\{smtp\.(?:url|host|port|user|password|from|secure|starttls|plaintext)\}")
+"""A placeholder for an app's mail server, which is also replaced only for processes."""
+_LOGIN = re.compile(f"{_BUILT_IN_DATABASE.pattern}|{MAIL.pattern}")
+_ANY = re.compile("|".join((*map(re.escape, (DATA, PORT, HOSTS, URL, INSTANCE)), _LOGIN.pattern)))
 _ESCAPE = "{literal:"
 """Unusual enough not to occur in stored values, unlike a backslash or doubled braces."""
 _ESCAPED = re.compile(r"\{literal:([\w.:]+\})")
@@ -68,13 +69,17 @@ def unescape(text: str) -> str:
     return _ESCAPED.sub(r"{\1", text)
 
 
-def with_databases(env: Mapping[str, str], known: Mapping[str, str]) -> dict[str, str]:
-    """Return ``env`` as a process gets it: with database credentials, and unescaped.
+def with_logins(env: Mapping[str, str], known: Mapping[str, str]) -> dict[str, str]:
+    """Return ``env`` as a process gets it: with the logins of databases and mail, and unescaped.
 
-    Variables that refer to a database which the app doesn't have are left out.
+    Variables that refer to a login which the app doesn't have are left out.
     """
+
+    def value_of(found: re.Match[str]) -> str:  # in one pass, so that a password stays as it is
+        return known.get(found[0], unescape(found[0]))
+
     return {
-        name: unescape(fill_placeholders(value, known))
+        name: re.sub(r"\{[\w.:]+\}", value_of, value)
         for name, value in env.items()
-        if all(placeholder in known for placeholder in _BUILT_IN_DATABASE.findall(value))
+        if all(placeholder in known for placeholder in _LOGIN.findall(value))
     }

@@ -430,6 +430,7 @@ SERVICES = {
 """Usual services by port, with their packages; Debian doesn't have all of them."""
 
 
+MAIL_PORTS = ("25", "465", "587")
 ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mongodb"}
 """Databases that ood provides, by port."""
 _NAMES_ENGINE = re.compile(r"MONGO|MYSQL|MARIA|POSTGRES|^PG")
@@ -441,6 +442,11 @@ def advise_on_refused_connection(facts: AppFacts, address: str) -> Hint:
     service, package = SERVICES.get(port, ("", ""))
     if port in facts.database_ports.values():
         return Remedy("this is the app's database server. To see its state", "ood database list")
+    if port in MAIL_PORTS:
+        return Remedy(
+            "this is the port of a mail server. Give the app one that works",
+            "ood mail enable {app}",
+        )
     if not service:
         return Remedy(
             "start that service first. If ood runs it too, the app can wait for it",

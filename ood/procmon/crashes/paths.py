@@ -102,11 +102,23 @@ def access_command(app: App, path: Path) -> str:
         if is_owner and status.st_mode & needed != needed:
             relative = os.path.relpath(path, os.path.realpath(app.cwd))
             return f"ood run {{app}} -- chmod u+rwX -- {shlex.quote(relative)}"
+        if app.release is not None and not is_owner and _is_data(app, path):
+            return "ood chown {app}"
         option = "-h" if _is_protected(app, path) else "-R"
         quoted = shlex.join((option, name_of(app.user, app.group), f"./{path.name}"))
         script = f"{enter_command(str(path.parent))} && chown {quoted}"
         return shlex.join(("sudo", "sh", "-c", script))  # only root may enter the directory
     return ""
+
+
+def _is_data(app: App, real_path: Path) -> bool:
+    """Whether ``ood chown`` covers a path of an app that runs in a release."""
+    data = _release_path(app).parents[1] / "data"
+    tops = map(os.path.realpath, (data, *(Path(app.cwd, path) for path in app.shared)))
+    top = next(filter(real_path.is_relative_to, tops), None)
+    status = real_path.stat()
+    is_linked = status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode)
+    return top is not None and os.stat(top).st_dev == status.st_dev and not is_linked
 
 
 def missing_directory(output: str, app: App, facts: Facts) -> str:

@@ -17,10 +17,11 @@ from msgspec.structs import replace
 
 from ood.common.cgroups import APP_WEIGHT, WorkerCgroup, worker_cgroup
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
+from ood.model.apps.mail import mail_placeholders
 from ood.model.apps.types import JOB
 from ood.model.data.engines import REDIS_LOGIN
 from ood.model.document import App
-from ood.model.values.placeholders import INSTANCE, with_databases
+from ood.model.values.placeholders import INSTANCE, with_logins
 from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp
@@ -365,8 +366,8 @@ class Launcher:
         self, record: SavedWorker, resolved: ResolvedCommand, listener: JoinListener | None
     ) -> dict[str, str]:
         context, settings, port = self.app.context, record.app, record.own_port
-        placeholders = {**context.logins(record.name), INSTANCE: str(record.number)}
-        app_env = with_databases(settings.env, placeholders)
+        logins = {**context.logins(record.name), **mail_placeholders(settings)}
+        app_env = with_logins(settings.env, {**logins, INSTANCE: str(record.number)})
         if port is not None and app_env.pop("PORT", None) is not None:
             self.log(f"env.PORT is ignored: each worker has a port of its own, now {port}")
         user, home = resolved.account.name, resolved.account.home

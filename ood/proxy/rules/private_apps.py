@@ -39,6 +39,7 @@ class PrivateApps:
 
     :ivar gates: by app, the private apps whose cookies its visitors need.
     :ivar concerned: the private apps, their components, and the apps with routes to those.
+    :ivar published: for each public app with a ``setupPath``, the response to its former link.
     """
 
     def __init__(self, document: Document) -> None:
@@ -53,6 +54,11 @@ class PrivateApps:
             for name, app in apps.items()
             if name in self.gates or any(route.app in self.gates for route in app.routes.values())
         )
+        self.published = {
+            name: localreply.redirect(303, app.setup_path.encode())
+            for name, app in apps.items()
+            if app.setup_path and name not in self.concerned
+        }
 
     def answer_link(self, name: str, request: Request, peer: Peer) -> LocalReply | None:
         """Return the response to a private link; None for any other request."""

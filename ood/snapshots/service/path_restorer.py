@@ -167,8 +167,8 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _PathLocation:
     """Find a path as the app sees it; blocks on the disk."""
     trees = {tree: os.path.realpath(top) for tree, top in app_trees(apps, name, app).items()}
     path, data = os.path.normpath(path), trees[DATA]
-    if path.startswith(f"{placeholders.DATA}/"):
-        path = data + path.removeprefix(placeholders.DATA)
+    if path.startswith((f"{placeholders.DATA}/", "~/")):
+        path = f"{data}/{path.partition('/')[2]}"
     homes, shortcuts = [os.path.realpath(app.cwd) if CWD in trees else data], []
     if RELEASE in trees:
         with AppFiles.opened(apps / name, find_account(app.user, app.group)) as app_files:
@@ -182,7 +182,9 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _PathLocation:
                 if release.resolve(inner)[0] is release.tree
             ]
     named = [os.path.join(home, path) for home in homes]
-    real = os.path.realpath(next(filter(os.path.lexists, named), named[0]))
+    # An app's manual may name a path below its home, which is the data directory.
+    candidates = [*named, os.path.join(data, path)] if RELEASE in trees else named
+    real = os.path.realpath(max(candidates, key=partial(_existing_parts, path)))
     if not _in_trees(real, trees) or STAGING in real.split("/") or real.endswith(f"/{ASIDE}"):
         raise NotFoundError(
             f"{path} isn't a file or directory inside the directories of {name}",
@@ -198,6 +200,12 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _PathLocation:
     same = (os.path.normpath(other) for other in named if os.path.realpath(other) == real)
     saved = (_in_trees(other, trees) for other in (real, *same))
     return _PathLocation(real, trees, list(dict.fromkeys(filter(None, saved))))
+
+
+def _existing_parts(relative: str, path: str) -> int:
+    """Count the parts of ``relative``, with which ``path`` ends, that exist."""
+    ends = (Path(path), *Path(path).parents)[: len(Path(relative).parts)]
+    return sum(map(os.path.lexists, ends))
 
 
 def _in_trees(path: str, trees: Mapping[str, str]) -> str:

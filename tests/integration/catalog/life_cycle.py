@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import re
+from contextlib import closing
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 from urllib.parse import urljoin
 
+from ood.recipes.shipped import catalog
 from tests.integration.catalog.drivers import Driver
 from tests.integration.catalog.servers import Server
 from tests.integration.catalog.visitor import Visitor
+from tests.support.mailserver import MailServer
 from tests.support.ood import wait_until
 
 START_SECONDS = 300
 """The largest apps load thousands of files."""
 REDIRECTS_MAX = 5
+SENDER, MAIL_LOGIN = "news@example.org", ("ann@example.org", "1e5 p@ss/{port}&")
 TRUE_ADVICE = {"newer_version"}
 """The kinds of advice that the test's own choices deserve."""
 
@@ -84,6 +89,24 @@ class LifeCycle:
         self._is_public = driver_for(self._recipe).has_login
         assert status == (0 if self._is_public else 1), output
         self._assert_data(self._owner())
+        visitor = Visitor(self._server, self._link)
+        assert visitor.attempt("GET", self._link.removeprefix(visitor.origin)).status == 303
+
+    def send_mail(self) -> None:
+        """An app whose recipe has variables for mail delivers one, with a login."""
+        if not catalog()[self._recipe].mail:
+            return
+        password = self._backups / "mail-password"
+        password.write_text(MAIL_LOGIN[1])
+        with closing(self._server.in_network(partial(MailServer, login=MAIL_LOGIN))) as mailbox:
+            server = ("--smtp", f"127.0.0.1:{mailbox.port}", "--tls", "none", "--from", SENDER)
+            login = ("--user", MAIL_LOGIN[0], "--password-file", str(password))
+            self._server.ood("mail", "set", *server, *login)
+            self._server.ood("mail", "enable", self._name)
+            mailbox.mails.clear()
+            self._visitor().send_mail(mailbox)
+            assert {mail.sender for mail in mailbox.mails} == {SENDER}
+            self._server.ood("mail", "disable", self._name)
 
     def update(self) -> None:
         newer = driver_for(self._recipe).newer
@@ -157,9 +180,12 @@ class LifeCycle:
             assert Visitor(self._server, link).attempt(method, path).status == 403
         return owner
 
-    def _owner(self) -> Driver:
+    def _visitor(self) -> Driver:
         driver = driver_for(self._recipe)
-        owner = driver(self._server, self._link) if self._is_public else self._enter(self._link)
+        return driver(self._server, self._link) if self._is_public else self._enter(self._link)
+
+    def _owner(self) -> Driver:
+        owner = self._visitor()
         owner.log_in()
         return owner
 
@@ -190,6 +216,7 @@ STEPS = (
     LifeCycle.set_up,
     LifeCycle.fill,
     LifeCycle.publish,
+    LifeCycle.send_mail,
     LifeCycle.update,
     LifeCycle.roll_back,
     LifeCycle.restart,

@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import shutil
 import socket
 import subprocess
 import tempfile
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from ood.common.speed import SPEED, WAIT_SPEED
 from tests import FOR_REGISTRY
@@ -25,6 +27,9 @@ from tests.support.ood import RunningOod
 from tests.support.package import built_package
 from tests.support.ports import free_ports
 
+T = TypeVar("T")
+
+WARNING = re.compile(r"(?i)(?<!npm )\bwarning: |No longer in the plan|created no tables")
 ENVIRONMENT = {WAIT_SPEED: "3", SPEED: "3", "OOD_AUDIT_ON_REQUEST": "1", **FOR_REGISTRY}
 IMAGE = debian.CACHE / "catalog-host"
 PACKAGES = """python3 python3-setuptools libatomic1 git restic nftables g++ make ccache
@@ -59,12 +64,20 @@ class Server(ABC):
     def resolve(self, name: str) -> None:  # noqa: B027 - only a container has its own names
         """Point a domain to this server, for apps that call themselves."""
 
+    def in_network(self, work: Callable[[], T]) -> T:
+        """Call a function whose sockets are to be on this server's loopback."""
+        return work()
+
     def connect(self, port: int) -> socket.socket:
-        return socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS)
+        return self.in_network(
+            lambda: socket.create_connection(("127.0.0.1", port), ANSWER_SECONDS)
+        )
 
     def ood(self, *arguments: str) -> str:
+        """Run a command that must succeed without a warning."""
         status, output = self.attempt(*arguments)
-        assert status == 0, f"ood {shlex.join(arguments)}: status {status}\n{output}"
+        warns = arguments[0] != "run" and WARNING.search(output)
+        assert status == 0 and not warns, f"ood {shlex.join(arguments)}: status {status}\n{output}"
         return output
 
     def json(self, *arguments: str) -> Any:
@@ -118,9 +131,12 @@ class PackageServer(Server):
     def resolve(self, name: str) -> None:
         self._host.run(f"echo 127.0.0.1 {name} >>/etc/hosts")
 
-    def connect(self, port: int) -> socket.socket:
+    def in_network(self, work: Callable[[], T]) -> T:
         with ThreadPoolExecutor(1, "", enter_network, (self._host.network,)) as inside:
-            return inside.submit(super().connect, port).result()
+            return inside.submit(work).result()
+
+    def shell(self, script: str) -> str:
+        return self._host.run(script)
 
     def replace(self) -> None:
         package = built_package()

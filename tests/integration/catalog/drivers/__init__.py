@@ -7,6 +7,7 @@ from collections.abc import Mapping
 
 from tests.integration.catalog.servers import Server
 from tests.integration.catalog.visitor import Visitor
+from tests.support.mailserver import MailServer
 
 EMAIL, PASSWORD = "owner@example.com", "Vq7-tangerine-Kx42"
 
@@ -46,6 +47,10 @@ class Driver(Visitor, ABC):
     @abstractmethod
     def read(self) -> dict[str, bytes]:
         """Return the upload of each record, by label."""
+
+    def send_mail(self, mailbox: MailServer) -> None:
+        """Make the app send a mail, and wait for it; needed if its recipe has ``mail``."""
+        raise NotImplementedError
 
     def add_plugin(self) -> None:
         """Install a plugin or theme. The app restarts before the first check."""

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import io
 import json
+import re
 from zipfile import ZipFile
 
 from tests.integration.catalog.drivers import EMAIL, PASSWORD, Driver
+from tests.support.mailserver import MailServer
+from tests.support.ood import wait_until
 
-API = "/ghost/api/admin"
+API, READER = "/ghost/api/admin", "reader@example.com"
 THEME = {
     "package.json": json.dumps({"name": "own", "version": "1.0.0", "author": {"email": EMAIL}}),
     "index.hbs": "Own theme",
@@ -38,6 +41,19 @@ class App(Driver):
         posts = self.get(f"{API}/posts/?filter=featured:true").json()["posts"]
         return {post["title"]: self.download(post["feature_image"]) for post in posts}
 
+    def send_mail(self, mailbox: MailServer) -> None:
+        """A reader signs up as a member, and the owner's login needs a code."""
+        token = self.get("/members/api/integrity-token/").body.decode()
+        request = {"email": READER, "emailType": "signup", "integrityToken": token}
+        self.post("/members/api/send-magic-link/", request)
+        wait_until(lambda: mailbox.mails, "the reader gets a mail")
+        text = mailbox.mails[0].message.get_body(("plain",)).get_content()
+        self.attempt("GET", re.search(r"/members/\?token=\S+", text)[0])
+        assert self.get("/members/api/member/").json()["email"] == READER
+        login = self.attempt("POST", f"{API}/session/", {"username": EMAIL, "password": PASSWORD})
+        assert login.status == 403 and b"2FA" in login.body, login
+        wait_until(lambda: mailbox.mails[-1].recipients == [EMAIL], "the owner gets a code")
+
     def add_plugin(self) -> None:
         archive = io.BytesIO()
         with ZipFile(archive, "w") as theme:
@@ -45,6 +61,10 @@ class App(Driver):
                 theme.writestr(name, text)
         self.upload(f"{API}/themes/upload/", "own.zip", archive.getvalue(), "application/zip")
         self.send("PUT", f"{API}/themes/own/activate/")
+        self.write("content/images/old/a.txt", "imported")
+        self.write("config.production.json", json.dumps({"caching": {"frontend": {"maxAge": 7}}}))
 
     def check_plugin(self) -> None:
-        assert b"Own theme" in self.get("/").body
+        page = self.get("/")
+        assert b"Own theme" in page.body and "max-age=7" in page.headers["cache-control"], page
+        assert self.get("/content/images/old/a.txt").body == b"imported"

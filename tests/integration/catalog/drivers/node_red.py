@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from tests.integration.catalog.drivers import Driver
 
 LIBRARY = "/library/local/functions"
@@ -32,7 +34,13 @@ class App(Driver):
 
     def add_plugin(self) -> None:
         self.post("/nodes", {"module": NODE})
+        named = re.search(
+            r"Settings file *: (\S+)", self._server.ood("log", self.name, "-n", "200")
+        )
+        self.run("sed", "-i", r's|^ *//httpNodeRoot: .*|httpNodeRoot: "/own",|', named[1])
+        assert "/own" in self.run("grep", "httpNodeRoot:", ".node-red/settings.js")
 
     def check_plugin(self) -> None:
         (node,) = self.get(f"/nodes/{NODE}").json()["nodes"]
         assert node["enabled"] and "err" not in node, node
+        assert self.get("/settings").json()["httpNodeRoot"] == "/own/"
