@@ -16,6 +16,7 @@ nav:
           - guides/migrating.md
       - Deploying:
           - guides/well-known-apps.md
+          - guides/mail.md
           - guides/deploying.md
           - guides/environment-variables.md
           - guides/undoing-settings.md

@@ -265,6 +265,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar certificate: its HTTPS state; ``None`` if HTTPS is off.
     :ivar maintenance: set during maintenance.
     :ivar private: whether visitors need its private link.
+    :ivar recipe: its name in the catalog, if it was installed from there.
     :ivar advice: recommendations.
     :ivar parts: its components.
     :ivar node: the version of Node that it gets, or ``system`` if unknown; only for programs.
@@ -310,6 +311,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     upstreams: tuple[UpstreamStatus, ...] = ()
     maintenance: bool = False
     private: bool = False
+    recipe: str = ""
     job: JobStatus | None = None
     tasks: tuple[TaskStatus, ...] = ()
     cache: CacheStatus | None = None

@@ -15,7 +15,7 @@ from ood.model.data.engines import TITLES
 from ood.model.deployment.release import resolve_app
 from ood.model.document import App
 from ood.model.plan import DECLARED, START, Plan, PlanEntry, diff_plans
-from ood.model.values.placeholders import escape, with_databases
+from ood.model.values.placeholders import escape, with_logins
 
 
 class ScheduleTests(SynchronousTestCase):
@@ -47,7 +47,7 @@ class ScheduleTests(SynchronousTestCase):
 
 def received(value: str) -> str | None:
     app = resolve_app("/apps", "shop", App(port=3001, env={"TEXT": value}))
-    return with_databases(app.env, {"{plugin.host}": "db"}).get("TEXT")
+    return with_logins(app.env, {"{plugin.host}": "db"}).get("TEXT")
 
 
 class VariableTests(SynchronousTestCase):

@@ -20,6 +20,7 @@ const VIEWS = {
   account: lazy("./account.js", "accountView"),
   users: lazy("./users.js", "usersView"),
   notifications: lazy("./notifications.js", "notificationsView"),
+  mail: lazy("./mail.js", "mailView"),
   events: lazy("./events.js", "eventsView"),
   settings: lazy("./tab-settings.js", "serviceSettings"),
   changes: lazy("./settings-history.js", "serverChanges"),
@@ -27,7 +28,7 @@ const VIEWS = {
   add: lazy("./add.js", "addView"),
 };
 const LIMITED_VIEWS = ["", "apps", "events", "account"];
-const ADMIN_VIEWS = ["add", "users", "settings", "changes", "notifications"];
+const ADMIN_VIEWS = ["add", "users", "settings", "changes", "notifications", "mail"];
 const mayOpen = (name) => (rights.isLimited ? LIMITED_VIEWS.includes(name) : rights.isAdmin || !ADMIN_VIEWS.includes(name));
 const LOGIN_ERRORS = {
   expired: "This link has expired or was already used. Get a new one with: ood web",
@@ -93,7 +94,7 @@ async function route() {
   const sameApp = name === "apps" && rest[0] === main.dataset.app;
   main.dataset.app = name === "apps" ? rest[0] : "";
   for (const item of nav.children) {
-    const current = item.dataset.view === name || (["apps", "add"].includes(name) && !item.dataset.view) || (["changes", "notifications"].includes(name) && item.dataset.view === "settings");
+    const current = item.dataset.view === name || (["apps", "add"].includes(name) && !item.dataset.view) || (["changes", "notifications", "mail"].includes(name) && item.dataset.view === "settings");
     if (current) item.setAttribute("aria-current", "page");
     else item.removeAttribute("aria-current");
   }

@@ -43,6 +43,7 @@ if TYPE_CHECKING:
         upstreams: list[UpstreamStatus]
         maintenance: bool
         private: NotRequired[bool]
+        recipe: NotRequired[str]
         job: NotRequired[JobStatus | None]
         tasks: NotRequired[list[TaskStatus]]
         cache: NotRequired[CacheStatus | None]

@@ -28,6 +28,7 @@ from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
 from ood.recipes.revisions import new_recipe_advice
+from ood.recipes.shipped import catalog_name
 from ood.system.command import depends_on
 
 UNSAVED = (
@@ -73,6 +74,7 @@ class AppStatuses:
             standby=self._machines.standby(name),
             maintenance=app.maintenance is not None,
             private=app.private,
+            recipe=catalog_name(app),
             cache=self._deps.caches.status(name) if app.cache else None,
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.components(name),

@@ -14,11 +14,21 @@ import { workersTab } from './tab-workers.js';
  * @property {Function} make
  * @property {'isAdmin' | 'mayDevelop'} [needs]
  * @property {string[]} [notFor] the types of app that don't have it
+ * @property {boolean} [needsRecipe] whether only apps from the catalog have it
  */
 
 /** @type {Record<string, Page[]>} */
 const TABS = {
-  Overview: [{ key: '', label: 'Overview', make: overviewTab }],
+  Overview: [
+    { key: '', label: 'Overview', make: overviewTab },
+    {
+      key: 'guide',
+      label: 'Guide',
+      make: lazy('./tab-guide.js', 'guideTab'),
+      needs: 'isAdmin',
+      needsRecipe: true,
+    },
+  ],
   Deployments: [
     {
       key: 'releases',
@@ -137,9 +147,10 @@ export function appNavigation(name, current) {
   const sectionRow = h('nav.sections', { 'aria-label': 'Sections' }, links);
   return {
     nodes: [tabRow, sectionRow],
-    /** @param {{ type: string }} app */
-    draw({ type }) {
-      const isOffered = (/** @type {Page} */ page) => mayOpen(page) && !page.notFor?.includes(type);
+    /** @param {{ type: string, recipe?: string }} app */
+    draw({ type, recipe }) {
+      const isOffered = (/** @type {Page} */ page) =>
+        mayOpen(page) && !page.notFor?.includes(type) && (recipe || !page.needsRecipe);
       for (const { pages, link } of tabs) {
         const first = pages.find(isOffered);
         show(attribute(link, 'href', appLink(name, first?.key)), first);

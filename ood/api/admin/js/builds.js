@@ -16,7 +16,7 @@ const LINES_KEPT = 400;
 /** The last build seen for each app; it is followed even while another view is shown. */
 const jobs = new Map();
 
-export const newJob = (id = "") => ({ id, steps: [], tasks: [], notes: [], lines: [], lost: 0, elapsed: 0, ended: "", failure: null });
+export const newJob = (id = "") => ({ id, steps: [], tasks: [], notes: [], lines: [], lost: 0, elapsed: 0, heard: performance.now(), ended: "", failure: null });
 const path = (app, id) => appPath(app, "builds", id);
 
 /** Apply a build's progress messages to `job`. */
@@ -32,7 +32,7 @@ export function applyMessages(job, values) {
     else if (value.result) Object.assign(job, { ended: "succeeded", result: value.result });
     else if (value.app) Object.assign(job, { ended: "succeeded", app: value.app, notStarted: value.notStarted?.error });
     else {
-      job.elapsed = value.elapsedMs || job.elapsed;
+      if (value.elapsedMs) Object.assign(job, { elapsed: value.elapsedMs, heard: performance.now() });
       if (value.step && job.steps.at(-1)?.step !== value.step) job.steps.push({ step: value.step, at: value.elapsedMs });
       job.tasks = value.tasks ?? job.tasks;
       if (value.line) job.lines.push(value.line);
@@ -135,7 +135,10 @@ function taskRow({ task: name }) {
   };
 }
 
-/** A build's steps and output. */
+/** Milliseconds since a build began; a step may be silent for minutes. */
+export const elapsed = (job) => job.elapsed + (job.ended ? 0 : performance.now() - job.heard);
+
+/** A build's steps, each with its duration, and its output. */
 export function jobBody() {
   const steps = h("ol.steps");
   const tasks = h("div");
@@ -147,12 +150,15 @@ export function jobBody() {
   const stepRows = new List(steps, ({ step }) => {
     const at = h("small");
     const item = h("li", step, " ", at);
-    return { node: item, update: (entry_) => { text(at, duration(entry_.at)); item.className = entry_.last ? "last" : ""; } };
+    return { node: item, update: (entry_) => { text(at, duration(entry_.took)); item.className = entry_.last ? "last" : ""; } };
   });
   return {
     nodes: [steps, tasks, notes, failure.node, output],
     draw(job) {
-      job.steps.forEach((entry_, at) => { entry_.last = !job.ended && at === job.steps.length - 1; });
+      job.steps.forEach((entry_, at) => Object.assign(entry_, {
+        last: !job.ended && at === job.steps.length - 1,
+        took: Math.max((job.steps[at + 1]?.at ?? elapsed(job)) - entry_.at, 0),
+      }));
       stepRows.update(job.steps, (entry_) => `${entry_.at} ${entry_.step}`);
       show(steps, job.steps.length);
       taskRows.update(job.tasks, (task) => `${job.tasks.indexOf(task)} ${task.task}`);
@@ -200,7 +206,7 @@ export function jobView(app, { isAboveList = false } = {}) {
       if (!job) return;
       if (job.readOnly) Object.assign(job, { steps: current ? [{ step: current.step, at: current.elapsedMs }] : job.steps, ended: current?.state === "running" ? "" : current?.state ?? "succeeded" });
       state.set(...outcome(job, apps.get(app)));
-      text(time, duration(job.elapsed));
+      text(time, duration(elapsed(job)));
       body.draw(isBrief ? { ...job, steps: [], lines: job.failure ? job.lines : [] } : job);
       show(cancel, !job.ended);
     },

@@ -12,6 +12,9 @@ import { bytes } from './format.js';
  * @property {string} database
  * @property {number} memoryBytes
  * @property {boolean} fits
+ * @property {string} website
+ * @property {string} license
+ * @property {{ title: string, text: string }[]} guide
  */
 
 /**
@@ -26,6 +29,7 @@ function card(app, choose) {
     h('strong', app.title),
     h('span', app.description),
     h('span.doc', needs),
+    h('span.doc', `Licence: ${app.license}`),
     !app.fits && h('span.error', 'Too little memory is available.')
   );
 }

@@ -2,7 +2,7 @@
 
 import { describeWork, unlessUnsafe, work } from "./actions.js";
 import { Problem, appPath, streamJson } from "./api.js";
-import { applyMessages, jobBody, newJob } from "./builds.js";
+import { applyMessages, elapsed, jobBody, newJob } from "./builds.js";
 import { h, show, text } from "./dom.js";
 import { duration } from "./format.js";
 import { redraw } from "./live.js";
@@ -55,7 +55,7 @@ export function cloningView(app, route, report) {
       if (!job) return;
       text(title, job.title);
       state.set(...BADGES[job.ended] ?? ["errored", job.ended]);
-      text(time, duration(job.elapsed));
+      text(time, duration(elapsed(job)));
       if (job.result !== shownResult) result.replaceChildren(job.result ? report(job.result) : "");
       shownResult = job.result;
       show(result, job.result);

@@ -6,6 +6,7 @@ import { h, show, text } from "./dom.js";
 import { showLoadError, tryAction } from "./failures.js";
 import { count } from "./format.js";
 import { apps, reloadOn } from "./live.js";
+import { smtpFields } from "./smtp-fields.js";
 import { button, customCell, empty, field, grid, heading, textInput, toast } from "./ui.js";
 
 const TARGETS = "/notify/targets";
@@ -22,24 +23,10 @@ const EVENTS = { ...CHOICES, "": "each event that may need attention" };
 const select = (options) => h("select", options.map(([value, label]) => h("option", { value }, label)));
 const valueOf = (item) => item.control.value.trim();
 
-function mailFields() {
-  const server = field("smtp", "Mail server", textInput("smtp.example.org:587"), "Leave empty to use the same one as the other addresses, or this server's own mail system.");
-  const user = field("user", "User name", textInput(""));
-  const password = field("password", "Password", h("input", { type: "password", autocomplete: "new-password" }));
-  const sender = field("sender", "Sender", textInput("optional"));
-  const values = () => {
-    const [, host, port] = /^\[?(.*?)\]?(?::(\d+))?$/.exec(valueOf(server));
-    const smtp = { host, ...(port && { port: Number(port) }), user: valueOf(user), password: password.control.value };
-    if (["localhost", "127.0.0.1", "::1"].includes(host) && !smtp.user) smtp.tls = "none";
-    return { ...(host && { smtp }), ...(valueOf(sender) && { sender: valueOf(sender) }) };
-  };
-  return { server, login: [user, password], sender, values };
-}
-
 function add(added) {
   const kind = field("kind", "Kind", select(Object.entries(KINDS).map(([name, { title }]) => [name, title])));
   const addresses = Object.entries(KINDS).map(([name, { label, example, doc }]) => field(name, label, textInput(example), doc));
-  const mail = mailFields();
+  const mail = smtpFields("Leave empty to use the same one as the other addresses, or this server's own mail system.");
   const events = field("events", "Notify about", select(Object.entries(CHOICES)));
   const app = field("apps", "Apps", select([["", "all apps, and the server"], ...[...apps.keys()].sort().map((name) => [name, name])]));
   const arrange = () => {
@@ -53,6 +40,7 @@ function add(added) {
     const chosen = valueOf(kind);
     const address = valueOf(addresses.find((item) => item.name === chosen));
     const target = { [chosen]: chosen === "command" ? address.split(/\s+/) : address, ...(chosen === "email" && mail.values()) };
+    if (!target.smtp?.host) delete target.smtp; // its login's fields are hidden
     if (chosen !== "heartbeat") Object.assign(target, { events: valueOf(events).split(","), apps: [valueOf(app)].filter(Boolean) });
     try {
       await request("POST", TARGETS, target);

@@ -33,10 +33,11 @@ export const logLink = (name, time) => appLink(name, `log/${encodeURIComponent(n
 
 const KINDS = { static: "static files", proxy: "proxy", worker: "worker", job: "job" };
 
-/** An app whose processes run isn't shown as online while it has a problem. */
+/** An app whose processes run isn't shown as online while it has a problem of its own, or fails its visitors. */
 export function shownState({ name, state, maintenance }) {
   if (!["online", "scheduled", "asleep"].includes(state)) return state;
-  return maintenance ? "maintenance" : problemsOf(name).length ? "troubled" : state;
+  const isTroubled = problemsOf(name).some(({ subject, condition }) => subject === name || ["partly_failing", "down"].includes(condition));
+  return maintenance ? "maintenance" : isTroubled ? "troubled" : state;
 }
 
 /** Static apps have no workers to replace, and restarting a job would run it. Developers start an app by restarting it. */

@@ -8,6 +8,7 @@ import { h } from './dom.js';
 import { beginAction, tryAction } from './failures.js';
 import { appLink } from './format.js';
 import { apps } from './live.js';
+import { enableMail } from './mail.js';
 import { makePrivate, publish } from './privacy.js';
 import { deploymentOrder, matchForm, settingsChange, splitCommands } from './remedy-commands.js';
 import { settingsRemedy } from './remedy-settings.js';
@@ -156,6 +157,18 @@ const FOR_ADMINISTRATORS = {
   'publish APP': ({ APP }) => ({ label: `Publish ${APP}`, open: () => publish(APP) }),
   'password APP *': link('Set a password', 'settings'),
   'config -a APP --git-token': link('Change the source', 'settings'),
+  mail: link('See the mail server', 'mail'),
+  'mail enable APP': ({ APP }) => ({ label: 'Enable mail', open: () => enableMail(APP) }),
+  'chown APP': ({ APP }) =>
+    confirmed('Change the owner', `${APP} gets its data directory and persistent files.`, () =>
+      request('POST', appPath(APP, 'chown'))
+    ),
+  'update APP --new-recipe': ({ APP }) =>
+    confirmed(
+      'Apply the new recipe',
+      'ood takes a snapshot, and deploys the same version again. Your own settings stay, and a rollback undoes it.',
+      () => startDeployment(APP, { newRecipe: true })
+    ),
   'notify --test': link('Test notifications', 'notifications'),
   backup: () =>
     confirmed(

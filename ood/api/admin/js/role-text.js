@@ -2,8 +2,8 @@
 
 /** The list tells "ood restart" from "ood restarts". A test compares it with the command line's. */
 const COMMAND_NAMES = `
-  apply audit backup cache catalog cert clone cluster completion config cron database delete deploy
-  dismiss doctor env export help import init install lb log maintenance monit move nginx node notify
+  apply audit backup cache catalog cert chown clone cluster completion config cron database delete deploy
+  dismiss doctor env export help import init install lb log mail maintenance monit move nginx node notify
   password plan preview private problems profile publish releases rename report restart restore
   rollback rotate-secrets run scale shell signal snapshots standby start status stop takeover token traffic
   update user web why worker`;

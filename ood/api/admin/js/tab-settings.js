@@ -241,6 +241,6 @@ export async function serviceSettings(root) {
         atNextStart.length ? `These take effect when ood restarts: ${atNextStart.join(", ")}` : "");
     });
   }, { title: "Apply changes that were made to the file by hand" });
-  root.append(heading("Settings", reload, h("a.btn", { href: "#/changes" }, "Changes"), h("a.btn", { href: "#/notifications" }, "Notifications"), h("a.btn", { href: "#/users" }, "Users")));
+  root.append(heading("Settings", reload, h("a.btn", { href: "#/changes" }, "Changes"), h("a.btn", { href: "#/notifications" }, "Notifications"), h("a.btn", { href: "#/mail" }, "Mail"), h("a.btn", { href: "#/users" }, "Users")));
   return { title: "Settings", ...await form(root, { done: serviceSaved }) };
 }
