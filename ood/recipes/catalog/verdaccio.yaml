@@ -2,11 +2,12 @@ title: Verdaccio
 description: Private npm registry
 website: https://verdaccio.org/docs/configuration
 package: verdaccio
+license: MIT
 memory: 200M
 note: "log in as admin; to see the password: ood run {app} -- printenv ADMIN_PASSWORD"
 secrets: [ADMIN_PASSWORD]
 settings:
-  node: "22"
+  node: "24"
   script: start.cjs
   args: [--config, registry/config.yaml, --listen, "127.0.0.1:{port}"]
   env:
@@ -44,4 +45,30 @@ files:
       fs.renameSync(`${file}.new`, file);
     }
     import('./node_modules/verdaccio/bin/verdaccio');
+guide:
+  login: |
+    Log in as `admin`, with the password from `sudo ood run {app} -- printenv ADMIN_PASSWORD`. npm can connect after
+    `sudo ood start {app}` and `sudo ood publish {app}`.
+  users: |
+    Nobody can register. Add a user with `htpasswd`, from Debian's `apache2-utils`:
+
+    ```sh
+    htpasswd -nB NAME > user.txt
+    sudo ood run {app} -- tee -a registry/htpasswd < user.txt
+    ```
+  files: |
+    Packages are in `registry/storage/`, and plugins in `registry/plugins/`. Both survive updates.
+  configuration: |
+    `registry/config.yaml` survives updates. At first, only the scope `@local` is never looked up on npmjs.org; add your
+    own under `packages`. After a change, run `sudo ood restart {app}`.
+  mail: |
+    Verdaccio sends none.
+  moving: |
+    Stop both, copy the packages and the users, and then add your `packages` rules to the new configuration. The user
+    `admin` gets the password in `ADMIN_PASSWORD`.
+
+    ```sh
+    sudo tar -cC /OLD/VERDACCIO storage htpasswd | sudo ood run {app} -- tar -xC registry
+    sudo ood start {app}
+    ```
 detected: {}

@@ -6,7 +6,7 @@ from tests.integration.catalog.drivers import PASSWORD, Driver
 
 
 class App(Driver):
-    previous = "26.8.1"
+    previous, newer = "26.8.1", "latest"
 
     def set_up(self) -> None:
         self.post("/account/bootstrap", {"password": PASSWORD})
@@ -19,6 +19,7 @@ class App(Driver):
         headers = {"Content-Type": "application/encrypted-file", "X-Actual-Format": "2"}
         headers |= {"X-Actual-Name": label, "X-Actual-File-Id": label}
         self.send("POST", "/sync/upload-user-file", content, headers)
+        assert label in self.run("ls", "user-files/")
 
     def read(self) -> dict[str, bytes]:
         budgets = self.get("/sync/list-user-files").json()["data"]

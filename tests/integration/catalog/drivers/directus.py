@@ -1,14 +1,19 @@
-"""Directus: a collection's items, files and an extension."""
+"""Directus: a collection's items, files, and extensions of the API and the interface."""
 
 from __future__ import annotations
 
 import json
 
 from tests.integration.catalog.drivers import EMAIL, PASSWORD, Driver
+from tests.support.mailserver import MailServer
+from tests.support.ood import wait_until
 
 LOGIN = {"email": EMAIL, "password": PASSWORD}
-EXTENSION = {"type": "endpoint", "path": "index.mjs", "source": "index.mjs", "host": "*"}
-ENDPOINT = "export default (router) => router.get('/', (_, response) => response.send('Hello'))"
+MANIFEST = {"path": "index.mjs", "source": "index.mjs", "host": "*"}
+EXTENSIONS = {
+    "endpoint": "export default (router) => router.get('/', (_, answer) => answer.send('Hello'))",
+    "interface": "export default { id: 'own', name: 'Own interface', types: ['string'] }",
+}
 
 
 class App(Driver):
@@ -33,10 +38,18 @@ class App(Driver):
         notes = self.get("/items/notes").json()["data"]
         return {note["label"]: self.get(f"/assets/{note['file']}").body for note in notes}
 
+    def send_mail(self, mailbox: MailServer) -> None:
+        self.post("/auth/password/request", {"email": EMAIL})
+        wait_until(lambda: mailbox.mails, "the owner gets a link to reset the password")
+        assert mailbox.mails[0].recipients == [EMAIL]
+
     def add_plugin(self) -> None:
-        package = {"name": "hello", "version": "1.0.0", "directus:extension": EXTENSION}
-        self.write("extensions/hello/package.json", json.dumps(package))
-        self.write("extensions/hello/index.mjs", ENDPOINT)
+        for kind, code in EXTENSIONS.items():
+            manifest = {**MANIFEST, "type": kind}
+            package = {"name": f"own-{kind}", "version": "1.0.0", "directus:extension": manifest}
+            self.write(f"extensions/own-{kind}/package.json", json.dumps(package))
+            self.write(f"extensions/own-{kind}/index.mjs", code)
 
     def check_plugin(self) -> None:
-        assert self.get("/hello").body == b"Hello"
+        assert self.get("/own-endpoint").body == b"Hello"
+        assert b"Own interface" in self.get("/extensions/sources/index.js").body

@@ -1,4 +1,4 @@
-"""JSON Server: posts. It takes no uploads, so their content is a field."""
+"""JSON Server: posts and a route. It takes no uploads, so their content is a field."""
 
 from __future__ import annotations
 
@@ -14,3 +14,10 @@ class App(Driver):
 
     def read(self) -> dict[str, bytes]:
         return {post["id"]: post["text"].encode() for post in self.get("/posts").json()}
+
+    def add_plugin(self) -> None:
+        self.write("data/routes.json", '{"/own": "/posts"}')
+        self.write("json-server.json", '{"routes": "data/routes.json"}')
+
+    def check_plugin(self) -> None:
+        assert self.get("/own").json() == self.get("/posts").json()

@@ -7,6 +7,8 @@ from typing import Any
 from urllib.parse import urlencode
 
 from tests.integration.catalog.drivers import EMAIL, PASSWORD, Driver
+from tests.support.mailserver import MailServer
+from tests.support.ood import wait_until
 from tests.support.websocket import WebSocket
 
 HOME = "user//owner"
@@ -28,6 +30,13 @@ class App(Driver):
     def read(self) -> dict[str, bytes]:
         labels = (group["name"] for group in self._ask("meshes")["meshes"])
         return {label: self.get(f"/downloadfile.ashx?link={HOME}/{label}").body for label in labels}
+
+    def send_mail(self, mailbox: MailServer) -> None:
+        """With mail, a login leads to a form that confirms the address."""
+        self.log_in()
+        self._submit(action="checkemail", email=EMAIL)
+        wait_until(lambda: mailbox.mails, "the owner gets a link to confirm the address")
+        assert mailbox.mails[0].recipients == [EMAIL]
 
     def _submit(self, **fields: str) -> None:
         form = urlencode({"username": "owner", **fields}).encode()

@@ -1,10 +1,15 @@
-"""SillyTavern: lorebooks, attachments and an extension."""
+"""SillyTavern: lorebooks, attachments, extensions and a server plugin."""
 
 from __future__ import annotations
 
 from base64 import b64encode
 
 from tests.integration.catalog.drivers import Driver
+
+CONFIG = "config.yaml"
+EXTENSIONS = {"own": "data/default-user/extensions", "all": "public/scripts/extensions/third-party"}
+PLUGIN = """exports.info = { id: 'hello', name: 'Hello', description: 'Greets' };
+exports.init = async (router) => router.get('/', (_, response) => response.send('Hello'));"""
 
 
 class App(Driver):
@@ -27,9 +32,14 @@ class App(Driver):
         return {label: self.get(f"/user/files/{label}.txt").body for label in labels}
 
     def add_plugin(self) -> None:
-        self.write("$HOME/data/default-user/extensions/hello/manifest.json", "{}")
-        self.write("$HOME/data/default-user/extensions/hello/index.js", "// hello")
+        for name, directory in EXTENSIONS.items():
+            self.write(f"{directory}/{name}/manifest.json", "{}")
+            self.write(f"{directory}/{name}/index.js", "// hello")
+        self.write("plugins/hello.cjs", PLUGIN)
+        self.run("sed", "-i", "--follow-symlinks", "/^enableServerPlugins:/s/false/true/", CONFIG)
 
     def check_plugin(self) -> None:
-        assert b"third-party/hello" in self.get("/api/extensions/discover").body
-        assert self.get("/scripts/extensions/third-party/hello/index.js").body == b"// hello"
+        for name in EXTENSIONS:
+            assert f"third-party/{name}".encode() in self.get("/api/extensions/discover").body
+            assert self.get(f"/scripts/extensions/third-party/{name}/index.js").body == b"// hello"
+        assert self.get("/api/plugins/hello/").body == b"Hello"

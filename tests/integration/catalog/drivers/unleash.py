@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from tests.integration.catalog.drivers import EMAIL, PASSWORD, Driver
+from tests.support.mailserver import MailServer
+from tests.support.ood import wait_until
 
 FLAGS = "/api/admin/projects/default/features"
 
@@ -27,3 +29,8 @@ class App(Driver):
     def read(self) -> dict[str, bytes]:
         flags = self.get(FLAGS).json()["features"]
         return {flag["name"]: flag["description"].encode() for flag in flags}
+
+    def send_mail(self, mailbox: MailServer) -> None:
+        self.post("/auth/reset/password-email", {"email": EMAIL})
+        wait_until(lambda: mailbox.mails, "the owner gets a link to reset the password")
+        assert mailbox.mails[0].recipients == [EMAIL]
