@@ -138,6 +138,10 @@ class PackageServer(Server):
     def shell(self, script: str) -> str:
         return self._host.run(script)
 
+    def share(self, directory: Path) -> None:
+        """Show a directory of this machine on the server, read-only."""
+        self._mount(str(directory), "--bind", "--read-only", directory)
+
     def replace(self) -> None:
         package = built_package()
         self._stack.close()
@@ -170,7 +174,7 @@ class PackageServer(Server):
             (programs / name).chmod(0o755)
         mongod = Path(os.path.realpath("/usr/local/bin/mongod"))  # from scripts/test
         if mongod.is_relative_to("/opt"):
-            self._mount(str(mongod.parents[1]), "--bind", "--read-only", mongod.parents[1])
+            self.share(mongod.parents[1])
             (programs / "mongod").symlink_to(mongod)
 
     def _mount(self, path: str, *source: str | Path) -> None:

@@ -50,7 +50,8 @@ function setServer(status, then) {
   const form = accountForm(status, status.default ? 'Leave empty to keep the present one.' : '');
   const { ofAlerts } = status;
   const same =
-    ofAlerts && checkField('likeAlerts', 'Use that of the alerts', !status.default, describe(ofAlerts));
+    ofAlerts &&
+    checkField('likeAlerts', 'Use that of the alerts', !status.default, describe(ofAlerts));
   const arrange = () => form.account.forEach((item) => show(item.node, !same?.control.checked));
   dialog({
     title: 'Set the mail server',
@@ -166,9 +167,13 @@ export async function mailView(root) {
   const change = button('Set the mail server', () => setServer(status), { class: 'btn primary' });
   root.append(heading('Mail', change), summary, table.node);
   function draw() {
-    const programs = sorted().filter((/** @type {any} */ app) => isProgram(app) && !originalOf(app));
+    const programs = sorted().filter(
+      (/** @type {any} */ app) => isProgram(app) && !originalOf(app)
+    );
     const accounts = new Map(Object.entries(status.apps));
-    table.update(programs.map((/** @type {Row} */ { name }) => ({ name, account: accounts.get(name) })));
+    table.update(
+      programs.map((/** @type {Row} */ { name }) => ({ name, account: accounts.get(name) }))
+    );
   }
   async function load() {
     status = await request('GET', '/mail');
@@ -177,5 +182,9 @@ export async function mailView(root) {
     draw();
   }
   await load();
-  return { title: 'Mail', draw, close: reloadOn('configured', '', () => load().catch(showLoadError)) };
+  return {
+    title: 'Mail',
+    draw,
+    close: reloadOn('configured', '', () => load().catch(showLoadError)),
+  };
 }

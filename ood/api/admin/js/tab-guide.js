@@ -37,7 +37,11 @@ export async function guideTab(root, name) {
     root.append(empty(`${name} is not from the catalog.`));
     return;
   }
-  const manual = h('a', { href: app.website, target: '_blank', rel: 'noreferrer' }, 'Its own manual');
+  const manual = h(
+    'a',
+    { href: app.website, target: '_blank', rel: 'noreferrer' },
+    'Its own manual'
+  );
   root.append(
     h('p', `${app.title}. Licence: ${app.license}. `, manual),
     ...app.guide.map(({ title, text }) =>
