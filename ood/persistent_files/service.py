@@ -164,6 +164,8 @@ class AppData(Service):
         """Give an app's data to its user; return the number of changed files and directories."""
         if os.geteuid() != 0:
             raise ConflictError("ood doesn't run as root, so it can't change owners")
+        if not app.is_program:
+            raise ConflictError(f"{name} runs no program, so it writes no files")
         changed: int = await self._do(partial(owners.take_ownership, self._apps / name, app))
         return changed
 

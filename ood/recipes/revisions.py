@@ -6,6 +6,7 @@ Each release records its recipe, so a switch in either direction brings the valu
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from functools import cache
 from shlex import quote
 from typing import Any
 
@@ -51,6 +52,11 @@ def record_of(recipe: Recipe) -> AppliedRecipe:
         mail=recipe.mail,
         rename=recipe.rename,
     )
+
+
+@cache
+def _shipped_record(name: str) -> AppliedRecipe:
+    return record_of(shipped_recipe(name))
 
 
 def without_credentials(env: Mapping[str, str]) -> dict[str, str]:
@@ -110,8 +116,7 @@ def newer_recipe(app: App) -> AppliedRecipe | None:
     old, name = app.recipe, catalog_name(app)
     if old is None or not name:
         return None
-    recipe = shipped_recipe(name)
-    shipped = record_of(recipe)
+    recipe, shipped = shipped_recipe(name), _shipped_record(name)
     of_databases = {f"env.{each}" for env in recipe.databases.values() for each in env}
     values = _values(old)
     changes = {

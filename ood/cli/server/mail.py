@@ -16,7 +16,7 @@ from ood.cli.root import command, group
 from ood.cli.server.smtp_options import ask_server, given_server, smtp_options
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import one_line_status
-from ood.model.remarks import PENDING_REBUILD
+from ood.model.remarks import PENDING_REBUILD, restart_remedy
 
 TO = click.option(
     "--to",
@@ -76,9 +76,13 @@ def set_server(invocation: Invocation, **options: Any) -> None:
 
     async def work(session: CommandContext) -> None:
         status = await session.client.ask(routes.get_mail())
+        before = [await session.client.ask(routes.get_app(app)) for app in status["apps"]]
         await _save(session, None, order if _names_account(order) else _ask(session, status, order))
-        for app in status["apps"]:
-            await _apply(session, app)
+        for app in before:
+            if app["pendingRestart"]:  # other changes wait, and may be unfinished
+                session.output.remark(str(restart_remedy(app["name"])))
+            else:
+                await _apply(session, app["name"])
 
     invocation.run(work)
 

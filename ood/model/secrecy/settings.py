@@ -111,7 +111,8 @@ def _holds(path: Path) -> Holds:
     key = _KEYS.get(path[0])
     if key is None:
         return Holds.CREDENTIALS
-    return next((key.fields[name] for name in path[2:] if name in key.fields), key.contents)
+    parts = path[1:] if "properties" in key.kind.json_schema else path[2:]  # not an entry's name
+    return next((key.fields[name] for name in parts if name in key.fields), key.contents)
 
 
 def _in_text(path: Path, text: str) -> Iterator[Secret]:

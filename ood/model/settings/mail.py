@@ -8,6 +8,8 @@ from ood.model.settings.key import Group, Holds, Key
 from ood.model.settings.privacy import PrivacySettings
 from ood.model.values import kinds
 
+SMTP_FIELDS = dict.fromkeys(("host", "tls"), Holds.NAMES)
+
 
 class MailSettings(PrivacySettings, frozen=True, kw_only=True):
     """An app's settings for its mail server."""
@@ -27,6 +29,7 @@ class MailSettings(PrivacySettings, frozen=True, kw_only=True):
             APP_SMTP,
             "The app's own mail server and login.",
             holds=Holds.CREDENTIALS,
+            fields=SMTP_FIELDS,
             default_doc="the server's smtp",
             types=PROGRAMS,
             group=Group.MAIL,

@@ -13,6 +13,7 @@ from ood.model.monitoring.mail import ADDRESS, APP_SMTP, SmtpServer
 from ood.model.monitoring.notify import NOTIFY, NotifyTarget
 from ood.model.settings.dns_options import DNS_OPTIONS
 from ood.model.settings.key import Group, Holds, Key, Needs
+from ood.model.settings.mail import SMTP_FIELDS
 from ood.model.values import kinds
 from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.names import CHALLENGES, DOMAIN, DOMAINS, EMAIL, HTTPS_URL
@@ -158,6 +159,7 @@ class ServiceSettings(
             "Mail server for the apps whose setting mail is true, managed with ood mail. Its "
             "password is stored in full, but masked when shown.",
             holds=Holds.CREDENTIALS,
+            fields=SMTP_FIELDS,
             needs=Needs.NOTHING,
             group=Group.MAIL,
         ),

@@ -49,8 +49,8 @@ class MovingTests(LifeCycleCase):
         self.connect(server, {part: f"{{mariadb.{part}}}" for part in ON_MYSQL})
 
         moving = server.ood("help", "ghost").partition("## Bring")[2]
+        moving = moving.replace("mysqldump", f"{PREFIX}/bin/mysqldump {CLIENT}")
         for line in re.findall(r"(?m)^sudo (.*)", moving):
-            line = line.replace("mysqldump", f"{PREFIX}/bin/mysqldump {CLIENT}")
             if not line.startswith("ood mail"):  # send_mail does that
                 output = server.shell(
                     f"cd /srv; {line}".replace("DATABASE", "old").replace("APP", APP)

@@ -73,6 +73,10 @@ class AppMailTests(SynchronousTestCase):
         ):
             self.assertNotIn("ssword of", service.ood(*shown), shown)
 
+        exported = service.directory / "server.yaml"
+        exported.write_text(service.ood("export"))
+        self.assertFalse(service.json("apply", str(exported))["changed"])
+
         service.ood("clone", "shop", "copy", "--unisolated")
         self.assertNotIn("ssword of", service.ood("run", "copy", "--", "env"))
         self.assertIn("clones never", service.run("mail", "enable", "copy").stderr)

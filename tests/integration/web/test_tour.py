@@ -40,6 +40,14 @@ OTHER_SERVERS = {
     f"{PREFIX}/cluster/invitations": {"host": "10.0.0.1", "token": "x", "expires": "2026-01-02"},
 }
 """Responses that would take a database server, a cluster or a certificate authority."""
+ACCOUNT = {"server": "smtp.example:587", "user": "ann", "sender": "news@example.org"}
+WITH_MAIL = {
+    f"{PREFIX}/mail": {
+        **dict.fromkeys(("default", "ofAlerts"), ACCOUNT),
+        **{"recipient": "", "apps": {"blog": ACCOUNT}},
+    },
+    f"{PREFIX}/apps/blog/mail": {"recipient": "ann", "proposed": {"SMTP_URL": "{smtp.url}"}},
+}
 NO_DOMAIN = {f"{PREFIX}/account": {"name": "", "webUrl": ""}}
 AFTER_TROUBLE = {
     "question": """(await import("/ui/js/deploying.js")).askQuestion({
@@ -155,6 +163,7 @@ class TourTests(TeamCase):
                     self.open_remaining_dialogs(page)
                     walk(["#/apps/blog/database"], "^$", stubs=OTHER_SERVERS)
                     walk(["#/users"], "^$", stubs=NO_DOMAIN)
+                    walk(["#/mail"], "^$", stubs=WITH_MAIL)
                 page.set_viewport_size(PHONE)
                 page.get_by_role("button", name="Menu").click()
                 self.tour.examine(page, "navigation > Menu")

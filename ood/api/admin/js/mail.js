@@ -5,7 +5,7 @@ import { appPath, request } from './api.js';
 import { dialog } from './dialog.js';
 import { h, show, text } from './dom.js';
 import { showLoadError } from './failures.js';
-import { isProgram, originalOf, reloadOn, sorted } from './live.js';
+import { apps, isProgram, originalOf, reloadOn, sorted } from './live.js';
 import { smtpFields } from './smtp-fields.js';
 import { button, checkField, customCell, field, grid, heading, textInput, toast } from './ui.js';
 
@@ -60,8 +60,10 @@ function setServer(status, then) {
     ok: 'Test and save',
     async submit() {
       const order = same?.control.checked ? form.order({ likeAlerts: true }) : form.order();
+      // An app that waits for a restart already may have unfinished changes.
+      const settled = Object.keys(status.apps).filter((name) => !apps.get(name)?.pendingRestart);
       announce(await request('POST', '/mail', order));
-      Promise.all(Object.keys(status.apps).map(restartIfNeeded)).then(then).catch(showLoadError);
+      Promise.all(settled.map(restartIfNeeded)).then(then).catch(showLoadError);
     },
   }).addEventListener('input', arrange);
   arrange();
@@ -75,7 +77,7 @@ function offerVariables(name, proposed) {
   const entries = Object.entries(proposed);
   if (!entries.length) {
     const advice = 'Under Settings, Environment, set the one that its manual names to {smtp.url}.';
-    dialog({ title: `${name} needs a variable for mail`, body: h('p', advice) });
+    toast(`${name} can't use the mail server until a variable refers to it`, 'warn', advice);
     return;
   }
   dialog({

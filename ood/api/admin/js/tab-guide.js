@@ -30,9 +30,10 @@ const blocks = (markdown) =>
  * @param {string} name
  */
 export async function guideTab(root, name) {
+  const wanted = `app:${apps.get(name)?.recipe}`;
   /** @type {{ apps: import('./catalog.js').CatalogApp[] }} */
   const catalog = await request('GET', '/catalog');
-  const app = catalog.apps.find(({ source }) => source === `app:${apps.get(name)?.recipe}`);
+  const app = catalog.apps.find(({ source }) => source === wanted);
   if (!app) {
     root.append(empty(`${name} is not from the catalog.`));
     return;
