@@ -38,7 +38,7 @@ from ood.control.metrics import (
 from ood.databases.clients import ClientRunner
 from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, Metric
-from ood.model.apps.mail import mail_placeholders, with_mail
+from ood.model.app_mail import mail_placeholders, with_mail
 from ood.model.data.persistent_files import ChangedOwners
 from ood.model.deployment.release import resolve_app
 from ood.model.monitoring.resources import MachineUsage

@@ -10,7 +10,7 @@ from ood.control.apps.registry import AppRegistry
 from ood.databases.service import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
-from ood.model.apps.mail import mail_passwords, with_mail
+from ood.model.app_mail import mail_passwords, with_mail
 from ood.model.monitoring.notify import Event
 from ood.model.secrecy.settings import secrets_of
 from ood.notify.core.message import LOG_LINES, AppDiagnostics

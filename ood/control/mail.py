@@ -16,7 +16,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.notifications import UndeliveredError
 from ood.errors import ConflictError, Fault, InvalidError, Remedy
 from ood.interfaces.mail import IMail
-from ood.model.apps.mail import MailResult, MailStatus, account_of, own_mail_variables, with_mail
+from ood.model.app_mail import MailResult, MailStatus, account_of, own_mail_variables, with_mail
 from ood.model.document import App
 from ood.model.monitoring.mail import ADDRESS, APP_SMTP, SmtpServer
 from ood.model.monitoring.notify import NotifyTarget

@@ -48,7 +48,7 @@ from ood.detect.core.plan import PackageManager
 from ood.errors import OodError, ReleaseError, Remedy
 from ood.interfaces import IReleaseDraft, IReleases
 from ood.interfaces.data import IDatabases
-from ood.model.apps.mail import with_mail
+from ood.model.app_mail import with_mail
 from ood.model.deployment.command_line import correcting_source
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app

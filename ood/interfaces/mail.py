@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.apps.mail import MailResult, MailStatus
+from ood.model.app_mail import MailResult, MailStatus
 
 
 class IMail(Interface):

@@ -44,7 +44,10 @@ class ForeignFile(NamedTuple):
 
 
 def find_foreign_files(home: Path, app: App) -> list[ForeignFile]:
-    """:param home: the app's directory in the state directory, ``apps/APP``."""
+    """Return the outermost of an app's files that it can't write because of their owner.
+
+    :param home: the app's directory in the state directory, ``apps/APP``.
+    """
     found: dict[str, ForeignFile] = {}
     persistent = {path.rstrip("/") for path in app.shared}
     with AppFiles.of(home, app) as app_files:

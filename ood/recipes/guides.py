@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from shlex import quote
+
 from ood.model.apps.recipes import GuideSection
 from ood.recipes.format import Recipe
 
@@ -26,7 +28,7 @@ def guide_page(name: str, recipe: Recipe) -> str:
         f"# {recipe.title}",
         f"{recipe.description.removesuffix('.')}. Licence: {recipe.license}. "
         f"Its own manual: <{recipe.website}>",
-        f"To install it, run `sudo ood init APP app:{name}`, where APP is its domain.",
+        f"To install it, run `sudo ood init APP app:{quote(name)}`, where APP is its domain.",
         *(f"## {section.title}\n\n{section.text}" for section in guide_sections(recipe)),
     ]
     return "\n\n".join(paragraphs).replace("{app}", "APP") + "\n"

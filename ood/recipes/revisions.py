@@ -144,7 +144,10 @@ def _contents(record: AppliedRecipe) -> tuple[Mapping[str, str], ...]:
 
 
 def with_newer_recipe(name: str, app: App) -> App:
-    """:raises ConflictError: the catalog has nothing newer for the app."""
+    """Return an app with the values of :func:`newer_recipe`.
+
+    :raises ConflictError: the catalog has nothing newer for it.
+    """
     if (record := newer_recipe(app)) is None:
         reason = (
             "has the newest recipe" if catalog_name(app) else "wasn't installed from the catalog"

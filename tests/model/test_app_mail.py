@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.variables.mail import mail_variables
 from ood.errors import InvalidError
-from ood.model.apps.mail import mail_placeholders, mail_steps, with_mail
+from ood.model.app_mail import mail_placeholders, mail_steps, with_mail
 from ood.model.apps.recipes import AppliedRecipe
 from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, changed_settings

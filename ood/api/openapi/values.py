@@ -14,7 +14,7 @@ from ood.api.public.accounts import User
 from ood.api.sessions import Caller
 from ood.events.bus import KINDS, Event
 from ood.model.access.privacy import PrivateLink
-from ood.model.apps.mail import MailResult, MailStatus
+from ood.model.app_mail import MailResult, MailStatus
 from ood.model.apps.recipes import CatalogApp
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (

@@ -5,6 +5,7 @@ from __future__ import annotations
 from ood.api.operation import ActionTemplate, OperationGroup, RunsOn, operation, require_subsystem
 from ood.api.requests import RequestBody, json_type
 from ood.api.responses import WebRequest
+from ood.interfaces import IController
 from ood.interfaces.mail import IMail
 from ood.model.monitoring.mail import ADDRESS, APP_SMTP
 
@@ -27,9 +28,9 @@ MAIL_ORDER = RequestBody(
 class MailHandlers(OperationGroup):
     """API handlers that test and store SMTP servers for apps."""
 
-    def __init__(self, mail: IMail | None) -> None:
+    def __init__(self, controller: IController, mail: IMail | None) -> None:
         super().__init__()
-        self._given = mail
+        self._controller, self._given = controller, mail
 
     @property
     def _mail(self) -> IMail:
@@ -63,5 +64,6 @@ class MailHandlers(OperationGroup):
     )
     async def enable_mail(self, request: WebRequest, app: str) -> object:
         """Give an app a mail server, once that has accepted a test message. It needs a restart."""
+        self._controller.status(app)  # raises if there is no such app
         order = MAIL_ORDER.read(request)
         return await self._run(lambda: self._mail.save(app, order))

@@ -17,7 +17,7 @@ from ood.control.machines import Machines
 from ood.control.updates.versions import schedule_findings
 from ood.errors import Remedy
 from ood.model.access.auth_servers import auth_server_findings
-from ood.model.apps.mail import mail_steps, with_mail
+from ood.model.app_mail import mail_steps, with_mail
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document

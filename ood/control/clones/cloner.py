@@ -31,7 +31,7 @@ from ood.detect.variables.running import read_app_variables
 from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins
-from ood.model.apps.mail import mail_passwords
+from ood.model.app_mail import mail_passwords
 from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.env_references import SYSTEM_DIRECTORIES
 from ood.model.data.tables import abbreviate_names

@@ -15,7 +15,7 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.files import ReleaseFiles
 from ood.detect.analyzer.service import Analyzer
 from ood.interfaces.data import IDatabases
-from ood.model.apps.mail import mail_placeholders, with_mail
+from ood.model.app_mail import mail_placeholders, with_mail
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import resolve_app
 from ood.model.document import App, Settings

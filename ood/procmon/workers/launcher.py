@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from ood.common.cgroups import APP_WEIGHT, WorkerCgroup, worker_cgroup
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
-from ood.model.apps.mail import mail_placeholders
+from ood.model.app_mail import mail_placeholders
 from ood.model.apps.types import JOB
 from ood.model.data.engines import REDIS_LOGIN
 from ood.model.document import App

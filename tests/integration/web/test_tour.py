@@ -44,7 +44,8 @@ ACCOUNT = {"server": "smtp.example:587", "user": "ann", "sender": "news@example.
 WITH_MAIL = {
     f"{PREFIX}/mail": {
         **dict.fromkeys(("default", "ofAlerts"), ACCOUNT),
-        **{"recipient": "", "apps": {"blog": ACCOUNT}},
+        "recipient": "",
+        "apps": {"blog": ACCOUNT},
     },
     f"{PREFIX}/apps/blog/mail": {"recipient": "ann", "proposed": {"SMTP_URL": "{smtp.url}"}},
 }
