@@ -114,12 +114,13 @@ class PackageServer(Server):
     """Serves HTTPS, and reaches only Debian's mirror and npm's registry.
 
     :param backups: a directory that outlives the server.
+    :param programs: directories of this machine that the server sees, read-only.
     """
 
     options = ("-s", "https", "only", "-s", "allowWrite", COMPILED)
 
-    def __init__(self, stack: ExitStack, backups: Path) -> None:
-        self._stack, self._backups = stack, backups
+    def __init__(self, stack: ExitStack, backups: Path, *programs: Path) -> None:
+        self._stack, self._backups, self._programs = stack, backups, programs
 
     def attempt(self, *arguments: str) -> tuple[int, str]:
         done = self._host.attempt(shlex.join(("ood", *arguments)))
@@ -138,8 +139,7 @@ class PackageServer(Server):
     def shell(self, script: str) -> str:
         return self._host.run(script)
 
-    def share(self, directory: Path) -> None:
-        """Show a directory of this machine on the server, read-only."""
+    def _share(self, directory: Path) -> None:
         self._mount(str(directory), "--bind", "--read-only", directory)
 
     def replace(self) -> None:
@@ -153,6 +153,8 @@ class PackageServer(Server):
         self._mount("/", "-t", "overlay", "-o", layers, "overlay")
         self._mount(str(self._backups), "--bind", self._backups)
         self._add_programs()
+        for directory in self._programs:
+            self._share(directory)
         variables = "".join(f"Environment={name}={value}\n" for name, value in ENVIRONMENT.items())
         variables += f"Environment=OOD_SHARED_MACHINE=/:/tmp:{COMPILED}:{self._backups}\n"
         host.write("/etc/systemd/system/ood.service.d/tests.conf", f"[Service]\n{variables}")
@@ -174,7 +176,7 @@ class PackageServer(Server):
             (programs / name).chmod(0o755)
         mongod = Path(os.path.realpath("/usr/local/bin/mongod"))  # from scripts/test
         if mongod.is_relative_to("/opt"):
-            self.share(mongod.parents[1])
+            self._share(mongod.parents[1])
             (programs / "mongod").symlink_to(mongod)
 
     def _mount(self, path: str, *source: str | Path) -> None:

@@ -36,12 +36,11 @@ class MovingTests(LifeCycleCase):
     def test_posts_files_theme_and_login_arrive_and_survive_an_update(self) -> None:
         if missing := debian.lacks():
             self.skipTest(missing)
-        server = PackageServer(self.stack, self.backups)
+        server = PackageServer(self.stack, self.backups, PREFIX)
         life = LifeCycle("ghost", server, self.backups)
         server.replace()
-        life.install()
-        server.share(PREFIX)
         server.shell(START_MYSQL)
+        life.install()
         self.connect(server, ON_MYSQL)
         for step in (life.start, life.set_up, life.fill):
             step()
