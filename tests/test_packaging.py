@@ -186,16 +186,19 @@ def compiled_modules() -> set[str]:
     return {name.removesuffix(".py").replace("/", ".") for name in files}
 
 
-def decoded_classes(found: object) -> Iterator[type]:
+def decoded_classes(found: object, outer: tuple[type, ...] = ()) -> Iterator[type]:
     """Yield the classes in a message, given its msgspec type info."""
     if isinstance(found, msgspec.inspect.StructType | msgspec.inspect.DataclassType):
+        if found.cls in outer:  # it contains itself
+            return
         yield found.cls
+        outer = (*outer, found.cls)
     if isinstance(found, tuple):
         for one in found:
-            yield from decoded_classes(one)
+            yield from decoded_classes(one, outer)
     elif isinstance(found, msgspec.inspect.Type | msgspec.inspect.Field):
         for name in found.__struct_fields__:
-            yield from decoded_classes(getattr(found, name))
+            yield from decoded_classes(getattr(found, name), outer)
 
 
 def native_classes(module: str) -> Iterator[type]:
