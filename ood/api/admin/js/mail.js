@@ -187,6 +187,6 @@ export async function mailView(root) {
   return {
     title: 'Mail',
     draw,
-    close: reloadOn('configured', '', () => load().catch(showLoadError)),
+    close: reloadOn('configured', null, () => load().catch(showLoadError)),
   };
 }
