@@ -17,6 +17,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.support.apps import nodes
 from tests.support.hints import PROMISED, follows, written
 from tests.support.http import get
+from tests.support.mailserver import MailServer
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod, wait_until
 from tests.support.registry import Registry
@@ -179,6 +180,18 @@ class HintTests(HintCase):
         self.add("heap", {"package.json": package, "server.js": heap})
         self.service.ood("config", "-a", "heap", "-s", "nodeArgs", "--max-old-space-size=150")
         self.cure("heap", "heap")
+
+    @follows("this is the port of a mail server")
+    def test_app_that_tries_a_local_mail_server_gets_a_real_one(self) -> None:
+        server = MailServer()
+        self.addCleanup(server.close)
+        server.subscribe(self.service)
+        self.service.ood("mail", "set", "--like-alerts")
+        code = f"require('net').connect(process.env.MAIL || 587, '127.0.0.1', () => {{{SERVER}}});"
+        self.add("mailer", {"server.js": code}, "--env", "MAIL={smtp.port}")
+        self.follow(self.hint("mailer", "refused"))
+        self.service.ood("start", "mailer")
+        self.assertEqual(get(self.service.http_port, "mailer.localhost").body, b"ok")
 
     def test_option_that_npm_cannot_pass_on_is_refused(self) -> None:
         """A Node option that can't be passed through npm is refused, with a hint."""
