@@ -44,6 +44,7 @@ SPECIAL: Mapping[str, Any] = {
     "cronJobs": {"a": {"schedule": "daily", "command": "false %"}},
     "forwardAuth": {"/sso": "auth/%"},
     "notify": [{"webhook": "http://HOST/%"}, {"command": ["/bin/false", "%"]}],
+    "smtp": {"host": "smtp.example", "user": "ann", "password": "%"},
     "acmeDnsHook": ["/bin/false", "%"],
     "backupTo": "off",  # it refuses a login, and the status has to name the rest
 }
