@@ -903,12 +903,12 @@ class PackageTests(ReleasesCase):
         await self.assert_only_tools_are_pruned(packageManager="pnpm@9.15.9")
 
     @run
-    async def test_failure_to_prune_is_a_warning(self) -> None:
+    async def test_failure_to_prune_is_only_noted(self) -> None:
         scripts = {"build": "echo { > dep/package.json"}
         self.package(dependencies={}, devDependencies={"dep": "file:dep"}, scripts=scripts)
         await self.made(source=str(self.site))
         (record,) = self.releases.listed("app", None)
-        self.assertIn("warning: removing build dependencies failed", "".join(record.notes))
+        self.assertIn("removing build dependencies failed", "".join(record.notes))
 
     @run
     async def test_npm_12_installs_a_shrinkwrap_file_with_a_git_dependency(self) -> None:
