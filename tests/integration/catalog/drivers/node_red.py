@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from tests.integration.catalog.drivers import Driver
+from tests.support.ood import wait_until
 
 LIBRARY = "/library/local/functions"
 NODE = "node-red-node-random"
@@ -26,7 +27,9 @@ class App(Driver):
 
     def add(self, label: str, content: bytes) -> None:
         self.post("/flow", {"label": label, "nodes": []})
-        self.post(f"{LIBRARY}/{label}.js", {"text": content.decode()})
+        path = f"{LIBRARY}/{label}.js"
+        self.post(path, {"text": content.decode()})  # it responds before it has written the file
+        wait_until(lambda: self.attempt("GET", path).status == 200, "the library has the file")
 
     def read(self) -> dict[str, bytes]:
         labels = (flow["label"] for flow in self.get("/flows").json())
