@@ -25,7 +25,7 @@ from ood.system.redaction import is_env_file
 from ood.system.usertree import TreeEntry, UserTree
 
 ENTRIES_MAX = 1000
-"""Entries that a search looks at, breadth first, in a few milliseconds. A copy shows at its top."""
+"""Entries that a search looks at, breadth first. A copy shows at its top."""
 DIRECTORY_ENTRIES_MAX = 100
 """The same in one directory, so that uploads don't use them up."""
 _NOT_THE_APPS = (ASIDE, ".ood-", "lost+found")

@@ -6,6 +6,7 @@ from functools import partial
 
 import msgspec
 
+from ood.model.access.privacy import LINK_TARGET
 from ood.model.http.local_proxies import LOCAL_ADDRESSES
 from ood.net.health_probes import is_monitoring_request
 from ood.proxy import limits
@@ -25,7 +26,7 @@ from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.forward_auth import Admissions, authorize
 from ood.proxy.forwarding.buffered import BufferedRequest, needs_buffering
 from ood.proxy.forwarding.exchange import Exchange
-from ood.proxy.httpspolicy import ACME_PREFIX, ENTRY_PREFIX, WEBHOOK_PREFIX
+from ood.proxy.httpspolicy import ACME_PREFIX, WEBHOOK_PREFIX
 from ood.proxy.listener import EntryPoint
 from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler
@@ -79,7 +80,7 @@ def handle_request(
         local = routes.is_local(request.host)
         missing = localreply.localhost_only() if local else localreply.unknown_host(request.host)
         downstream.page(context.rules.customize_page(missing, ""))
-    elif app in context.rules.private.published and request.target.startswith(ENTRY_PREFIX):
+    elif app in context.rules.private.published and request.target.startswith(LINK_TARGET):
         downstream.page(context.rules.private.published[app])
     elif app in context.direct or (entry.app is not None and _is_direct(context, entry, address)):
         _serve(context, downstream, RoutedRequest(app, request, peer), request, app)

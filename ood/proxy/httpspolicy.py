@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from ood.interfaces import ICertificates, ReservedRequests
-from ood.model.access.privacy import LINK_PREFIX
+from ood.model.access.privacy import LINK_TARGET
 from ood.model.deployment.pushes import ADDRESS
 from ood.model.document import App, Document, Settings
 from ood.model.http.rules import header_key
@@ -25,9 +25,7 @@ ACME_PREFIX: Final = b"/.well-known/acme-challenge/"
 """Prefix of http-01 validations (RFC 8555 8.3)."""
 WEBHOOK_PREFIX: Final = ADDRESS.encode()
 """Prefix of push webhooks."""
-ENTRY_PREFIX: Final = LINK_PREFIX.encode()
-"""Prefix of private links."""
-RESERVED_PREFIXES: Final = (ACME_PREFIX, WEBHOOK_PREFIX, ENTRY_PREFIX)
+RESERVED_PREFIXES: Final = (ACME_PREFIX, WEBHOOK_PREFIX, LINK_TARGET)
 HTTP_PORT = 80
 HTTPS_PORT = 443
 

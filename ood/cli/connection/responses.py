@@ -949,7 +949,6 @@ if TYPE_CHECKING:
         database: str
         memoryBytes: int
         fits: bool
-        installMemoryBytes: NotRequired[int]
         license: NotRequired[str]
         guide: NotRequired[list[GuideSection]]
 

@@ -127,7 +127,7 @@ class ExistingAppTarget:
     async def _watched(self, stage: str, risk: DataRisk) -> AsyncIterator[LossWatch]:
         share = {DataRisk.NONE: HALF, DataRisk.START: A_TENTH, DataRisk.MIGRATION: ANY_ROW}[risk]
         if self.app.recipe:  # its makers' migrations also retire rows, such as permissions
-            share = HALF
+            share = max(share, A_TENTH)
         watch = await self.deps.watch_tables(self.name, self._now(), risk is DataRisk.MIGRATION)
         self.gate.record_columns(watch)
         self.policy.watches.setdefault(self.name, watch)

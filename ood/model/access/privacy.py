@@ -16,6 +16,7 @@ from ood.model.values.networks import EVERYBODY
 
 LINK_PREFIX = "/_ood/enter?key="
 """The key is in the query, which statistics and error reports never record."""
+LINK_TARGET = LINK_PREFIX.encode()
 COOKIE_PREFIX = "ood-private-"
 KEY_BYTES = 16
 """Too many to guess, so attempts need no rate limit."""

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from ood.common.system import USER_PREFIX
 from ood.model.access.effective import is_within
-from ood.model.access.privacy import COOKIE_PREFIX, LINK_PREFIX, cookie_for
+from ood.model.access.privacy import COOKIE_PREFIX, LINK_TARGET, cookie_for
 from ood.model.access.route_changes import stripped_prefix
 from ood.model.document import Document
 from ood.net.socketowners import local_client_user
@@ -30,7 +30,7 @@ _NO_REFERRER = b"Referrer-Policy: no-referrer\r\n"
 _INVALID_LINK = LocalReply(
     403, "This link is not valid. Ask the administrator for a new one.", fields=_NO_REFERRER
 )
-_LINK_PREFIX, _COOKIE_PREFIX = LINK_PREFIX.encode(), COOKIE_PREFIX.encode()
+_COOKIE_PREFIX = COOKIE_PREFIX.encode()
 _COOKIES = re.compile(rb"(?im)^cookie:([^\r]*)\r\n")
 
 
@@ -62,9 +62,9 @@ class PrivateApps:
 
     def answer_link(self, name: str, request: Request, peer: Peer) -> LocalReply | None:
         """Return the response to a private link; None for any other request."""
-        if not request.target.startswith(_LINK_PREFIX):
+        if not request.target.startswith(LINK_TARGET):
             return None
-        key = request.target.removeprefix(_LINK_PREFIX).partition(b"&")[0]
+        key = request.target.removeprefix(LINK_TARGET).partition(b"&")[0]
         cookie = cookie_for(key.decode("latin-1")).encode()
         for gate, path in self._entrances(name):
             if self._opens(gate, cookie):

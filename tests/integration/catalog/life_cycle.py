@@ -63,8 +63,7 @@ class LifeCycle:
             self.findings.setdefault(f"{finding['kind']}: {finding['cause']}", step)
 
     def install(self) -> None:
-        driver = driver_for(self._recipe)
-        options = (*self._server.options, *driver.options)
+        driver, options = driver_for(self._recipe), self._server.options
         for name, value in driver.env.items():
             options += ("-s", f"env.{name}", value)
         self._server.ood("init", self._name, f"app:{self._recipe}@{driver.previous}", *options)
