@@ -22,6 +22,7 @@ FIRST = "574ef39"
 BUILT = ROOT / ".venv-test" / "released"
 """Caches the packages of releases, which take minutes to build."""
 BUILD_SECONDS_MAX = 1200
+QUICK_BUILD = {"MYPYC_OPT_LEVEL": "0", "DPKG_DEB_COMPRESSOR_TYPE": "none"}
 
 
 def run(*command: str | Path, cwd: Path = ROOT) -> None:
@@ -29,7 +30,7 @@ def run(*command: str | Path, cwd: Path = ROOT) -> None:
     done = subprocess.run(
         command,
         cwd=cwd,
-        env={**os.environ, **FOR_REGISTRY, "MYPYC_OPT_LEVEL": "0"},
+        env={**os.environ, **FOR_REGISTRY, **QUICK_BUILD},
         capture_output=True,
         text=True,
         timeout=BUILD_SECONDS_MAX,
