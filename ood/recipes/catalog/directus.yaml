@@ -41,7 +41,7 @@ files:
     }
     await import('./node_modules/directus/cli.js');
 settings:
-  node: "24"
+  node: "22" # it depends on isolated-vm 5, which doesn't compile for a later one
   script: start.mjs
   args: [start]
   releaseCommand: directus bootstrap

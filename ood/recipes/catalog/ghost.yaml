@@ -73,7 +73,9 @@ guide:
     The social web (ActivityPub) doesn't work, because it needs a separate service; turn it off under Settings, Network.
   mail: |
     `sudo ood mail enable {app}` lets it send sign-in links, invitations and password resets, and turns on the
-    verification of staff logins by email. Newsletters need Mailgun instead: see Settings, Mailgun.
+    verification of staff logins by email. Members' mail comes from `noreply@` at the blog's domain; if your mail server
+    refuses that sender, change the support address in the settings of the signup portal. Newsletters need Mailgun
+    instead: see Settings, Mailgun.
   moving: |
     On the old server, update to the newest Ghost 5 or to 6. Then stop it, and export it; its `config.production.json`
     names the database.

@@ -8,7 +8,7 @@ FILES = "/api/v1/fs"
 
 
 class App(Driver):
-    previous, newer = "18.8.11", "19.*"
+    previous, newer = "18.7.3", "18.8.11"
     has_login = False
 
     def add(self, label: str, content: bytes) -> None:

@@ -47,12 +47,14 @@ class App(Driver):
         request = {"email": READER, "emailType": "signup", "integrityToken": token}
         self.post("/members/api/send-magic-link/", request)
         wait_until(lambda: mailbox.mails, "the reader gets a mail")
-        text = mailbox.mails[0].message.get_body(("plain",)).get_content()
+        mail = mailbox.mails.pop()
+        assert mail.sender == f"noreply@{self.name}", "the guide names this sender"
+        text = mail.message.get_body(("plain",)).get_content()
         self.attempt("GET", re.search(r"/members/\?token=\S+", text)[0])
         assert self.get("/members/api/member/").json()["email"] == READER
         login = self.attempt("POST", f"{API}/session/", {"username": EMAIL, "password": PASSWORD})
         assert login.status == 403 and b"2FA" in login.body, login
-        wait_until(lambda: mailbox.mails[-1].recipients == [EMAIL], "the owner gets a code")
+        wait_until(lambda: [EMAIL] in (mail.recipients for mail in mailbox.mails), "a code is sent")
 
     def add_plugin(self) -> None:
         archive = io.BytesIO()
