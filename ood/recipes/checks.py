@@ -45,6 +45,7 @@ def _field_faults(recipe: Recipe) -> Iterator[Fault]:
     for key, kind, values in (
         ("package", program.PACKAGE_NAMES, [[recipe.package]]),
         ("memory", kinds.SIZE, filter(None, [recipe.memory])),
+        ("installMemory", kinds.SIZE, filter(None, [recipe.install_memory])),
         ("mail", program.ENVIRONMENT, [recipe.mail]),
         ("rename", program.DIRECTORY, (*recipe.rename, *recipe.rename.values())),
         ("secrets", program.VARIABLE_NAMES, [[*recipe.secrets]]),

@@ -9,6 +9,7 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
+from ood.model.values.units import parse_size_bytes
 
 PREFIX = "app:"
 """Begins a source that names a recipe."""
@@ -47,6 +48,7 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_u
 
     :ivar description: empty for an app that ood only recognizes, and doesn't offer.
     :ivar repository: the name of its git repository, if that differs from the package's.
+    :ivar install_memory: what its installation needs, if that is more than ``memory``.
     :ivar mail: the variables that it gets while it has a mail server.
     :ivar rename: new names for the package's files, which a persistent path would hide.
     :ivar database: the recommended one of ``databases``.
@@ -60,6 +62,7 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_u
     repository: str = ""
     license: str = ""
     memory: str = ""
+    install_memory: str = ""
     note: str = ""
     secrets: tuple[str, ...] = ()
     database: str = ""
@@ -70,6 +73,13 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_u
     settings: Mapping[str, Any] = {}
     guide: Guide = Guide()
     detected: Detected | None = None
+
+
+def peak_memory_bytes(recipe: Recipe) -> int:
+    """Return the memory that installing or running the app needs; 0 if unknown."""
+    return max(
+        map(parse_size_bytes, filter(None, (recipe.memory, recipe.install_memory))), default=0
+    )
 
 
 def split_source(source: str) -> tuple[str, str | None]:

@@ -21,8 +21,7 @@ from ood.model.schema import APP_KEYS, changed_app, parse_value
 from ood.model.settings.key import names_by_key
 from ood.model.settings_history import as_json
 from ood.model.values.placeholders import DATA
-from ood.model.values.units import parse_size_bytes
-from ood.recipes.format import Recipe
+from ood.recipes.format import Recipe, peak_memory_bytes
 from ood.recipes.shipped import catalog_name, shipped_recipe
 
 DEFAULTS = {"private": True, "setupPath": "/", "updateChannel": "latest", "sourceAnalysis": False}
@@ -45,7 +44,7 @@ def record_of(recipe: Recipe) -> AppliedRecipe:
     settings = stored_form({**DEFAULTS, **recipe.settings})
     return AppliedRecipe(
         title=recipe.title,
-        memory=parse_size_bytes(recipe.memory) if recipe.memory else 0,
+        memory=peak_memory_bytes(recipe),
         files=recipe.files,
         env=without_credentials(settings.pop("env", {})),
         ref=settings.pop("ref", None),

@@ -10,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from unittest import TestCase
 from urllib.parse import urlsplit
@@ -127,6 +127,11 @@ class Debian:
 
     def shut_down(self) -> None:
         self._running.close()
+
+    def processes(self) -> list[psutil.Process]:
+        with suppress(psutil.Error):
+            return psutil.Process(self._init).children(recursive=True) if self._init else []
+        return []
 
     @property
     def network(self) -> str:

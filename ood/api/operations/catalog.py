@@ -7,7 +7,7 @@ from ood.api.responses import WebRequest
 from ood.model.apps.recipes import CatalogApp
 from ood.model.data.engines import TITLES
 from ood.model.values.units import parse_size_bytes
-from ood.recipes.format import PREFIX
+from ood.recipes.format import PREFIX, peak_memory_bytes
 from ood.recipes.guides import guide_sections
 from ood.recipes.shipped import catalog
 from ood.system.machine import free_bytes
@@ -28,8 +28,9 @@ class CatalogHandlers(OperationGroup):
                 website=recipe.website,
                 package=recipe.package,
                 database=TITLES.get(recipe.database, ""),
-                memory_bytes=(memory := parse_size_bytes(recipe.memory)),
-                fits=memory <= free,
+                memory_bytes=parse_size_bytes(recipe.memory),
+                install_memory_bytes=peak_memory_bytes(recipe),
+                fits=peak_memory_bytes(recipe) <= free,
                 license=recipe.license,
                 guide=guide_sections(recipe),
             )

@@ -949,6 +949,7 @@ if TYPE_CHECKING:
         database: str
         memoryBytes: int
         fits: bool
+        installMemoryBytes: NotRequired[int]
         license: NotRequired[str]
         guide: NotRequired[list[GuideSection]]
 

@@ -22,14 +22,15 @@ async def catalog_command(session: CommandContext) -> None:
         (
             app["source"],
             format_size(app["memoryBytes"]),
+            format_size(app.get("installMemoryBytes", app["memoryBytes"])),
             app["database"] or "-",
             app.get("license", "").partition(";")[0] or "-",
             app["description"],
         )
         for app in answer["apps"]
     ]
-    headers = ("source", "memory", "database", "licence", "description")
-    output.table(headers, rows, {"memory"})
+    headers = ("source", "memory", "to install", "database", "licence", "description")
+    output.table(headers, rows, {"memory", "to install"})
     if large := [app["title"] for app in answer["apps"] if not app["fits"]]:
         output.sentence(f"This server has too little memory available for {', '.join(large)}.")
     output.advise("For an app's login, files, mail and licence terms", "ood help NAME")

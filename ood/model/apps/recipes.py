@@ -16,7 +16,7 @@ RECIPE = "recipe"
 class AppliedRecipe(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The record of the recipe that an app, or one of its releases, was set up with.
 
-    :ivar memory: the bytes that the app needs; 0 if unknown.
+    :ivar memory: the bytes that the app needs, also during its installation; 0 if unknown.
     :ivar files: the content of the files that each release gets, by path.
     :ivar settings: the values that it supplied, except for ``env`` and ``ref``.
     :ivar env: likewise, its variables, except for passwords.
@@ -67,7 +67,8 @@ class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar package: its name on npm.
     :ivar database: the title of the database server that it gets by default; may be empty.
     :ivar memory_bytes: the memory that it needs.
-    :ivar fits: whether this server has that much memory available.
+    :ivar install_memory_bytes: the memory that its installation and updates need.
+    :ivar fits: whether this server has enough memory available for both.
     :ivar license: its makers' licence, and any limits on its use.
     """
 
@@ -79,5 +80,6 @@ class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     database: str
     memory_bytes: int
     fits: bool
+    install_memory_bytes: int
     license: str
     guide: tuple[GuideSection, ...]

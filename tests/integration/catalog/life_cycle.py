@@ -6,11 +6,13 @@ import re
 from contextlib import closing
 from functools import partial
 from importlib import import_module
+from operator import setitem
 from pathlib import Path
 from urllib.parse import urljoin
 
 from ood.recipes.shipped import catalog
 from tests.integration.catalog.drivers import Driver
+from tests.integration.catalog.memory import peak_of
 from tests.integration.catalog.servers import Server
 from tests.integration.catalog.visitor import Visitor
 from tests.support.mailserver import MailServer
@@ -31,7 +33,9 @@ def driver_for(recipe: str) -> type[Driver]:
 
 
 class LifeCycle:
-    """:ivar findings: the step after which each cause was first listed."""
+    """:ivar findings: the step after which each cause was first listed.
+    :ivar peaks: the most memory that the app used during each step, in bytes.
+    """
 
     def __init__(self, recipe: str, server: Server, backups: Path) -> None:
         self._recipe, self._server, self._backups = recipe, server, backups
@@ -40,11 +44,13 @@ class LifeCycle:
         self._is_public = False
         self._data: dict[str, bytes] = {}
         self.findings: dict[str, str] = {}
+        self.peaks: dict[str, int] = {}
 
     def run(self, last: str = "restore") -> None:
         self._server.replace()
         for step in STEPS:
-            step(self)
+            with peak_of(self._server.app_processes, partial(setitem, self.peaks, step.__name__)):
+                step(self)
             self.note_findings(step.__name__)
             if step.__name__ == last:
                 break
@@ -63,7 +69,8 @@ class LifeCycle:
             self.findings.setdefault(f"{finding['kind']}: {finding['cause']}", step)
 
     def install(self) -> None:
-        driver, options = driver_for(self._recipe), self._server.options
+        driver = driver_for(self._recipe)
+        options = (*self._server.options, *driver.options)
         for name, value in driver.env.items():
             options += ("-s", f"env.{name}", value)
         self._server.ood("init", self._name, f"app:{self._recipe}@{driver.previous}", *options)

@@ -11,13 +11,16 @@ import socket
 import subprocess
 import tempfile
 from abc import ABC, abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
+import psutil
+
 from ood.common.speed import SPEED, WAIT_SPEED
+from ood.common.system import PROXY_USER, USER_PREFIX
 from tests import FOR_REGISTRY
 from tests.support import debian
 from tests.support.apps import require_node
@@ -30,6 +33,7 @@ from tests.support.ports import free_ports
 T = TypeVar("T")
 
 WARNING = re.compile(r"(?i)(?<!npm )\bwarning: |No longer in the plan|created no tables")
+APP_USER = re.compile(rf"(?m)^(?!{PROXY_USER}:){USER_PREFIX}[^:]*:x:(\d+):")
 ENVIRONMENT = {WAIT_SPEED: "3", SPEED: "3", "OOD_AUDIT_ON_REQUEST": "1", **FOR_REGISTRY}
 IMAGE = debian.CACHE / "catalog-host"
 PACKAGES = """python3 python3-setuptools libatomic1 git restic nftables g++ make ccache
@@ -63,6 +67,10 @@ class Server(ABC):
 
     def resolve(self, name: str) -> None:  # noqa: B027 - only a container has its own names
         """Point a domain to this server, for apps that call themselves."""
+
+    def app_processes(self) -> Iterable[psutil.Process]:
+        """Return the processes of apps' users, if they can be told from other tests'."""
+        return ()
 
     def in_network(self, work: Callable[[], T]) -> T:
         """Call a function whose sockets are to be on this server's loopback."""
@@ -135,6 +143,15 @@ class PackageServer(Server):
     def in_network(self, work: Callable[[], T]) -> T:
         with ThreadPoolExecutor(1, "", enter_network, (self._host.network,)) as inside:
             return inside.submit(work).result()
+
+    def app_processes(self) -> Iterator[psutil.Process]:
+        with suppress(OSError):  # while the server is replaced
+            users = (self._host.root / "etc/passwd").read_text()
+            ids = {int(uid) for uid in APP_USER.findall(users)}
+            for process in self._host.processes():
+                with suppress(psutil.Error):
+                    if process.uids().real in ids:
+                        yield process
 
     def shell(self, script: str) -> str:
         return self._host.run(script)

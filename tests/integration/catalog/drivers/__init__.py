@@ -18,6 +18,7 @@ class Driver(Visitor, ABC):
     :cvar previous: the version to install first.
     :cvar newer: the version or range to update to; by default the newest of the same major one.
     :cvar env: variables for tests only, which turn off telemetry.
+    :cvar options: for ``ood init``, such as versions of packages that the tests' registry has.
     :cvar unreachable: servers that it tries in vain here, which ood rightly reports.
     :cvar has_login: whether the app can be published without ``--force``.
     :cvar starts_open: whether its first visitor could administer it.
@@ -26,6 +27,7 @@ class Driver(Visitor, ABC):
     previous: str
     newer = ""
     env: Mapping[str, str] = {}
+    options: tuple[str, ...] = ()
     unreachable: tuple[str, ...] = ()
     has_login = True
     starts_open = True
