@@ -58,13 +58,15 @@ class LifeCycle:
 
     def note_findings(self, step: str) -> None:
         listed = self._server.json("problems")
-        unreachable = driver_for(self._recipe).unreachable
+        driver = driver_for(self._recipe)
         advice = (
             note
             for note in listed["advice"]
-            if note["apps"] and not note["cause"].endswith(unreachable)
+            if note["apps"] and not note["cause"].endswith(driver.unreachable)
         )
-        false_advice = (note for note in advice if note["kind"] not in TRUE_ADVICE)
+        false_advice = (
+            note for note in advice if note["kind"] not in {*TRUE_ADVICE, *driver.advice}
+        )
         for finding in (*listed["problems"], *listed["ended"], *false_advice):
             self.findings.setdefault(f"{finding['kind']}: {finding['cause']}", step)
 

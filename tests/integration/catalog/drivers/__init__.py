@@ -20,6 +20,7 @@ class Driver(Visitor, ABC):
     :cvar env: variables for tests only, which turn off telemetry.
     :cvar options: for ``ood init``, such as versions of packages that the tests' registry has.
     :cvar unreachable: servers that it tries in vain here, which ood rightly reports.
+    :cvar advice: further kinds of advice that it deserves.
     :cvar has_login: whether the app can be published without ``--force``.
     :cvar starts_open: whether its first visitor could administer it.
     """
@@ -29,6 +30,7 @@ class Driver(Visitor, ABC):
     env: Mapping[str, str] = {}
     options: tuple[str, ...] = ()
     unreachable: tuple[str, ...] = ()
+    advice: tuple[str, ...] = ()
     has_login = True
     starts_open = True
 

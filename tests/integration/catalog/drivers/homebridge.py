@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from tests.integration.catalog.drivers import PASSWORD, Driver
+from tests.integration.catalog.visitor import Visitor
 from tests.support.ood import wait_until
 
 OWNER = {"username": "owner", "password": PASSWORD}
@@ -12,6 +15,7 @@ SWITCH = {"accessory": "DummySwitch", "name": "Own switch"}
 
 class App(Driver):
     previous, newer = "2.0.2", "2.1.0"
+    advice = ("openPorts",)
     options = ("-s", "installCommand", "npm install && npm install homebridge-config-ui-x@5.10.0")
 
     def set_up(self) -> None:
@@ -35,8 +39,13 @@ class App(Driver):
         self.post("/api/config-editor", {**config, "accessories": [SWITCH]})
 
     def check_plugin(self) -> None:
-        """The interface gets accessories from the bridge's own port, as Apple Home does."""
-        wait_until(
-            lambda: SWITCH["name"].encode() in self.attempt("GET", "/api/accessories").body,
-            "the bridge has the plugin's accessory",
-        )
+        """Ask the bridge on its own port, as Apple Home does."""
+        port = self.get("/api/config-editor").json()["bridge"]["port"]
+        bridge = Visitor(self._server, f"http://127.0.0.1:{port}")
+
+        def has_accessory() -> bool:
+            with suppress(OSError):
+                return SWITCH["name"].encode() in bridge.attempt("GET", "/accessories").body
+            return False
+
+        wait_until(has_accessory, "the bridge has the plugin's accessory")
