@@ -31,6 +31,8 @@ SOURCES = """ood ood_launcher.py twisted docs requirements scripts
     setup.cfg setup.py pyproject.toml README.md LICENSE"""
 COMMAND_SECONDS_MAX = 1800
 """Only a hung command takes this long."""
+LANDLOCK_CALLS = "landlock_create_ruleset landlock_add_rule landlock_restrict_self"
+"""Debian 12's nspawn refuses them by default, so that apps would have no sandbox."""
 JOIN_GROUPS = 'for group in $1; do echo $$ >"$group/cgroup.procs"; done; shift; exec "$@"'
 NETWORK = """ip link set tap0 up mtu 65520; ip address add 10.0.2.100/24 dev tap0
     for address in {addresses}; do ip route replace $address via 10.0.2.2; done"""
@@ -101,6 +103,7 @@ class Debian:
         boot = [*container.boot_command(self.name), "--resolv-conf=off", f"--directory={self.root}"]
         boot.append("--system-call-filter=@memlock")  # for MongoDB
         boot.append("--system-call-filter=pidfd_getfd")  # for a takeover's recovery
+        boot.append(f"--system-call-filter={LANDLOCK_CALLS}")
         nspawn = self._start("unshare", "--mount", "sh", "-ec", JOIN_GROUPS, "sh", groups, *boot)
 
         def find_init() -> int:

@@ -5,11 +5,27 @@ website: https://github.com/homebridge/homebridge/wiki
 license: Apache-2.0
 memory: 300M
 note: 'Apple Home finds it once you have opened its port to your home network: ood help homebridge'
+files:
+  start.mjs: |
+    // Starts Homebridge, whose configuration has the interface's port. That changes in a clone, or after a move.
+    import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+
+    const file = `${process.env.HOME}/.homebridge/config.json`;
+    if (existsSync(file)) {
+      const config = JSON.parse(readFileSync(file, 'utf8'));
+      const own = config.platforms?.find(({ platform }) => platform === 'config');
+      if (own && own.port !== Number(process.env.PORT)) {
+        own.port = Number(process.env.PORT);
+        writeFileSync(`${file}.new`, JSON.stringify(config, null, 4), { flush: true });
+        renameSync(`${file}.new`, file);
+      }
+    }
+    await import('homebridge-config-ui-x/dist/bin/hb-service.js');
 settings:
   node: "24"
   # Adds its makers' web interface, which starts the bridge.
   installCommand: npm install && npm install homebridge-config-ui-x@5
-  script: node_modules/homebridge-config-ui-x/dist/bin/hb-service.js
+  script: start.mjs
   args: [run, -U, "{data}/.homebridge", -P, "{data}/.homebridge/node_modules", --strict-plugin-resolution]
   env:
     HOMEBRIDGE_CONFIG_UI_PORT: "{port}"
