@@ -55,6 +55,7 @@ nav:
           - guides/memory.md
           - guides/web-interface.md
           - guides/access.md
+          - guides/shell-access.md
           - guides/remote.md
           - guides/clusters.md
           - guides/failover.md

@@ -110,6 +110,7 @@ class Operation:
     :ivar file: the body's key that may name a file or directory on the machine that is asked.
     :ivar role: the lowest role that may use it.
     :ivar scope: whether callers that are limited to some apps may use it.
+    :ivar needs_shell: whether such callers also need the right to run commands and reach files.
     :ivar open_keys: the keys of the body that such callers may give a value.
     :ivar status: status of the response.
     :ivar lines: whether the response is a stream of objects, one a line.
@@ -132,6 +133,7 @@ class Operation:
     file: str = ""
     role: Role = Role.ADMIN
     scope: Scope = Scope.SERVER
+    needs_shell: bool = False
     open_keys: tuple[str, ...] = ()
     status: int = 200
     body: RequestBody | str = ""

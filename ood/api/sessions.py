@@ -17,6 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.api.responses import TooManyRequestsError, WebRequest
 from ood.api.streams import abort_response
+from ood.errors import Fault, InvalidError
 
 SECRET_BYTES = 32
 """Random bytes of a code, a cookie and a key."""
@@ -48,11 +49,13 @@ class Caller(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar name: empty for a login with the token, or a link made with it.
     :ivar read_only: whether they may not change anything.
     :ivar apps: in responses, the apps that they are limited to; absent if they aren't limited.
+    :ivar shell: true for a developer who may run commands and reach files; otherwise absent.
     """
 
     name: str = ""
     read_only: bool = False
     apps: tuple[str, ...] | msgspec.UnsetType = msgspec.UNSET
+    shell: bool | msgspec.UnsetType = msgspec.UNSET
 
     @property
     def is_admin(self) -> bool:
@@ -66,6 +69,26 @@ class LimitedCaller(Caller, frozen=True, kw_only=True):
     """
 
     grants: tuple[str, ...]
+
+
+def limited_caller(
+    name: str, grants: tuple[str, ...], read_only: bool, shell: bool
+) -> LimitedCaller:
+    return LimitedCaller(
+        name=name, read_only=read_only, grants=grants, shell=shell or msgspec.UNSET
+    )
+
+
+def check_shell(shell: bool, *, is_developer: bool) -> bool:
+    """Return ``shell``, provided that the role can have it.
+
+    :raises InvalidError: it can't.
+    """
+    if shell and not is_developer:
+        raise InvalidError(
+            [Fault("shell", "needs the developer role", "write access to certain apps")]
+        )
+    return shell
 
 
 class SystemUser(Caller, frozen=True, kw_only=True):

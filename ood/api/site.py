@@ -21,6 +21,9 @@ from ood.api.access.tokens import TokenStore
 from ood.api.actions import with_action_log
 from ood.api.adminpage import AdminPage
 from ood.api.authentication import AuthenticatingRoot, LimitedRequest, Mount
+from ood.api.commands.files import AppFiles
+from ood.api.commands.piped import PipedCommands
+from ood.api.commands.ssh_keys import KeyStore
 from ood.api.downloads import MOUNT, Downloads
 from ood.api.eventstream import EventStreams
 from ood.api.openapi import openapi_document
@@ -33,8 +36,10 @@ from ood.api.operations.catalog import CatalogHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterAccess, ClusterHandlers, FloatingIpHandlers
+from ood.api.operations.commands import CommandHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
+from ood.api.operations.files import FileHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.mail import MailHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
@@ -49,6 +54,7 @@ from ood.api.operations.server_file import ServerFileHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.settings_history import SettingsHistoryHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
+from ood.api.operations.ssh_keys import SshKeyHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
 from ood.api.operations.variables import FindVariables, ResolveVariables, VariableHandlers
@@ -96,6 +102,7 @@ class WebInterfaceFiles:
 
     :ivar users: the file of users.
     :ivar tokens: the file of named API tokens.
+    :ivar ssh_keys: the file of SSH keys.
     :ivar uploads: the directory of uploads, and of downloads that are being written.
     :ivar certificates: the directory of uploaded certificates.
     :ivar in_thread: hashes passwords.
@@ -103,6 +110,7 @@ class WebInterfaceFiles:
 
     users: Path | None = None
     tokens: Path | None = None
+    ssh_keys: Path | None = None
     uploads: Path | None = None
     certificates: Path | None = None
     in_thread: InThread = maybeDeferred
@@ -159,6 +167,8 @@ class Api:
         resolved_variables: ResolveVariables | None = None,
         renames: IRenames | None = None,
         mail: IMail | None = None,
+        commands: PipedCommands | None = None,
+        files: AppFiles | None = None,
         change_owners: ChangeOwners | None = None,
         server_file: Callable[[], IServerFile] | None = None,
         settings_history: ISettingsHistory | None = None,
@@ -192,7 +202,9 @@ class Api:
         self.tokens = TokenStore(page.tokens, clock)
         self.grants = AppGrants(controller, store)
         self._uploads = Uploads(page.uploads, clock, page.certificates)
-        self._downloads = Downloads(page.uploads, clock)
+        self.downloads = Downloads(page.uploads, clock)
+        self.ssh_keys = KeyStore(page.ssh_keys)
+        self.ssh_handlers = SshKeyHandlers(self.ssh_keys, self.grants)
         self.address_handlers = FloatingIpHandlers()
         self.standby_handlers = StandbyHandlers()
         self.cluster_handlers = ClusterHandlers(cluster)
@@ -231,8 +243,11 @@ class Api:
             web_handlers,
             AccountHandlers(sessions, users, web_handlers.describe, web_url),
             TokenHandlers(self.tokens, self.grants),
+            self.ssh_handlers,
+            CommandHandlers(controller, commands),
+            FileHandlers(controller, files, self.downloads, backups),
             CertificateHandlers(certificates, self._uploads),
-            DatabaseHandlers(controller, databases, self._downloads),
+            DatabaseHandlers(controller, databases, self.downloads),
             IncidentHandlers(controller, incidents),
             self.cluster_handlers,
             self.address_handlers,
@@ -243,7 +258,7 @@ class Api:
         public = frozenset(one.path for one in OPERATIONS if one.role == Role.ANYBODY)
         mounts = {
             "ui": Mount(AdminPage(sessions, users), checks_token=True),
-            MOUNT: Mount(self._downloads, checks_token=True),
+            MOUNT: Mount(self.downloads, checks_token=True),
             **mounts,
         }
         routes = [
@@ -284,7 +299,7 @@ class Api:
         """End every open response; remove unused uploads."""
         for group in self._groups:
             group.stop()
-        self._downloads.stop()
+        self.downloads.stop()
         self._uploads.clear()
 
 

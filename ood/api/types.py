@@ -99,3 +99,7 @@ def _no_name(text: str, what: str, listing: str) -> NotFoundError:
     if "." in host:
         return NotFoundError(f"{text} is a URL, not a name", f"did you mean {host}?")
     return NotFoundError(f"there is no {what} {text}", f"see: {listing}")
+
+
+COMMAND_LEASE_SECONDS = 30
+"""A command that the API has started is stopped after this long without a request for it."""

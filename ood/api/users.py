@@ -6,7 +6,6 @@ import secrets
 from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
-from shlex import quote
 
 import msgspec
 from msgspec.structs import replace
@@ -15,14 +14,14 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
+from ood.api.access.account_files import read_accounts, write_accounts
 from ood.api.access.peers import AccountPeers, NoPeers
 from ood.api.client_queues import ClientQueues
 from ood.api.responses import TooManyRequestsError
 from ood.api.second_factor import SecondFactor, UserInvitation
-from ood.api.sessions import Caller, LimitedCaller, digest_of
-from ood.common.atomic import replace_file
+from ood.api.sessions import Caller, check_shell, digest_of, limited_caller
 from ood.common.background import InThread
-from ood.errors import Fault, InvalidError, LossyRemedy, NotFoundError, Remedy, StartupError
+from ood.errors import Fault, InvalidError, NotFoundError, Remedy
 from ood.model.http.passwords import SALT_BYTES, make_hash, verify
 
 NAME_CHARACTERS_MAX = 64
@@ -42,6 +41,7 @@ class StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     """A user's record in ``users.json``.
 
     :ivar grants: None if the user isn't limited to some apps.
+    :ivar shell: whether a developer may run commands and reach files.
     """
 
     password: str
@@ -49,6 +49,7 @@ class StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     grants: tuple[str, ...] | None = None
     factor: SecondFactor | None = None
     invitation: UserInvitation | None = None
+    shell: bool = False
 
     @property
     def fingerprint(self) -> bytes:
@@ -116,20 +117,9 @@ class UserStore:
 
         :raises StartupError: the file can't be read.
         """
-        path = self._path
-        if path is not None and path.exists():
-            try:
-                entries = msgspec.json.decode(path.read_bytes(), type=dict[str, StoredUser])  # noqa: TID251 - ood's own record
-            except (OSError, msgspec.MsgspecError) as error:
-                raise StartupError(
-                    f"can't read the web interface's users from {path}: {error}",
-                    (
-                        "fix the file",
-                        LossyRemedy(
-                            "or remove it, and with it all users", f"rm {quote(str(path))}"
-                        ),
-                    ),
-                ) from None
+        if self._path is not None and self._path.exists():
+            title = "the web interface's users"
+            entries = read_accounts(self._path, StoredUser, title, "and with it all users")
             self.stored = {name: _from_file(entry) for name, entry in entries.items()}
             self.peers.sync_soon()
 
@@ -141,7 +131,7 @@ class UserStore:
         entry = self.stored[name]
         if entry.grants is None:
             return Caller(name=name, read_only=entry.read_only)
-        return LimitedCaller(name=name, read_only=entry.read_only, grants=entry.grants)
+        return limited_caller(name, entry.grants, entry.read_only, entry.shell)
 
     async def put(
         self,
@@ -149,8 +139,9 @@ class UserStore:
         password: str | None,
         read_only: bool | None,
         grants: tuple[str, ...] | msgspec.UnsetType | None = msgspec.UNSET,
+        shell: bool | None = None,
     ) -> Caller:
-        """Add a user, or change one; None leaves password or role unchanged.
+        """Add a user, or change one; None leaves password, role or ``shell`` unchanged.
 
         :param grants: None gives access to the whole server.
         :raises InvalidError: with all errors.
@@ -165,6 +156,9 @@ class UserStore:
             read_only=known.read_only if read_only is None else read_only,
             grants=known.grants if grants is msgspec.UNSET else grants,
         )
+        is_developer = entry.grants is not None and not entry.read_only
+        shell = known.shell and is_developer if shell is None else shell
+        entry = replace(entry, shell=check_shell(shell, is_developer=is_developer))
         self.replace_all({**self.stored, name: entry})
         return self.who(name)
 
@@ -210,9 +204,7 @@ class UserStore:
         self.replace_all({key: entry for key, entry in self.stored.items() if key != name})
 
     def replace_all(self, entries: Mapping[str, StoredUser]) -> None:
-        if self._path is not None:
-            stored = {name: _for_file(entry) for name, entry in entries.items()}
-            replace_file(self._path, msgspec.json.format(msgspec.json.encode(stored), indent=2))
+        write_accounts(self._path, {name: _for_file(entry) for name, entry in entries.items()})
         self.stored = dict(entries)
 
     async def check(self, name: str, password: str, source: object) -> Caller | None:

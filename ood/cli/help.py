@@ -55,6 +55,7 @@ PAGES: Mapping[str, str] = {
     "scale": "scaling",
     "shell": "apps",
     "snapshots": "restoring",
+    "ssh-key": "shell-access",
     "update": "deploying",
     "user": "access",
     "web": "web-interface",

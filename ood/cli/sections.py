@@ -74,6 +74,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "nginx": ("nginx.command", "Print an app's server block for nginx"),
         "user": ("accounts.user", "Manage users of the web interface"),
         "token": ("accounts.token", "Manage API tokens for CI and developers"),
+        "ssh-key": ("accounts.ssh_key", "Give a developer SSH and SFTP access to an app"),
         "node": ("server.node", "Show or update Node.js versions"),
         "notify": ("server.notify", "Manage notification channels for alerts"),
         "mail": ("server.mail", "Give apps a mail server"),

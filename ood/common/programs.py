@@ -21,6 +21,7 @@ from ood.errors import StartupError
 
 QUERY_SECONDS = 5.0
 """Timeout of a program that only prints some state."""
+NO_LOGIN = ("--home-dir", "/nonexistent", "--shell", "/usr/sbin/nologin")
 
 
 def run_detached(
@@ -95,18 +96,20 @@ def program_output(*words: str, user: userfiles.UserIdentity | None = None) -> s
     return done.stdout.strip() if done.returncode == 0 else ""
 
 
-def ensure_service_user(name: str, server: str) -> pwd.struct_passwd:
+def ensure_service_user(
+    name: str, server: str, options: Sequence[str] = NO_LOGIN
+) -> pwd.struct_passwd:
     """Return the user of a server that ood runs, which is created if necessary.
 
+    :param options: for ``useradd``.
     :raises StartupError: it can't be created.
     """
     with suppress(KeyError):
         return pwd.getpwnam(name)
     useradd = shutil.which("useradd", path=SYSTEM_PATH)
     if useradd is not None:
-        home = ("--no-create-home", "--home-dir", "/nonexistent")
-        shell = ("--shell", "/usr/sbin/nologin", "--comment", f"ood ({server})")
-        command = [useradd, "--system", "--user-group", *home, *shell, name]
+        command = [useradd, "--system", "--user-group", "--no-create-home", *options]
+        command += ("--comment", f"ood ({server})", name)
         if not os.access("/etc", os.W_OK):
             command = [*OUTSIDE_UNIT, *command]
         run_program(command)

@@ -6,18 +6,29 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain
 
+from twisted.application.service import IService
 from twisted.internet.threads import deferToThread
 
 from ood.api.actions import RecordedResource
 from ood.api.authentication import Mount
 from ood.api.browser import caller_of
+from ood.api.commands.files import AppFiles
+from ood.api.commands.piped import PipedCommands
+from ood.api.commands.ssh_service import SshService
 from ood.api.metrics import MetricsResource
 from ood.api.operations.cluster import ClusterAccess
 from ood.api.publiclistener import WEB_INTERFACE_APP
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite, WebInterfaceFiles
 from ood.common.background import collect_in_slices, deferred
-from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
+from ood.common.paths import (
+    SSH_DIRECTORY,
+    SSH_KEYS_FILE,
+    TOKENS_FILE,
+    UPLOADED_CERTS_DIRECTORY,
+    UPLOADS_DIRECTORY,
+    USERS_FILE,
+)
 from ood.composition.assembly import Subsystems
 from ood.composition.diagnostics import DiagnosticsSubsystem
 from ood.composition.foundation import SharedResources
@@ -37,12 +48,14 @@ from ood.control.metrics import (
 )
 from ood.databases.clients import ClientRunner
 from ood.databases.dumps.unpacker import DumpUnpacker
-from ood.interfaces import Histogram, IClusterFounder, Metric
+from ood.interfaces import Histogram, IClusterFounder, IStore, Metric
 from ood.model.app_mail import mail_placeholders, with_mail
+from ood.model.data.app_files import Persistence
 from ood.model.data.persistent_files import ChangedOwners
 from ood.model.deployment.release import resolve_app
 from ood.model.monitoring.resources import MachineUsage
 from ood.model.values.placeholders import INSTANCE, with_logins
+from ood.persistent_files.core.persistence import persistence_of
 
 
 def _resolve_variables(subsystems: Subsystems, name: str) -> dict[str, str]:
@@ -61,6 +74,15 @@ async def _change_owners(subsystems: Subsystems, name: str) -> ChangedOwners:
         return ChangedOwners(await subsystems.runtime.data.take_ownership(name, app))
 
 
+def _find_persistence(
+    store: IStore, name: str, path: str, is_directory: bool, writable: bool
+) -> Persistence:
+    app = store.document.app(name)
+    if app.release is None:  # it runs in its own directory
+        return "persistent"
+    return persistence_of(path, app.shared, is_directory=is_directory, writable=writable)
+
+
 def make_api(
     subsystems: Subsystems, usage: Callable[[], MachineUsage], diagnostics: DiagnosticsSubsystem
 ) -> Api:
@@ -76,7 +98,20 @@ def make_api(
     )
     metrics = MetricsResource(partial(_measure, subsystems), base.clock)
     tls = base.listening.api_tls
-    return Api(
+    databases = DatabaseAdmin(
+        store,
+        controller.machines,
+        subsystems.runtime.databases,
+        facts=subsystems.runtime.analyzer.of,
+        configure=controller.configure,
+        locked=controller.locked,
+        snapshots=subsystems.state.archives,
+        clients=ClientRunner(base.reactor),
+        unpacker=DumpUnpacker(ClientRunner(base.reactor), base.home.path),
+        on_registered=subsystems.backups.review_gaps,
+    )
+    commands = PipedCommands(base.reactor, base.clock, subsystems.runtime.commands)
+    api = Api(
         controller,
         base.token,
         mounts={
@@ -100,6 +135,8 @@ def make_api(
         variables=subsystems.control.variables.table,
         resolved_variables=partial(_resolve_variables, subsystems),
         renames=subsystems.renames,
+        commands=commands,
+        files=AppFiles(commands, partial(_find_persistence, store)),
         change_owners=partial(_change_owners, subsystems),
         mail=MailCommands(controller.deps, controller.settings, subsystems.control.variables.table),
         server_file=partial(
@@ -121,18 +158,7 @@ def make_api(
         problems=subsystems.records.problems,
         diagnostics=diagnostics.service,
         usage=usage,
-        databases=DatabaseAdmin(
-            store,
-            controller.machines,
-            subsystems.runtime.databases,
-            facts=subsystems.runtime.analyzer.of,
-            configure=controller.configure,
-            locked=controller.locked,
-            snapshots=subsystems.state.archives,
-            clients=ClientRunner(base.reactor),
-            unpacker=DumpUnpacker(ClientRunner(base.reactor), base.home.path),
-            on_registered=subsystems.backups.review_gaps,
-        ),
+        databases=databases,
         incidents=IncidentCommands(
             controller.machines,
             subsystems.state.intrusions,
@@ -151,6 +177,7 @@ def make_api(
         page=WebInterfaceFiles(
             users=base.home.path / USERS_FILE,
             tokens=base.home.path / TOKENS_FILE,
+            ssh_keys=base.home.path / SSH_KEYS_FILE,
             uploads=base.home.path / UPLOADS_DIRECTORY,
             certificates=base.home.path / UPLOADED_CERTS_DIRECTORY,
             in_thread=deferToThread,
@@ -164,16 +191,29 @@ def make_api(
             partial(_make_founder, subsystems),
         ),
     )
+    api.ssh_handlers.service = SshService(
+        base.reactor,
+        base.clock,
+        deferToThread,
+        base.home.path / SSH_DIRECTORY,
+        keys=api.ssh_keys,
+        grants=api.grants,
+        commands=subsystems.runtime.commands,
+        databases=databases,
+        downloads=api.downloads,
+        actions=subsystems.records.actions,
+    )
+    return api
 
 
-def api_services(base: SharedResources, api: Api) -> list[ApiService]:
-    """Return the API's services: on loopback, and for other machines if configured."""
+def api_services(base: SharedResources, api: Api) -> list[IService]:
+    """Return the API's services: on loopback, for other machines if configured, and for SSH."""
     tls = base.listening.api_tls
     apis = [ApiService(ApiSite(api, base.clock), base.listening.api, base.reactor, base.clock)]
     if tls:
         tls_site = ApiSite(api, base.clock)
         apis.append(ApiService(tls_site, tls[0], base.reactor, base.clock, tls=tls[1]))
-    return apis
+    return [*apis, *filter(None, [api.ssh_handlers.service])]
 
 
 def _web_url(subsystems: Subsystems) -> str:

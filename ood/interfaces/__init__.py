@@ -10,12 +10,14 @@ from ood.interfaces.apps import (
     IApp,
     IAppData,
     IApps,
+    ICommand,
     ILogs,
     INodeVersions,
     IReleaseDraft,
     IReleases,
     IRunningCommands,
     IStatsHistory,
+    LaunchCommand,
 )
 from ood.interfaces.backend import Backend
 from ood.interfaces.backends import (
@@ -72,6 +74,7 @@ __all__ = (
     "ICertificates",
     "IClusterAdmin",
     "IClusterFounder",
+    "ICommand",
     "IController",
     "IFloatingAddresses",
     "ILogs",
@@ -86,6 +89,7 @@ __all__ = (
     "IRunningCommands",
     "IStatsHistory",
     "IStore",
+    "LaunchCommand",
     "Lease",
     "Metric",
     "NotificationResult",

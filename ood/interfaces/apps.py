@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from ood.interfaces.backends import BackendConnection
+from ood.model.apps.run_protocol import RunRequest, RunResult
 from ood.model.data.persistent_files import WrittenPaths
 from ood.model.death import DeathList
 from ood.model.deployment.release import DeployOrder, Release
@@ -88,11 +89,36 @@ class IApps(Interface):
         """
 
 
+class ICommand(Interface):
+    """A one-off command that runs as an app."""
+
+    def interrupt() -> None:
+        """Do what Ctrl-C does."""
+
+    def end(error: str) -> None:
+        """End its processes; ``error`` becomes part of its result."""
+
+    def ended() -> Deferred[RunResult]:
+        """Fire when no process is left."""
+
+
+LaunchCommand = Callable[[RunRequest, Sequence[int]], ICommand]
+"""Starts a command with these descriptors as its 0, 1, 2 and so on. The app's user becomes their
+owner, and the caller closes them.
+"""
+
+
 class IRunningCommands(Interface):
-    """The commands that administrators are running as apps on this machine."""
+    """The one-off commands that run as apps on this machine."""
+
+    def prepare(app: str) -> Deferred[LaunchCommand]:
+        """Fire when an app's Node.js and data are in place; fail if it doesn't run here."""
 
     def apps() -> Sequence[str]:
-        """Return the apps in which commands run."""
+        """Return the apps with commands that an upgrade of ood has to wait for."""
+
+    def end_all(because: str) -> Deferred[bool]:
+        """End the commands of all apps; fire with whether there were any."""
 
     def releases(app: str) -> Sequence[str]:
         """Return the releases in which an app's commands and jobs run."""

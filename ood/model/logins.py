@@ -64,6 +64,8 @@ ASK, NONE = "ask", "none"
 """Other values of that answer: ask the user; don't create any."""
 SECRET_FILE = "/proc/self/fd/3"  # noqa: S105 - a path
 """Path from which a database client reads its secret, an anonymous file."""
+NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "REDISCLI_RCFILE")
+"""Variables that keep a client away from the app's own files."""
 
 
 class LayoutQuery(msgspec.Struct, frozen=True, kw_only=True):

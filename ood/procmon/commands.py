@@ -1,46 +1,37 @@
-"""Runs an administrator's commands as an app; see :mod:`ood.model.apps.run_protocol`.
-
-The API has no route for this, so neither the web page's users nor other machines can use it.
-"""
+"""Runs one-off commands as an app: for ``ood run``, SSH logins and the API."""
 
 from __future__ import annotations
 
 import math
 import os
 import signal
-import socket
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
-import msgspec
 from twisted.application.service import Service
-from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import Background, deferred, run_shielded
+from ood.common.background import Background, deferred
 from ood.common.clock import Condition
-from ood.common.lines import LineSplitter, TooLongError
-from ood.common.paths import short_socket_address
-from ood.errors import OodError
-from ood.interfaces import IRunningCommands
-from ood.model.apps.run_protocol import SIGNALLED, RunRequest, RunResult
-from ood.net.accept import Acceptor
-from ood.net.fdchannel import FdChannel, close_all
+from ood.errors import ConflictError, UnavailableError
+from ood.interfaces import ICommand, IRunningCommands, LaunchCommand
+from ood.model.apps.run_protocol import ALWAYS, SIGNALLED, WHEN_IDLE, RunRequest, RunResult
+from ood.net.command_socket import SHUTTING_DOWN, CommandClient, CommandSocket
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
-from ood.procmon.endpoints.joinlistener import listen_unix, peer_credentials
 from ood.procmon.workers.launcher import Launcher
 from ood.system.oomkiller import MemoryConsumer
 from ood.system.process import RootProcess, StandardStreams
-from ood.system.processtree import ProcessTree
 
-ORDER_BYTES_MAX = 2 << 20
-"""Longest order: the kernel's usual limit for a program's arguments."""
 STOP_SECONDS = 5.0
-"""Time for a command to end on SIGTERM, which an interactive shell ignores."""
+"""Time for a command to end on a signal, before it is killed."""
 WAKE_SECONDS = 3600.0
 """Timer of a wait without a deadline, which the reactor can't schedule."""
+IDLE_DESCRIPTORS = frozenset({"0", "1", "2", "255"})
+"""The standard streams, and bash's copy of its terminal."""
 
 Prepare = Callable[[str], Awaitable[BaseApp]]
 """``prepare(name)`` returns an app when its Node and data are in place."""
@@ -48,7 +39,7 @@ Prepare = Callable[[str], Awaitable[BaseApp]]
 
 @implementer(IRunningCommands)
 class CommandService(Service):
-    """Serves ``ood run``: accepts commands on a Unix socket and runs them as an app.
+    """Starts and ends commands, and accepts those of ``ood run`` on a Unix socket.
 
     :param path: the socket, in a directory of its own.
     :param busy_releases: returns the releases in which an app's jobs run.
@@ -67,169 +58,146 @@ class CommandService(Service):
         self._context = context
         self._path = path
         self._prepare = prepare
-        self._acceptor: Acceptor | None = None
-        self._sessions: set[_Session] = set()
-        self._changes = Condition(context.clock)
+        self._socket: CommandSocket[RunRequest] | None = None
+        self._commands: set[_Command] = set()
         self._background = Background()
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         try:
             self._path.parent.mkdir(mode=0o700, exist_ok=True)
-            self._path.unlink(missing_ok=True)
-            with short_socket_address(self._path) as address:
-                sock = listen_unix(Path(address))
+            self._socket = CommandSocket(
+                self._context.reactor,
+                self._context.clock,
+                self._path,
+                users={0, os.getuid()},
+                kind=RunRequest,
+                handle=self._serve,
+            )
         except OSError as error:  # apps must start on a full disk, too
             self.log.warn("ood run can't be used: {error}", error=error)
-            return
-        self._acceptor = Acceptor(self._context.reactor, self._context.clock, sock, self._accepted)
 
-    def stopService(self) -> Deferred[None]:
+    @deferred
+    async def stopService(self) -> None:
         _ = super().stopService()  # type: ignore[no-untyped-call]
-        if self._acceptor is not None:
-            self._acceptor.close()
-        for session in self._sessions:
-            session.outcome = RunResult(
-                error="the command was stopped because ood is shutting down"
-            )
-        return self._background.stop()
+        await _end(self._commands, SHUTTING_DOWN)
+        if self._socket is not None:
+            await self._socket.close()
 
     # -- IRunningCommands
 
+    @deferred
+    async def prepare(self, app: str) -> LaunchCommand:
+        return partial(self._launch, await self._prepare(app))
+
     def apps(self) -> Sequence[str]:
-        return sorted({session.app for session in self._sessions if session.app})
+        return sorted({command.app for command in self._commands if not command.yields()})
 
     def releases(self, app: str) -> Sequence[str]:
-        own = (session.release for session in self._of(app) if session.release)
+        own = (command.release for command in self._of(app) if command.release)
         return [*own, *self._busy_releases(app)]
 
     @deferred
     async def end(self, app: str, because: str) -> None:
-        sessions = self._of(app)
-        for session in sessions:
-            session.end(f"the command was stopped because {because}")
-        await self._changes.until(
-            lambda: self._sessions.isdisjoint(sessions), math.inf, WAKE_SECONDS
-        )
+        await _end(self._of(app), f"the command was stopped because {because}")
 
-    def _of(self, app: str) -> list[_Session]:
-        return [session for session in self._sessions if session.app == app]
+    @deferred
+    async def end_all(self, because: str) -> bool:
+        had_any = bool(self._commands)
+        await _end(self._commands, f"the command was stopped because {because}")
+        return had_any
 
-    # -- clients
+    def _of(self, app: str) -> list[_Command]:
+        return [command for command in self._commands if command.app == app]
 
-    def _accepted(self, sock: socket.socket) -> None:
-        if peer_credentials(sock)[1] not in {0, os.getuid()}:
-            sock.close()
-            return
-        self._background.run("a command", self._serve(_Session(self._context, sock)))
+    async def _serve(self, order: RunRequest, client: CommandClient) -> RunResult:
+        return await client.run(await self.prepare(order.app), order)
 
-    async def _serve(self, session: _Session) -> None:
-        self._sessions.add(session)
-        try:
-            await session.run(self._prepare)
-        finally:
-            self._sessions.discard(session)
-            self._changes.notify()
+    def _launch(self, app: BaseApp, order: RunRequest, descriptors: Sequence[int]) -> ICommand:
+        if not self.running:
+            raise UnavailableError(SHUTTING_DOWN)
+        if not order.arguments or any("\0" in word for word in order.arguments):
+            raise ConflictError("the command is empty, or has a null character")
+        command = _Command(app, order, descriptors)
+        self._commands.add(command)
+        self._background.run("a command", command.supervise(self._commands.discard))
+        return command
 
 
-class _Session:
-    """One client and its command.
+async def _end(commands: Collection[_Command], error: str) -> None:
+    chosen = tuple(commands)
+    for command in chosen:
+        command.end(error)
+    for command in chosen:
+        await command.ended()
 
-    :ivar app: the app's name, once the command has started; ``release`` is its release.
-    :ivar outcome: the answer for the client, once it is known.
+
+@implementer(ICommand)
+class _Command:
+    """The processes of one command.
+
+    :ivar app: the app's name; ``release`` is the release in which the command has started.
+    :raises OodError: it can't be started.
     """
 
-    def __init__(self, context: MonitorContext, sock: socket.socket) -> None:
-        self._clock = context.clock
-        self._changes = Condition(context.clock)
-        self._channel = FdChannel(context.reactor, context.clock, sock, self._received, self._lost)
-        self._lines = LineSplitter(ORDER_BYTES_MAX)
-        self._order: RunRequest | None = None
-        self._descriptors: list[int] = []
+    def __init__(self, app: BaseApp, order: RunRequest, descriptors: Sequence[int]) -> None:
+        self.app, self.release = app.name, app.settings.release or ""
+        self._context, self._order = app.context, order
+        self._changes = Condition(app.context.clock)
         self._root = RootProcess()
         self._root.changed = self._changes.notify
-        self.app = self.release = ""
-        self.outcome: RunResult | None = None
+        streams = StandardStreams(descriptors, order.terminal)
+        self._tree = Launcher(app).start_command(order, self._root, streams)
+        self._consumer = MemoryConsumer(app.name, self._tree, app.settings.memory_limit)
+        self._result: RunResult | None = None
+        self._is_over = False
 
-    def end(self, why: str) -> None:
-        self.outcome = self.outcome or RunResult(error=why)
-        self._changes.notify()
-
-    async def run(self, prepare: Prepare) -> None:
-        self._channel.start()
-        try:
-            await self._until(lambda: self._order is not None)
-            if self._order is not None:
-                app = await prepare(self._order.app)
-                if self.outcome is None:  # else it was cancelled meanwhile
-                    await self._execute(app, self._order)
-        except OodError as error:
-            self.outcome = RunResult(error=error.message, hint=error.hint)
-        finally:
-            self._close_descriptors()
-            failed = RunResult(error="the command failed", hint="see the service's log")
-            self._channel.send(msgspec.json.encode(self.outcome or failed) + b"\n")
-            self._channel.close()
-
-    async def _execute(self, app: BaseApp, order: RunRequest) -> None:
-        stdin, stdout, stderr = self._descriptors[:3]
-        root, streams = self._root, StandardStreams(stdin, stdout, stderr, order.terminal)
-        tree = Launcher(app).start_command(order.arguments, order.env, root, streams)
-        consumer = MemoryConsumer(app.name, tree, app.settings.memory_limit)
-        app.context.memory.consumers.add(consumer)
-        try:
-            self._close_descriptors()
-            self.app, self.release = app.name, app.settings.release or ""
-            await self._until(lambda: root.exited)
-            status = SIGNALLED + root.signal if root.signal else root.code or 0
-            why = (consumer.killed or consumer.killed_by_kernel()) if status else None
-            error, hint = (
-                (f"the command was killed: {why.text}", str(why.remedy)) if why else ("", "")
-            )
-            self.outcome = self.outcome or RunResult(status=status, error=error, hint=hint)
-        finally:
-            app.context.memory.consumers.discard(consumer)
-            await run_shielded(self._end_processes(tree))
-
-    async def _end_processes(self, tree: ProcessTree) -> None:
-        deadline = self._clock.seconds() + STOP_SECONDS
-        await tree.end(signal.SIGTERM, deadline, lambda: self._root.exited)
-
-    async def _until(self, condition: Callable[[], bool]) -> None:
-        await self._changes.until(
-            lambda: self.outcome is not None or condition(), math.inf, WAKE_SECONDS
-        )
-
-    def _close_descriptors(self) -> None:
-        close_all(self._descriptors)
-        self._descriptors = []
-
-    def _received(self, data: bytes, descriptors: list[int]) -> None:
-        self._descriptors += descriptors
-        try:
-            for line in self._lines.feed(data):
-                if self._order is None:
-                    self._take_order(line)
-                else:
-                    self._interrupt()
-        except (TooLongError, msgspec.DecodeError) as error:
-            self.end(f"the request is invalid: {error}")
-
-    def _take_order(self, line: bytes) -> None:
-        order = msgspec.json.decode(line, type=RunRequest)  # noqa: TID251 - ood's own client
-        if len(self._descriptors) != 3 or not order.arguments:
-            raise msgspec.DecodeError("it needs a command and three descriptors")
-        self._order = order
-        self._changes.notify()
-
-    def _interrupt(self) -> None:
-        if self._root.pid is None:
-            self.end("the command was cancelled before it started")
-        elif not self._root.exited:
+    def interrupt(self) -> None:
+        if self._root.pid is not None and not self._root.exited:
             try:
                 os.killpg(self._root.pid, signal.SIGINT)
             except ProcessLookupError:  # it doesn't lead a group yet
                 self.end("the command was cancelled before it started")
 
-    def _lost(self) -> None:
-        self.end("its client disconnected")
+    def end(self, error: str) -> None:
+        self._result = self._result or RunResult(error=error)
+        self._changes.notify()
+
+    @deferred
+    async def ended(self) -> RunResult:
+        await self._changes.until(lambda: self._is_over, math.inf, WAKE_SECONDS)
+        assert self._result is not None, "it is set first"
+        return self._result
+
+    def yields(self) -> bool:
+        """Whether an upgrade may end it now. An idle one is a single process without open files."""
+        if self._order.yields == WHEN_IDLE and len(self._tree.alive()) <= 1:
+            with suppress(OSError):
+                return IDLE_DESCRIPTORS.issuperset(os.listdir(f"/proc/{self._root.pid}/fd"))
+        return self._order.yields == ALWAYS
+
+    async def supervise(self, forget: Callable[[_Command], None]) -> None:
+        """Wait until the command exits or is ended; then end the processes that are left."""
+        root, consumers = self._root, self._context.memory.consumers
+        consumers.add(self._consumer)
+        try:
+            await self._changes.until(
+                lambda: self._result is not None or root.exited, math.inf, WAKE_SECONDS
+            )
+            self._result = self._result or self._own_result()
+            consumers.discard(self._consumer)
+            # An interactive shell ignores SIGTERM.
+            signum = signal.SIGHUP if self._order.yields == WHEN_IDLE else signal.SIGTERM
+            deadline = self._context.clock.seconds() + STOP_SECONDS
+            await self._tree.end(signum, deadline, lambda: root.exited)
+        finally:
+            forget(self)
+            self._is_over = True
+            self._changes.notify()
+
+    def _own_result(self) -> RunResult:
+        status = SIGNALLED + self._root.signal if self._root.signal else self._root.code or 0
+        if status and (why := self._consumer.killed or self._consumer.killed_by_kernel()):
+            error = f"the command was killed: {why.text}"
+            return RunResult(status=status, error=error, hint=str(why.remedy))
+        return RunResult(status=status)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
@@ -251,12 +251,11 @@ async def kill_remaining(clock: IReactorTime, children: Iterable[RootProcess]) -
 class StandardStreams:
     """Descriptors for all standard streams of a process.
 
-    :ivar terminal: whether ``stdin`` becomes the process's controlling terminal.
+    :ivar descriptors: become its 0, 1 and 2; a fourth one becomes 3.
+    :ivar terminal: whether the first becomes the process's controlling terminal.
     """
 
-    stdin: int
-    stdout: int
-    stderr: int
+    descriptors: Sequence[int]
     terminal: bool = False
 
 
@@ -297,11 +296,11 @@ def spawn(
         if ipc is not None:
             descriptors[IPC_FD] = ipc
         if streams is not None:
-            descriptors |= {0: streams.stdin, 1: streams.stdout, 2: streams.stderr}
+            descriptors.update(enumerate(streams.descriptors))
         options = ["--ctty"] if streams is not None and streams.terminal else []
         try:
             if streams is not None and account.other:  # some programs open /dev/stdout
-                for stream in (streams.stdin, streams.stdout, streams.stderr):
+                for stream in streams.descriptors:
                     os.fchown(stream, account.uid, -1)
             # The child enters its directory before it changes its user, so that must be safe from
             # links.

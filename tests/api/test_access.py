@@ -55,6 +55,11 @@ FOR_DEVELOPERS = {
     *("list_app_changes", "undo_app_change"),
     *("begin_upload", "add_to_upload", "remove_upload"),
 }
+WITH_SHELL = {
+    *("start_command", "read_command_output", "write_command_input", "stop_command"),
+    *("list_files", "read_text_file", "save_text_file", "upload_file", "download_file"),
+    *("rename_file", "delete_file", "create_directory", "list_file_backups", "restore_file"),
+}
 DEVELOPERS_SETTINGS = {
     *("env", "installCommand", "buildCommand", "releaseCommand", "startCommand"),
     *("cronJobs", "backgroundWorkers", "schemaChange"),
@@ -148,7 +153,10 @@ class ScopeTests(AccessCase):
     def test_only_the_listed_routes_declare_a_scope_for_limited_callers(self) -> None:
         every = (*OPERATIONS, *CLUSTER_OPERATIONS)
         opened = [found for found in every if found.scope is not Scope.SERVER]
-        self.assertEqual({found.name for found in opened}, FOR_VIEWERS | FOR_DEVELOPERS)
+        self.assertEqual(
+            {found.name for found in opened}, FOR_VIEWERS | FOR_DEVELOPERS | WITH_SHELL
+        )
+        self.assertEqual({found.name for found in every if found.needs_shell}, WITH_SHELL)
         for found in opened:
             self.assertEqual("{app}" in found.path, found.scope is Scope.APP, found.name)
 

@@ -18,6 +18,7 @@ WITHOUT_THE_SITES_MACHINE = {
     "get_push_hook": "the machines share the secret",
     "get_database_program": "the client runs here, and reaches the database through the tunnel",
     "dump_database": "the same, and the browser downloads from here",
+    "download_file": "the browser downloads from here, so the error names the app's machine",
     "keep_standby_copy": "the administrator chooses a copy by running it there",
     "move_app": "is refused in a cluster",
     "rename_app": "is refused in a cluster",

@@ -4,15 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
-from ood.interfaces import IRunningCommands
+from ood.errors import UnavailableError
+from ood.interfaces import IRunningCommands, LaunchCommand
 
 
 @implementer(IRunningCommands)
 class IdleCommands:
     """Reports that no command is running."""
+
+    def prepare(self, app: str) -> Deferred[LaunchCommand]:
+        return fail(UnavailableError("this service runs no commands"))
+
+    def end_all(self, because: str) -> Deferred[bool]:
+        return succeed(False)
 
     def apps(self) -> Sequence[str]:
         return ()

@@ -17,7 +17,7 @@ from ood.api.responses import ForbiddenError, WebRequest
 from ood.api.sessions import LimitedCaller
 from ood.api.streams import abort_response
 from ood.api.uploads import Uploads
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, Remedy
 from ood.model.access.grants import covered_apps
 from ood.model.deployment.release import SNAPSHOT_REQUIRED
 from ood.model.document import Document
@@ -61,10 +61,17 @@ class AppAuthorizer:
         if operation.scope is Scope.CALLER and operation.query:
             app = app or read_query(request, operation.query).get("app") or None
         own = self._own_apps(who, operation, app)
+        if operation.needs_shell and who.shell is not True:
+            raise ForbiddenError(
+                f"{who.name} may not run commands or reach files",
+                Remedy(
+                    "the administrator can allow that with --shell; see", "ood help shell-access"
+                ),
+            )
         if refused := sorted(self._refused_keys(who, operation, peek_body(request))):
             raise ForbiddenError(f"{who.name} may not choose {', '.join(refused)}", ASK)
         self._end_with_access(request, who, operation, app)
-        if app is not None and operation.method != "GET":
+        if app is not None and (operation.method != "GET" or operation.needs_shell):
             affected = covered_apps(self._grants.store.document, [app])
             await self._grants.check_sandboxes(affected, own)
             await self._grants.ensure_grants(affected)  # components may be newer than the grant

@@ -12,13 +12,13 @@ from shlex import quote
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from ood.api.access.account_files import read_accounts, write_accounts
 from ood.api.access.peers import AccountPeers, NoPeers
 from ood.api.responses import WebRequest
-from ood.api.sessions import SECRET_BYTES, LimitedCaller, digest_of
+from ood.api.sessions import SECRET_BYTES, LimitedCaller, check_shell, digest_of, limited_caller
 from ood.api.streams import abort_response
-from ood.common.atomic import replace_file
 from ood.common.clock import wall_time
-from ood.errors import ConflictError, LossyRemedy, NotFoundError, Remedy, StartupError
+from ood.errors import ConflictError, LossyRemedy, NotFoundError, Remedy
 
 PREFIX = "ood_"
 """Begins each token, so that people and secret scanners recognize it."""
@@ -27,10 +27,11 @@ TOKENS_MAX = 1000
 """Several for each app of a large server."""
 
 
-class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """An API token's record in ``tokens.json``: its hash, access and lifetime.
 
     :ivar digest: SHA-256, which is enough for a random secret.
+    :ivar shell: whether it may run commands and reach files.
     """
 
     digest: bytes
@@ -38,6 +39,7 @@ class StoredToken(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     read_only: bool
     created: datetime
     expires: datetime | None
+    shell: bool = False
 
     @property
     def fingerprint(self) -> bytes:
@@ -65,22 +67,19 @@ class TokenStore:
         self._path, self._clock, self._now = path, clock, now
         self.peers: AccountPeers = NoPeers()
         self._requests: dict[WebRequest, str] = {}
-        self.stored: Mapping[str, StoredToken] = {}
-        if path is not None and path.exists():
-            try:
-                self.stored = msgspec.json.decode(path.read_bytes(), type=dict[str, StoredToken])  # noqa: TID251 - ood's own record
-            except (OSError, msgspec.MsgspecError) as error:
-                raise StartupError(
-                    f"can't read the API tokens {path}: {error}",
-                    (
-                        "fix the file",
-                        LossyRemedy(
-                            "or remove it, which revokes all tokens", f"rm {quote(str(path))}"
-                        ),
-                    ),
-                ) from None
+        self.stored: Mapping[str, StoredToken] = read_accounts(
+            path, StoredToken, "the API tokens", "which revokes all tokens"
+        )
 
-    def add(self, name: str, grants: tuple[str, ...], read_only: bool, seconds: int | None) -> str:
+    def add(
+        self,
+        name: str,
+        grants: tuple[str, ...],
+        read_only: bool,
+        seconds: int | None,
+        *,
+        shell: bool = False,
+    ) -> str:
         """Create a token; return its secret.
 
         :raises ConflictError: the name is taken, or there are too many.
@@ -99,23 +98,32 @@ class TokenStore:
             read_only=read_only,
             created=now,
             expires=None if seconds is None else now + timedelta(seconds=seconds),
+            shell=check_shell(shell, is_developer=not read_only),
         )
         self.replace_all({**self.stored, name: token})
         return secret
+
+    def set_shell(self, name: str, shell: bool) -> None:
+        token = self._find(name)
+        shell = check_shell(shell, is_developer=not token.read_only)
+        self.replace_all({**self.stored, name: msgspec.structs.replace(token, shell=shell)})
+
+    def _find(self, name: str) -> StoredToken:
+        if name not in self.stored:
+            raise NotFoundError(f"there is no token {name}", Remedy("see", "ood token list"))
+        return self.stored[name]
 
     def revoke(self, name: str) -> None:
         """Delete a token, and abort its open requests.
 
         :raises NotFoundError: there is no such token.
         """
-        if name not in self.stored:
-            raise NotFoundError(f"there is no token {name}", Remedy("see", "ood token list"))
+        self._find(name)
         self.replace_all({other: token for other, token in self.stored.items() if other != name})
 
     def replace_all(self, tokens: Mapping[str, StoredToken]) -> None:
         """Store these tokens, and abort the open requests of all others."""
-        if self._path is not None:
-            replace_file(self._path, msgspec.json.format(msgspec.json.encode(tokens), indent=2))
+        write_accounts(self._path, tokens)
         before, self.stored = self.stored, tokens
         for request, name in list(self._requests.items()):
             if tokens.get(name) != before.get(name):
@@ -129,7 +137,7 @@ class TokenStore:
         digest = digest_of(secret)
         for name, token in self.stored.items():
             if token.digest == digest and not self.has_expired(token):
-                return LimitedCaller(name=name, read_only=token.read_only, grants=token.grants)
+                return limited_caller(name, token.grants, token.read_only, token.shell)
         return None
 
     def track_request(self, name: str, request: WebRequest) -> None:

@@ -24,8 +24,9 @@ LISTS = frozenset({"apps", "removed", "problems", "ended", "advice", "builds", "
 VERBATIM = frozenset(
     {"line", "log", "stack", "found", "config", "value", "commit", "previewBranch"}
     | {"route", "diagnoses", "errors", "profile", "cpuprofile"}
+    | {"stdout", "stderr", "files", "content"}
 )
-"""Keys with an app's own output, code or settings."""
+"""Keys with an app's own output, code, files or settings."""
 FIXED_WORDS = frozenset(
     {"code", "kind", "type", "state", "outcome", "via", "stream", "name", "condition"}
 )

@@ -45,6 +45,7 @@ LISTS = {
     "SiteTrafficList": ("apps", "SiteTraffic"),
     "SettingsChangeList": ("changes", "SettingsChange"),
     "TokenList": ("tokens", "Token"),
+    "SshKeyList": ("keys", "SshKey"),
     "UserList": ("users", "User"),
     "Log": ("lines", "LogLine"),
     "Catalog": ("apps", "CatalogApp"),
@@ -136,6 +137,17 @@ def response_schemas() -> Schema:
                     TEXT, description="Descriptions of anything missing from the dump."
                 ),
             }
+        ),
+        "StartedCommand": object_of({"id": string_schema("Names it in further requests.")}),
+        "CommandInput": object_of(
+            {
+                "accepted": schema_of("integer", "Number of bytes that the command has taken."),
+                "closed": schema_of("boolean", "Whether it takes no more input."),
+            }
+        ),
+        "FileVersion": object_of({"version": string_schema("Identifies the saved content.")}),
+        "FileBackupList": object_of(
+            {"backups": array_of(object_of({"name": TEXT, "time": string_schema("RFC 3339.")}))}
         ),
         "UploadProgress": object_of(
             {"received": schema_of("integer", "Number of received bytes.")}

@@ -9,6 +9,7 @@ import msgspec
 from ood.api.jsonschema import Schema, reference
 from ood.api.openapi.schema_names import with_released_names
 from ood.api.operations.account import Account, RecoveryCodes
+from ood.api.operations.ssh_keys import SshAccess
 from ood.api.operations.tokens import Token
 from ood.api.public.accounts import User
 from ood.api.sessions import Caller
@@ -16,6 +17,7 @@ from ood.events.bus import KINDS, Event
 from ood.model.access.privacy import PrivateLink
 from ood.model.app_mail import MailResult, MailStatus
 from ood.model.apps.recipes import CatalogApp
+from ood.model.apps.run_protocol import CommandOutput
 from ood.model.cluster.addresses import AddressStatus
 from ood.model.cluster.members import (
     ClusterBackup,
@@ -27,6 +29,7 @@ from ood.model.cluster.members import (
 )
 from ood.model.cluster.recovery import MergedFiles, RecoveryPlan
 from ood.model.cluster.risks import LossRiskList
+from ood.model.data.app_files import FileList, TextFile
 from ood.model.data.backups import (
     BACKUP_STATES,
     BackupRepository,
@@ -145,6 +148,10 @@ def struct_schemas() -> Schema:
             ResolvedVariables,
             VariableTable,
             Token,
+            SshAccess,
+            CommandOutput,
+            FileList,
+            TextFile,
             Caller,
             User,
             Account,

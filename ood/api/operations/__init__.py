@@ -9,8 +9,10 @@ from ood.api.operations.catalog import CatalogHandlers
 from ood.api.operations.certificates import CertificateHandlers
 from ood.api.operations.clones import CloneHandlers
 from ood.api.operations.cluster import ClusterHandlers, FloatingIpHandlers
+from ood.api.operations.commands import CommandHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.diagnostics import DiagnosticsHandlers
+from ood.api.operations.files import FileHandlers
 from ood.api.operations.incidents import IncidentHandlers
 from ood.api.operations.mail import MailHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
@@ -25,6 +27,7 @@ from ood.api.operations.server_file import ServerFileHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.operations.settings_history import SettingsHistoryHandlers
 from ood.api.operations.snapshots import SnapshotHandlers
+from ood.api.operations.ssh_keys import SshKeyHandlers
 from ood.api.operations.standbys import StandbyHandlers
 from ood.api.operations.tokens import TokenHandlers
 from ood.api.operations.variables import VariableHandlers
@@ -53,6 +56,9 @@ GROUPS = (
     WebInterfaceHandlers,
     AccountHandlers,
     TokenHandlers,
+    SshKeyHandlers,
+    CommandHandlers,
+    FileHandlers,
     CertificateHandlers,
     DatabaseHandlers,
     IncidentHandlers,

@@ -38,7 +38,20 @@ def _replaced_apps(_app: str, order: Mapping[str, Any]) -> list[object]:
     return apps if isinstance(apps, list) and not order.get("directory") else []
 
 
-class BackupHandlers(OperationGroup):
+class BackupOperationGroup(OperationGroup):
+    """Handlers whose work on backups goes on if the client disconnects."""
+
+    async def _follow(self, request: WebRequest, begin: Callable[[OnStep], Deferred[T]]) -> bytes:
+        stream: ProgressStream[T] = ProgressStream(request, detached=True)
+        with self._open(stream.follower):
+            await stream.run(
+                lambda report: begin(report).addErrback(explain_cancellation),
+                lambda result: {"result": result},
+            )
+        return b""
+
+
+class BackupHandlers(BackupOperationGroup):
     """API handlers that create, list, test and restore backups."""
 
     def __init__(self, backups: IBackups | None) -> None:
@@ -151,15 +164,6 @@ class BackupHandlers(OperationGroup):
         """
         order = _restore_order(request)
         return await self._follow(request, lambda report: self._backups.restore(order, report))
-
-    async def _follow(self, request: WebRequest, begin: Callable[[OnStep], Deferred[T]]) -> bytes:
-        stream: ProgressStream[T] = ProgressStream(request, detached=True)
-        with self._open(stream.follower):
-            await stream.run(
-                lambda report: begin(report).addErrback(explain_cancellation),
-                lambda result: {"result": result},
-            )
-        return b""
 
 
 def explain_cancellation(failure: Failure) -> Failure:

@@ -15,6 +15,10 @@ from ood.common.clock import to_rfc3339
 from ood.errors import Fault, InvalidError
 from ood.model.values.names import APPS
 
+SHELL = json_type(
+    schema_of("boolean", "Whether a developer may run commands and reach files."), "true or false"
+)
+TOKEN_CHANGES = RequestBody("TokenChanges", {"shell": SHELL}, ("shell",))
 NEW_TOKEN = RequestBody(
     "NewToken",
     {
@@ -25,6 +29,7 @@ NEW_TOKEN = RequestBody(
         ),
         "apps": APPS,
         "readOnly": json_type(schema_of("boolean", "A viewer, not a developer."), "true or false"),
+        "shell": SHELL,
         "seconds": json_type(
             schema_of("integer", "Its lifetime; unlimited if absent."),
             f"1 to {TOKEN_SECONDS_MAX}",
@@ -40,6 +45,7 @@ class Token(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar apps: the apps that it was given access to, and that still exist.
     :ivar read_only: whether it is a viewer, not a developer.
+    :ivar shell: true if it may run commands and reach files; otherwise absent.
     :ivar created: RFC 3339 in UTC.
     :ivar expires: null if it doesn't.
     :ivar token: its secret; only in the response that creates it.
@@ -48,6 +54,7 @@ class Token(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     name: str
     apps: tuple[str, ...]
     read_only: bool
+    shell: bool | msgspec.UnsetType = msgspec.UNSET
     created: str
     expires: str | None
     expired: bool
@@ -68,6 +75,7 @@ class TokenHandlers(OperationGroup):
             name=name,
             apps=self._grants.app_names(stored.grants),
             read_only=stored.read_only,
+            shell=stored.shell or msgspec.UNSET,
             created=to_rfc3339(stored.created),
             expires=to_rfc3339(stored.expires) if stored.expires else None,
             expired=self._tokens.has_expired(stored),
@@ -96,10 +104,29 @@ class TokenHandlers(OperationGroup):
         name, read_only = values["name"], values.get("readOnly", False)
         grants = await self._grants.issue(values["apps"], read_only=read_only)
         await self._tokens.peers.sync()
-        secret = self._tokens.add(name, grants, read_only, values.get("seconds"))
+        secret = self._tokens.add(
+            name, grants, read_only, values.get("seconds"), shell=values.get("shell", False)
+        )
         shown = self._shown(name)
         await self._tokens.peers.sync()
         return msgspec.structs.replace(shown, token=secret)
+
+    @operation(
+        "PATCH /tokens/{token}",
+        "Token",
+        body=TOKEN_CHANGES,
+        place=RunsOn.THIS,
+        propagates=False,
+        action=ActionTemplate("Change the API token {token}"),
+    )
+    async def change_token(self, request: WebRequest, token: str) -> object:
+        """Allow or forbid a token to run commands and reach files."""
+        shell = TOKEN_CHANGES.read(request)["shell"]
+        await self._tokens.peers.sync()
+        self._tokens.set_shell(token, shell)
+        shown = self._shown(token)
+        await self._tokens.peers.sync()
+        return shown
 
     @operation(
         "DELETE /tokens/{token}",

@@ -12,6 +12,7 @@ from ood.api.access.grants import AppGrants
 from ood.api.browser import caller_of
 from ood.api.jsonschema import nullable, schema_of, string_schema
 from ood.api.operation import ActionTemplate, OperationGroup, Role, RunsOn, Scope, operation
+from ood.api.operations.tokens import SHELL
 from ood.api.public.accounts import INVITATION_SECONDS, PublicAccounts, User
 from ood.api.requests import (
     ANY_TEXT,
@@ -39,7 +40,7 @@ _APPS = ValueType(
     f"{APPS.allowed}; null for the whole server",
     nullable({**APPS.json_schema, "description": "Limits the user to these apps."}),
 )
-_ACCESS = {"readOnly": json_type(_READ_ONLY, "true or false"), "apps": _APPS}
+_ACCESS = {"readOnly": json_type(_READ_ONLY, "true or false"), "apps": _APPS, "shell": SHELL}
 USER_ACCESS = RequestBody("UserAccess", _ACCESS)
 USER_CHANGES = RequestBody("UserChanges", {"password": json_type(_PASSWORD, "a string"), **_ACCESS})
 
@@ -84,9 +85,8 @@ class WebInterfaceHandlers(OperationGroup):
     def _shown(self, who: Caller) -> Caller:
         if not isinstance(who, LimitedCaller):
             return who
-        return Caller(
-            name=who.name, read_only=who.read_only, apps=self._grants.app_names(who.grants)
-        )
+        apps = self._grants.app_names(who.grants)
+        return Caller(name=who.name, read_only=who.read_only, apps=apps, shell=who.shell)
 
     def describe(self, who: Caller) -> User:
         return self._accounts.describe(self._shown(who), has_domain=bool(self._web_url()))
@@ -165,7 +165,7 @@ class WebInterfaceHandlers(OperationGroup):
     async def _put(self, request: WebRequest, user: str, values: Mapping[str, Any]) -> Caller:
         grants = await self._grants_for(user, values)
         changed = await self._users.put(
-            user, values.get("password"), values.get("readOnly"), grants
+            user, values.get("password"), values.get("readOnly"), grants, values.get("shell")
         )
         self._sessions.end_all_of(user, request)
         return changed

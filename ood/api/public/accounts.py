@@ -31,6 +31,7 @@ class User(Caller, frozen=True, kw_only=True):
     :ivar name: the name for logging in.
     :ivar read_only: whether they may not change anything.
     :ivar apps: the apps that they are limited to.
+    :ivar shell: whether they may run commands in those, and reach their files.
     :ivar recovery_codes_left: unused recovery codes, if the user has a second factor.
     :ivar codes_blocked: after too many wrong codes, only a recovery code works.
     :ivar invitation_expires: when an unused invitation expires, RFC 3339.
@@ -60,7 +61,7 @@ class PublicAccounts:
 
     def describe(self, who: Caller, *, has_domain: bool) -> User:
         """Return a user with the state of their second factor or invitation."""
-        user = User(name=who.name, read_only=who.read_only, apps=who.apps)
+        user = User(name=who.name, read_only=who.read_only, apps=who.apps, shell=who.shell)
         if factor := self._users.factor(who.name):
             blocked = factor.is_blocked or UNSET
             return replace(user, recovery_codes_left=len(factor.recovery), codes_blocked=blocked)

@@ -7,7 +7,7 @@ from functools import partial
 import click
 
 from ood.api.types import TOKEN_SECONDS_MAX
-from ood.cli.accounts.user import describe_access
+from ood.cli.accounts.user import SHELL_HELP, describe_access
 from ood.cli.connection import responses, routes
 from ood.cli.console.input import duration_callback
 from ood.cli.console.text import format_time
@@ -63,6 +63,7 @@ async def list_tokens(session: CommandContext) -> None:
     help="Grant access to this app; may be repeated.",
 )
 @click.option("--read-only", is_flag=True, help="Grant the viewer role instead of developer.")
+@click.option("--shell", is_flag=True, help=SHELL_HELP)
 @click.option(
     "--expires",
     metavar="TIME",
@@ -70,11 +71,19 @@ async def list_tokens(session: CommandContext) -> None:
     help="Lifetime, such as 90d (default: unlimited).",
 )
 async def add(
-    session: CommandContext, name: str, apps: tuple[str, ...], read_only: bool, expires: int | None
+    session: CommandContext,
+    name: str,
+    apps: tuple[str, ...],
+    *,
+    read_only: bool,
+    shell: bool,
+    expires: int | None,
 ) -> None:
     """Create a token, and print it once."""
     lifetime = {} if expires is None else {"seconds": expires}
     wanted = {"name": name, "apps": apps, "readOnly": read_only, **lifetime}
+    if shell:  # an older service doesn't know the key
+        wanted["shell"] = True
     made = await session.client.ask(routes.add_token(), wanted)
     session.output.result(made, made["token"])
     if not session.output.json:
@@ -83,6 +92,17 @@ async def add(
             f"The token {name} is a {describe_access(made)}; expires: {_expiry(made)}."
         )
         session.output.remark("Copy it now: it won't be shown again. To use it, see", "ood help ci")
+
+
+@subcommand("change", "ood token change dev-laptop --shell")
+@click.argument("name")
+@click.option("--shell/--no-shell", default=None, help=SHELL_HELP)
+async def change(session: CommandContext, name: str, shell: bool | None) -> None:
+    """Allow or forbid an existing token to run commands and reach files."""
+    if shell is None:
+        raise click.UsageError("--shell or --no-shell is missing")
+    changed = await session.client.ask(routes.change_token(name), {"shell": shell})
+    session.output.result(changed, f"The token {name} is a {describe_access(changed)}.")
 
 
 @subcommand("revoke", "ood token revoke github")

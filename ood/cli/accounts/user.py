@@ -30,6 +30,8 @@ subcommand = partial(command, parent=user)
 read_only_option = click.option(
     "--read-only/--read-write", default=None, help="Grant read-only or full access."
 )
+SHELL_HELP = "Let a developer run commands and reach files; see: ood help shell-access"
+shell_option = click.option("--shell/--no-shell", default=None, help=SHELL_HELP)
 apps_option = click.option(
     "-a",
     "--app",
@@ -70,7 +72,8 @@ def describe_access(user: responses.User | responses.Token) -> str:
     """Describe the role and apps of a user or token, such as ``viewer of shop``."""
     if "apps" in user:
         role = "viewer" if user["readOnly"] else "developer"
-        return f"{role} of {', '.join(user['apps']) or 'no app'}"
+        shell = ", with files and commands" if user.get("shell") else ""
+        return f"{role} of {', '.join(user['apps']) or 'no app'}{shell}"
     return "read-only" if user["readOnly"] else "full"
 
 
@@ -84,6 +87,7 @@ def describe_access(user: responses.User | responses.Token) -> str:
 @click.argument("name")
 @read_only_option
 @apps_option
+@shell_option
 @click.option("--whole-server", is_flag=True, help="Grant access to all apps and to the server.")
 @click.option("--keep-password", is_flag=True, help="Change only the access, not the password.")
 def add(
@@ -92,6 +96,7 @@ def add(
     *,
     read_only: bool | None,
     apps: tuple[str, ...],
+    shell: bool | None,
     whole_server: bool,
     keep_password: bool,
 ) -> None:
@@ -103,6 +108,8 @@ def add(
         wanted["apps"] = apps or None
     if read_only is not None:
         wanted["readOnly"] = read_only
+    if shell is not None:
+        wanted["shell"] = shell
 
     async def work(session: CommandContext) -> None:
         saved = await session.client.ask(routes.put_user(name), wanted)
@@ -132,15 +139,20 @@ def add(
 @click.argument("name")
 @read_only_option
 @apps_option
+@shell_option
 async def invite(
-    session: CommandContext, name: str, read_only: bool | None, apps: tuple[str, ...]
+    session: CommandContext,
+    name: str,
+    read_only: bool | None,
+    apps: tuple[str, ...],
+    shell: bool | None,
 ) -> None:
     """Invite a user to the public web interface, or reset their second factor.
 
     Prints a link where the user chooses a password and sets up an authenticator app. An existing
     user is logged out, and keeps their access unless you change it. See: ood help access
     """
-    given = {"readOnly": read_only, "apps": apps or None}
+    given = {"readOnly": read_only, "apps": apps or None, "shell": shell}
     wanted = {key: value for key, value in given.items() if value is not None}
     answer = await session.client.ask(routes.invite_user(name), wanted)
     session.output.result(answer, answer["url"])

@@ -951,6 +951,7 @@ if TYPE_CHECKING:
         fits: bool
         installMemoryBytes: NotRequired[int]
         license: NotRequired[str]
+        password: NotRequired[str]
         guide: NotRequired[list[GuideSection]]
 
     class GuideSection(TypedDict):
@@ -1006,6 +1007,7 @@ if TYPE_CHECKING:
         needsAccount: bool
         ownLogin: bool
         note: str
+        password: NotRequired[str]
 
     class Renamed(TypedDict):
         app: AppStatus
@@ -1233,6 +1235,7 @@ if TYPE_CHECKING:
         name: str
         readOnly: bool
         apps: NotRequired[list[str]]
+        shell: NotRequired[bool]
 
     class UserList(TypedDict):
         users: list[User]
@@ -1241,6 +1244,7 @@ if TYPE_CHECKING:
         name: str
         readOnly: bool
         apps: NotRequired[list[str]]
+        shell: NotRequired[bool]
         recoveryCodesLeft: NotRequired[int]
         codesBlocked: NotRequired[bool]
         invitationExpires: NotRequired[str]
@@ -1266,6 +1270,7 @@ if TYPE_CHECKING:
         name: str
         readOnly: bool
         apps: NotRequired[list[str]]
+        shell: NotRequired[bool]
         recoveryCodesLeft: NotRequired[int]
         codesBlocked: NotRequired[bool]
         invitationExpires: NotRequired[str]
@@ -1283,10 +1288,114 @@ if TYPE_CHECKING:
         name: str
         apps: list[str]
         readOnly: bool
+        shell: NotRequired[bool]
         created: str
         expires: str | None
         expired: bool
         token: NotRequired[str]
+
+    class SshKeyList(TypedDict):
+        keys: list[SshKey]
+
+    class SshKey(TypedDict):
+        name: str
+        apps: list[str]
+        fingerprint: str
+        created: str
+
+    class SshAccess(TypedDict):
+        key: SshKey
+        user: str
+        host: str
+        port: int
+        obstacles: list[str]
+
+    class StartedCommand(TypedDict):
+        id: str
+
+    class CommandOutput(TypedDict):
+        stdout: str
+        stderr: str
+        result: RunResult | None
+
+    class RunResult(TypedDict):
+        status: int
+        error: str
+        hint: str
+
+    class CommandInput(TypedDict):
+        accepted: int
+        closed: bool
+
+    class FileList(TypedDict):
+        files: list[FileEntry]
+        more: bool
+
+    class FileEntry(TypedDict):
+        name: str
+        type: str
+        size: int
+        modified: str
+        isLink: bool
+        writable: bool
+        persistence: str
+
+    class TextFile(TypedDict):
+        content: str
+        version: str
+
+    class FileVersion(TypedDict):
+        version: str
+
+    class Download(TypedDict):
+        path: str
+        name: str
+        size: int
+        gaps: list[str]
+
+    class FileBackupList(TypedDict):
+        backups: list[FileBackupListBackup]
+
+    class FileBackupListBackup(TypedDict):
+        name: str
+        time: str
+
+    class BackupStatus(TypedDict):
+        state: str
+        place: str
+        sameMachine: bool
+        appendOnly: NotRequired[bool]
+        wanted: bool
+        running: str
+        good: str | None
+        tried: str | None
+        checked: str | None
+        next: str | None
+        error: str
+        hint: str
+        remedies: NotRequired[list[Remedy]]
+        gaps: NotRequired[list[Gap]]
+        apps: NotRequired[dict[str, AppBackup]]
+        onlyRead: NotRequired[list[str]]
+        excluded: NotRequired[list[str]]
+        notShared: NotRequired[dict[str, str]]
+
+    class Restored(TypedDict):
+        time: str
+        sites: list[str]
+        failed: dict[str, str]
+        replaced: list[str]
+        times: NotRequired[dict[str, str]]
+        results: NotRequired[dict[str, Replaced]]
+        notes: NotRequired[list[str]]
+        gaps: NotRequired[list[Gap]]
+        unrestored: NotRequired[list[Gap]]
+        done: NotRequired[list[str]]
+        otherParts: NotRequired[dict[str, list[str]]]
+        down: NotRequired[dict[str, str]]
+        causes: NotRequired[dict[str, str]]
+        unsafe: NotRequired[list[str]]
+        packages: NotRequired[list[list[str]]]
 
     class CertificateList(TypedDict):
         certificates: list[CertificateStatus]
@@ -1351,12 +1460,6 @@ if TYPE_CHECKING:
 
     class DatabaseSize(TypedDict):
         bytes: int
-
-    class Download(TypedDict):
-        path: str
-        name: str
-        size: int
-        gaps: list[str]
 
     class Dismissed(TypedDict):
         signs: list[Finding]
@@ -1446,43 +1549,6 @@ if TYPE_CHECKING:
 
     class StandbyList(TypedDict):
         standbys: list[StandbyStatus]
-
-    class BackupStatus(TypedDict):
-        state: str
-        place: str
-        sameMachine: bool
-        appendOnly: NotRequired[bool]
-        wanted: bool
-        running: str
-        good: str | None
-        tried: str | None
-        checked: str | None
-        next: str | None
-        error: str
-        hint: str
-        remedies: NotRequired[list[Remedy]]
-        gaps: NotRequired[list[Gap]]
-        apps: NotRequired[dict[str, AppBackup]]
-        onlyRead: NotRequired[list[str]]
-        excluded: NotRequired[list[str]]
-        notShared: NotRequired[dict[str, str]]
-
-    class Restored(TypedDict):
-        time: str
-        sites: list[str]
-        failed: dict[str, str]
-        replaced: list[str]
-        times: NotRequired[dict[str, str]]
-        results: NotRequired[dict[str, Replaced]]
-        notes: NotRequired[list[str]]
-        gaps: NotRequired[list[Gap]]
-        unrestored: NotRequired[list[Gap]]
-        done: NotRequired[list[str]]
-        otherParts: NotRequired[dict[str, list[str]]]
-        down: NotRequired[dict[str, str]]
-        causes: NotRequired[dict[str, str]]
-        unsafe: NotRequired[list[str]]
-        packages: NotRequired[list[list[str]]]
 
     class GapList(TypedDict):
         gaps: list[Gap]

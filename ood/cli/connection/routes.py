@@ -403,8 +403,80 @@ def add_token() -> Request[responses.Token]:
     return Request("POST", "/tokens")
 
 
+def change_token(token: str) -> Request[responses.Token]:
+    return Request("PATCH", f"/tokens/{segment(token)}")
+
+
 def revoke_token(token: str) -> Request[None]:
     return Request("DELETE", f"/tokens/{segment(token)}")
+
+
+def list_ssh_keys() -> Request[responses.SshKeyList]:
+    return Request("GET", "/ssh-keys")
+
+
+def put_ssh_key(key: str) -> Request[responses.SshAccess]:
+    return Request("PUT", f"/ssh-keys/{segment(key)}")
+
+
+def remove_ssh_key(key: str) -> Request[None]:
+    return Request("DELETE", f"/ssh-keys/{segment(key)}")
+
+
+def start_command(app: str) -> Request[responses.StartedCommand]:
+    return Request("POST", app_path(app, "commands"))
+
+
+def read_command_output(app: str, command: str) -> Request[responses.CommandOutput]:
+    return Request("POST", app_path(app, f"commands/{segment(command)}/output"))
+
+
+def write_command_input(app: str, command: str) -> Request[responses.CommandInput]:
+    return Request("POST", app_path(app, f"commands/{segment(command)}/input"))
+
+
+def stop_command(app: str, command: str) -> Request[None]:
+    return Request("DELETE", app_path(app, f"commands/{segment(command)}"))
+
+
+def list_files(app: str) -> Request[responses.FileList]:
+    return Request("GET", app_path(app, "files"))
+
+
+def read_text_file(app: str) -> Request[responses.TextFile]:
+    return Request("GET", app_path(app, "files/text"))
+
+
+def save_text_file(app: str) -> Request[responses.FileVersion]:
+    return Request("PUT", app_path(app, "files/text"))
+
+
+def upload_file(app: str) -> Request[responses.StartedCommand]:
+    return Request("POST", app_path(app, "files/upload"))
+
+
+def download_file(app: str) -> Request[responses.Download]:
+    return Request("POST", app_path(app, "files/download"))
+
+
+def rename_file(app: str) -> Request[None]:
+    return Request("POST", app_path(app, "files/rename"))
+
+
+def delete_file(app: str) -> Request[None]:
+    return Request("POST", app_path(app, "files/delete"))
+
+
+def create_directory(app: str) -> Request[None]:
+    return Request("POST", app_path(app, "files/directory"))
+
+
+def list_file_backups(app: str) -> Request[responses.FileBackupList]:
+    return Request("GET", app_path(app, "files/backups"))
+
+
+def restore_file(app: str) -> ProgressRequest[responses.BackupStatus | responses.Restored]:
+    return ProgressRequest("POST", app_path(app, "files/restore"))
 
 
 def list_certificates() -> Request[responses.CertificateList]:

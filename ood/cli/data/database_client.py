@@ -28,14 +28,12 @@ from ood.common.descriptors import create_memfd, read_memfd
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
 from ood.model.data.altered_tables import ATTEMPTS, altered_table_warnings, altered_tables
-from ood.model.logins import SECRET_FILE
+from ood.model.logins import NO_FILES, SECRET_FILE
 
 WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
 """Shell script that opens the descriptor from which a database client reads its secret."""
 PASSED = ("TERM", "LANG", "LC_ALL", "LC_CTYPE", "LC_MESSAGES", "TZ")
 """Variables of root that the client gets."""
-NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "REDISCLI_RCFILE")
-"""Variables that keep a client away from the app's own files."""
 SQL_CLIENTS = ("psql", "mariadb", "mysql")
 """Clients with commands that start programs, such as ``\\!``."""
 REDIS_CLIENTS = ("redis-cli", "valkey-cli")

@@ -119,9 +119,14 @@ class ClusterDispatcher(TaskService):
     async def _pass_on(
         self, machine: str, operation: Operation, request: WebRequest, app: str
     ) -> object:
-        has_body = bool(request.content.read(1))
+        content = request.content.read()
         request.content.seek(0)
-        body = json_body(request) if has_body or operation.body else None
+        if operation.name == "write_command_input":  # not JSON
+            work = self._members.ask(
+                machine, operation.method, request.uri.decode(), content, seconds=WORK_SECONDS_MAX
+            )
+            return await cancel_if_gone(self._members, machine, work)
+        body = json_body(request) if content or operation.body else None
         if operation.name in {"deploy_app", "plan_deployment"}:
             await self._transfer.check_stored_source(machine, app, body or {})
         target = request.uri.decode()

@@ -2,18 +2,23 @@
 
 from __future__ import annotations
 
-from twisted.internet.defer import Deferred, fail
-
+from ood.common.background import deferred
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
 from ood.errors import ConflictError
 
 
-def upgrade_if_idle(deps: Dependencies, deployments: Deployments) -> Deferred[None]:
+@deferred
+async def upgrade_if_idle(deps: Dependencies, deployments: Deployments) -> None:
     """Switch to the installed version of ood; fail if a deployment or command is running."""
+    _check_idle(deps, deployments)
+    if await deps.commands.end_all("ood is being upgraded"):
+        _check_idle(deps, deployments)
+    await deps.upgrade()
+
+
+def _check_idle(deps: Dependencies, deployments: Deployments) -> None:
     if deployments.busy:
-        return fail(ConflictError("an app is being deployed", "try again when that is done"))
+        raise ConflictError("an app is being deployed", "try again when that is done")
     for name in deps.commands.apps():
-        hint = "try again when it has exited"
-        return fail(ConflictError(f"a command or a shell is running as {name}", hint))
-    return deps.upgrade()
+        raise ConflictError(f"a command is running as {name}", "try again when it has exited")

@@ -8,7 +8,7 @@ import msgspec
 
 OUTCOMES = ("running", "done", "partial", "failed", "interrupted")
 RUNNING, DONE, PARTIAL, FAILED, INTERRUPTED = OUTCOMES
-PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "ood")
+PAGE, COMMAND, API, PUSH, OOD, SSH = CHANNELS = ("page", "command", "api", "push", "ood", "ssh")
 ACTOR_HEADER = "Ood-Actor"
 """Names the sender of a request that a cluster member passes on; it grants nothing."""
 APPLY_HEADER = "Ood-Apply"
@@ -18,9 +18,9 @@ APPLY_HEADER = "Ood-Apply"
 class Actor(msgspec.Struct, frozen=True, rename="camel"):
     """The user, token or program that performed an action in the history.
 
-    :ivar via: page, command, api (another client with the token), push, or ood itself.
-    :ivar name: the page's user, the named token, or the system user who ran the command or made
-        the login link; empty if there is none.
+    :ivar via: page, command, api (another client with the token), push, ssh, or ood itself.
+    :ivar name: the page's user, the named token, the SSH key, or the system user who ran the
+        command or made the login link; empty if there is none.
     """
 
     via: str

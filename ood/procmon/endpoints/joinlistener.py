@@ -6,7 +6,6 @@ import hashlib
 import os
 import socket
 import stat
-import struct
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -24,6 +23,7 @@ from ood.net.accept import Acceptor
 from ood.net.closing import as_untrusted, close_in_background
 from ood.net.fdchannel import FdChannel
 from ood.net.handoffmessages import MESSAGE_BYTES_MAX, InvalidMessageError
+from ood.net.unix_sockets import listen_unix, peer_credentials
 from ood.procmon.core import join
 from ood.system.accounts import SystemUser
 
@@ -31,15 +31,12 @@ PATH_BYTES_MAX = 107
 """Longest path of a Unix socket: the kernel's ``sun_path`` without the terminating zero."""
 NAME_LENGTH_MAX = 48
 """Longest app name that is used as a directory's name; longer ones are truncated and hashed."""
-BACKLOG = 512
-"""Length of the accept queue: all processes of an app may join at once."""
 HELLO_SECONDS = 5.0
 """Timeout for the first message, which the preload module sends at once."""
 JOINING_MAX = 64
 """Maximum number of connected processes that haven't sent their first message."""
 REFUSAL_SECONDS = 10.0
 """Interval between log messages about rejected processes, which an app can start at any rate."""
-_CREDENTIALS = struct.Struct("iII")
 
 
 def socket_directory_name(app: str, uid: int) -> str:
@@ -49,25 +46,6 @@ def socket_directory_name(app: str, uid: int) -> str:
         digest = hashlib.sha256(app.encode()).hexdigest()[:12]
         name = f"{app[: NAME_LENGTH_MAX - 13]}-{digest}"
     return f"{name}.{uid}"
-
-
-def peer_credentials(sock: socket.socket) -> tuple[int, int]:
-    """Return process id and user id of the process at the other end."""
-    raw = sock.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size)
-    pid, uid, _ = _CREDENTIALS.unpack(raw)
-    return pid, uid
-
-
-def listen_unix(path: Path) -> socket.socket:
-    sock = socket.socket(socket.AF_UNIX)
-    sock.setblocking(False)
-    try:
-        sock.bind(str(path))
-        sock.listen(BACKLOG)
-    except OSError:
-        sock.close()
-        raise
-    return sock
 
 
 def _is_socket(path: Path) -> bool:

@@ -18,10 +18,11 @@ from msgspec.structs import replace
 from ood.common.cgroups import APP_WEIGHT, WorkerCgroup, worker_cgroup
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.model.app_mail import mail_placeholders
+from ood.model.apps.run_protocol import RunRequest
 from ood.model.apps.types import JOB
 from ood.model.data.engines import REDIS_LOGIN
 from ood.model.document import App
-from ood.model.values.placeholders import INSTANCE, with_logins
+from ood.model.values.placeholders import INSTANCE, escape, with_logins
 from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp
@@ -200,20 +201,19 @@ class Launcher:
         return worker
 
     def start_command(
-        self,
-        argv: Sequence[str],
-        defaults: Mapping[str, str],
-        root: RootProcess,
-        streams: StandardStreams,
+        self, order: RunRequest, root: RootProcess, streams: StandardStreams
     ) -> ProcessTree:
         """Start a command like a run of a job, but without supervision; return its processes.
 
-        :param defaults: variables for which the app has no value.
         :raises OodError: it can't be started.
         """
         context, own = self.app.context, self.app.settings
-        env = {**self._command_defaults(own), **defaults, **own.env}
-        record = self._record(0, replace(command_job_settings(own, argv), env=env))
+        defaults, overrides = (
+            {name: escape(value) for name, value in given.items()}
+            for given in (order.env, order.overrides)
+        )
+        env = {**self._command_defaults(own), **defaults, **own.env, **overrides}
+        record = self._record(0, replace(command_job_settings(own, order.arguments), env=env))
         resolved = self._resolve(record.app, self._node_directory())
         env = self._environment(record, resolved, None)
         pid, group = self._start(record, root, resolved, env, streams=streams)

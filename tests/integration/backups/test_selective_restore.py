@@ -97,6 +97,15 @@ class CommandTests(NotesCase):
             self.assertEqual(restore(path).returncode, 0, path)
         self.assertEqual(shell("cat pages/*").split(), ["saved", "saved"])
 
+    def test_path_that_only_the_data_directory_has_is_found_there(self) -> None:
+        shell = partial(self.service.ood, "run", HOST, "--", "sh", "-c")
+        shell("mkdir ~/.tool; echo saved >~/.tool/settings")
+        self.back_up()
+        for path in (".tool/settings", "~/.tool/settings"):
+            shell("echo damaged >~/.tool/settings")
+            self.service.ood("restore", HOST, "--yes", "--path", path)
+            self.assertEqual(shell("cat ~/.tool/settings"), "saved\n", path)
+
     def test_live_sqlite_database_and_uploads_are_restored_separately(self) -> None:
         ood = self.service.ood
         self.back_up()

@@ -5,8 +5,11 @@ from __future__ import annotations
 from subprocess import CompletedProcess
 
 from ood.common import landlock
+from tests.api.test_ssh_keys import KEY
 from tests.integration.cluster.test_placement import PlacementCase
+from tests.support import sshd
 from tests.support.ci import CURL, DOMAIN, publish, run_job
+from tests.support.ood import OOD, wait_until
 
 NAME, OTHER = "shop.example", "hidden.example"
 READ = 'curl -sS "$OOD_API_URL/api/v1/$TARGET" -H "Authorization: Bearer $OOD_API_TOKEN"'
@@ -23,6 +26,30 @@ class AccessTests(PlacementCase):
             return self.laptop.run(*arguments)
         finally:
             self.laptop.environment = own
+
+    def test_commands_and_files_reach_the_apps_member_and_keys_are_shared(self) -> None:
+        one, two, self.laptop = self.machines.values()
+        self.write(one.directory / "shop", "v1")
+        one.ood("init", NAME, str(one.directory / "shop"), "-s", "machines", "server1")
+        token = one.json("token", "add", "dev", "--app", NAME, "--shell")["token"]
+        wait_until(lambda: "files and commands" in two.ood("token"), "the token is shared")
+        remote = ("env", f"OOD_API_URL=http://127.0.0.1:{two.api_port}", f"OOD_API_TOKEN={token}")
+        script = 'seq 300000 | "$@" sh -c "tee ~/numbers" | tail -1'
+        self.assertEqual(
+            two.shell("sh", "-c", script, "sh", *remote, *OOD, "run", NAME, "--"), "300000\n"
+        )
+        self.assertEqual(one.ood("run", NAME, "--", "sh", "-c", "wc -l <~/numbers"), "300000\n")
+        listed = two.api(f"/apps/{NAME}/files?path=~&search=numbers")["files"]
+        self.assertEqual([entry["name"] for entry in listed], ["numbers"])
+        if sshd.is_missing():
+            return
+        key = one.directory / "ann.pub"
+        key.write_text(KEY)
+        one.json("ssh-key", "add", "ann", str(key), "--app", NAME)
+        installed = two.reach(two.home / "ssh/.ssh/authorized_keys")
+        wait_until(lambda: installed.exists() and KEY in installed.read_text(), "server2 has it")
+        two.ood("ssh-key", "remove", "ann")
+        wait_until(lambda: not one.json("ssh-key")["keys"], "server1 has removed it too")
 
     def test_limits_hold_for_requests_that_are_passed_on(self) -> None:
         one, two, self.laptop = self.machines.values()

@@ -1,1 +1,1 @@
-"""Shares users and API tokens between the members."""
+"""Shares users, API tokens and SSH keys between the members."""

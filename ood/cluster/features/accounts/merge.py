@@ -1,4 +1,4 @@
-"""Merges a member's users or tokens with the cluster's, without I/O.
+"""Merges a member's users, tokens or SSH keys with the cluster's, without I/O.
 
 An account is always taken as a whole, so no password or token ever gets another one's access.
 """
@@ -12,16 +12,17 @@ import msgspec
 from msgspec.structs import replace
 
 from ood.api.access.tokens import StoredToken
+from ood.api.commands.ssh_keys import StoredKey
 from ood.api.users import StoredUser
 
 REMOVALS_KEPT = 1000
 """Removals to remember for servers that upgrade or join later; they take about 100 kB."""
 
-A = TypeVar("A", StoredUser, StoredToken)
+A = TypeVar("A", StoredUser, StoredToken, StoredKey)
 
 
 class AccountTable(msgspec.Struct, Generic[A], frozen=True):
-    """The cluster's users, or its tokens, by name.
+    """The cluster's users, tokens or SSH keys, by name.
 
     :ivar removed: the fingerprint of the account last removed under each name, oldest first.
     """

@@ -1,6 +1,6 @@
-"""Synchronizes users and tokens whenever they change, and lets each one-time code work once.
+"""Synchronizes users, tokens and keys whenever they change, and lets each one-time code work once.
 
-``accounts/users`` and ``accounts/tokens`` have the tables, and ``used-codes`` the latest codes.
+The tables are below ``accounts/``, and ``used-codes`` has the latest codes.
 """
 
 from __future__ import annotations
@@ -16,12 +16,13 @@ from twisted.logger import Logger
 
 import ood
 from ood.api.access.tokens import StoredToken
+from ood.api.commands.ssh_keys import StoredKey
 from ood.api.sessions import digest_of
 from ood.api.users import StoredUser
 from ood.cluster.features.accounts.replica import ATTEMPTS_MAX, KEYS, AccountReplica
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.background import RETRY_SECONDS, BackgroundService, with_timeout
-from ood.common.paths import TOKENS_FILE, USERS_FILE
+from ood.common.paths import SSH_KEYS_FILE, TOKENS_FILE, USERS_FILE
 from ood.errors import OodError, Remedy, StoreError, UnavailableError
 from ood.model.monitoring.problems import Trouble
 
@@ -35,7 +36,7 @@ WAIT_SECONDS = 5.0
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Make users and tokens valid on all members."""
     accounts = SharedAccounts(cluster, deps)
-    deps.api.users.peers = deps.api.tokens.peers = accounts
+    deps.api.users.peers = deps.api.tokens.peers = deps.api.ssh_keys.peers = accounts
     cluster.syncs.append(accounts.exchange)
     deps.problems.add("the users and tokens", accounts.troubles)
     accounts.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
@@ -56,6 +57,10 @@ class SharedAccounts(BackgroundService):
         )
         self._tokens = AccountReplica(
             self._shared, home / TOKENS_FILE, StoredToken, lambda: tokens.stored, tokens.replace_all
+        )
+        keys = deps.api.ssh_keys
+        self._keys = AccountReplica(
+            self._shared, home / SSH_KEYS_FILE, StoredKey, lambda: keys.stored, keys.replace_all
         )
         self._lock = defer.DeferredLock()
         self._is_due = False
@@ -82,6 +87,7 @@ class SharedAccounts(BackgroundService):
             try:
                 await self._tokens.sync()
                 await self._users.sync()
+                await self._keys.sync()
             except OSError as error:
                 raise StoreError(f"can't save users and tokens: {error.strerror}") from None
 
@@ -149,6 +155,7 @@ class SharedAccounts(BackgroundService):
         commands = {
             **{f"user {n}": f"ood user remove {quote(n)}" for n in self._users.state.clashes},
             **{f"token {n}": f"ood token revoke {quote(n)}" for n in self._tokens.state.clashes},
+            **{f"SSH key {n}": f"ood ssh-key remove {quote(n)}" for n in self._keys.state.clashes},
         }
         for account, command in sorted(commands.items()):
             yield Trouble(

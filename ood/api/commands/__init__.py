@@ -1,0 +1,1 @@
+"""Commands and files for those who have no root: through the API, and through SSH."""
