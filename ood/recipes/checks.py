@@ -58,6 +58,8 @@ def _field_faults(recipe: Recipe) -> Iterator[Fault]:
                 kind.parse(value)
             except ValueError as error:
                 yield Fault(key, str(error), kind.allowed)
+    if recipe.password and recipe.password not in recipe.secrets:
+        yield Fault("password", "must be one of secrets", ", ".join(recipe.secrets))
     if recipe.database not in (recipe.databases or {""}):
         yield Fault("database", "must be a key of databases", ", ".join(recipe.databases))
 

@@ -48,7 +48,8 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_u
 
     :ivar description: empty for an app that ood only recognizes, and doesn't offer.
     :ivar repository: the name of its git repository, if that differs from the package's.
-    :ivar install_memory: what its installation needs, if that is more than ``memory``.
+    :ivar install_memory: what its installation needs.
+    :ivar password: the one of ``secrets`` with which the administrator logs in.
     :ivar mail: the variables that it gets while it has a mail server.
     :ivar rename: new names for the package's files, which a persistent path would hide.
     :ivar database: the recommended one of ``databases``.
@@ -65,6 +66,7 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_u
     install_memory: str = ""
     note: str = ""
     secrets: tuple[str, ...] = ()
+    password: str = ""
     database: str = ""
     databases: Mapping[str, Mapping[str, str]] = {}
     mail: Mapping[str, str] = {}

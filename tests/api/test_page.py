@@ -17,7 +17,7 @@ from ood.common.html_report import FILES
 from ood.events.bus import KINDS
 from tests.api.support import BASE, Answer, ApiCase
 
-SENT_BYTES_MAX = 208 * 1024
+SENT_BYTES_MAX = 224 * 1024
 """All views together, compressed: under two seconds on a slow mobile connection."""
 FIRST_BYTES_MAX = 132 * 1024
 STATIC_IMPORT = r"""(?m)^(?:import|export) [^;]*?["'](\.[\w./-]+\.js)["'];"""

@@ -50,6 +50,8 @@ VIEWS = (
     "#/apps/shop/jobs",
     "#/apps/shop/clones",
     "#/apps/shop/log",
+    "#/apps/shop/files",
+    "#/apps/shop/command",
     "#/apps/shop/settings",
     "#/apps/shop/env",
     "#/apps/shop/domains",

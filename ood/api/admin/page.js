@@ -173,6 +173,7 @@ async function startSession() {
   if (lastUser !== null && lastUser !== name) return void location.reload();
   lastUser = name;
   Object.assign(rights, { isAdmin: !user.readOnly && !user.apps, mayDevelop: !user.readOnly, isLimited: Boolean(user.apps) });
+  rights.mayUseShell = rights.isAdmin || Boolean(user.shell);
   document.documentElement.dataset.access = rights.isAdmin ? "write" : rights.mayDevelop ? "develop" : "read";
   for (const item of nav.children) if (item !== machines) show(item, mayOpen(item.dataset.view));
   text(accountLink, name).setAttribute("aria-label", `Your account: ${name}`);

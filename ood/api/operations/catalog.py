@@ -29,9 +29,10 @@ class CatalogHandlers(OperationGroup):
                 package=recipe.package,
                 database=TITLES.get(recipe.database, ""),
                 memory_bytes=parse_size_bytes(recipe.memory),
-                install_memory_bytes=peak_memory_bytes(recipe),
+                install_memory_bytes=parse_size_bytes(recipe.install_memory),
                 fits=peak_memory_bytes(recipe) <= free,
                 license=recipe.license,
+                password=recipe.password,
                 guide=guide_sections(recipe),
             )
             for name, recipe in catalog().items()

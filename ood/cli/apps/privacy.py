@@ -12,6 +12,11 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.cli.settings.config import show_app_trouble
 from ood.cli.status.describe import shown_state
+from ood.model.access.privacy import with_password_hint
+
+CERTIFICATE_SECONDS = 20.0
+"""Wait for a first certificate, which usually takes a few seconds."""
+POLL_SECONDS = 0.5
 
 
 @command("private", "ood private blog.example", "ood private blog.example --new-link")
@@ -37,16 +42,33 @@ async def private_command(session: CommandContext, app: str, *, new_link: bool) 
 async def show_private_status(session: CommandContext, status: responses.AppStatus) -> None:
     """Print a private app's state and link, and how to publish it."""
     name, output = status["name"], session.output
+    obstacle = await _wait_for_certificate(session, name) if status["certificate"] else ""
     found = await session.client.ask(routes.private_link(name))
     step = "Create your account" if found["needsAccount"] else "Open it"
     output.say(f"{name} is {shown_state(status)}, and private. {step}: {found['link']}")
-    if found["note"]:
-        output.say(f"  {found['note']}")
+    if obstacle and found["link"].startswith("http:"):
+        output.say(f"  Without HTTPS, its key and your password travel unencrypted: {obstacle}")
+    if note := with_password_hint(found["note"], found.get("password", "")):
+        output.say(f"  {note.replace('{app}', quote(name))}")
     if not found["ownLogin"]:
         output.say("It has no login of its own, so anyone with this link can administer it.")
     elif not status.get("cloneOf"):
         text = "Then" if found["needsAccount"] else "To open it to everyone"
         output.advise(text, f"ood publish {quote(name)}")
+
+
+async def _wait_for_certificate(session: CommandContext, name: str) -> str:
+    """Wait briefly while an app's certificate is being obtained; return why it has none."""
+    deadline = session.client.clock.seconds() + CERTIFICATE_SECONDS
+    with session.waiting(f"obtaining a certificate for {name}"):
+        while certificate := (await session.client.ask(routes.get_app(name)))["certificate"]:
+            if certificate["state"] != "pending":
+                is_wanted = certificate["state"] in {"terms", "failed"}
+                return "; ".join(certificate["trouble"]) if is_wanted else ""
+            if session.client.clock.seconds() > deadline:
+                return f"the certificate isn't ready yet; then run: ood private {quote(name)}"
+            await session.sleep(POLL_SECONDS)
+    return ""
 
 
 @command("publish", "ood publish blog.example")

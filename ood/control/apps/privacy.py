@@ -72,6 +72,7 @@ class PrivacyCommands:
             needs_account=bool(probe and await probe_succeeds(self.deps, name, probe)),
             own_login=has_login(app),
             note=recipe.note.replace("{app}", quote(name)) if recipe else "",
+            password=recipe.password if recipe else "",
         )
 
     @deferred

@@ -11,6 +11,7 @@ from ood.control.settings.generated_secrets import new_secret_value
 from ood.control.settings.provenance import PERSISTENT_KEY, SCRIPT
 from ood.detect.building.facts import START_COMMAND
 from ood.errors import Fault, InvalidError
+from ood.model.access.privacy import with_password_hint
 from ood.model.apps.recipes import RECIPE
 from ood.model.data.engines import REDIS, SQLITE
 from ood.model.deployment.release import DeployOrder
@@ -99,7 +100,8 @@ def apply_recipe(
         ref=_version(order) or given.get("ref") or former_ref or record.ref,
         answers={**order.answers, DATABASE: servers},
     )
-    return NewApp(order, supplied | on_top_of(supplied, given), recipe.note)
+    note = with_password_hint(recipe.note, recipe.password)
+    return NewApp(order, supplied | on_top_of(supplied, given), note)
 
 
 def on_top_of(base: Mapping[str, Any], values: Mapping[str, Any]) -> dict[str, Any]:

@@ -6,6 +6,7 @@ import hashlib
 import re
 from collections.abc import Iterator
 from ipaddress import ip_network
+from shlex import quote
 
 import msgspec
 
@@ -34,6 +35,7 @@ class PrivateLink(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar needs_account: whether the app still waits for its first account.
     :ivar own_login: whether the app has a login of its own.
     :ivar note: what its recipe says about the first visit, such as how to log in; may be empty.
+    :ivar password: the variable with the password that ood has generated; may be empty.
     """
 
     link: str
@@ -41,6 +43,13 @@ class PrivateLink(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     needs_account: bool
     own_login: bool
     note: str
+    password: str = ""
+
+
+def with_password_hint(note: str, password: str) -> str:
+    """Add to a recipe's note the command that prints its password; ``{app}`` stands for the app."""
+    hint = password and f"to see the password: ood run {{app}} -- printenv {quote(password)}"
+    return "; ".join(filter(None, (note, hint)))
 
 
 def cookie_for(key: str) -> str:

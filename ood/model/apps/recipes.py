@@ -67,9 +67,10 @@ class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar package: its name on npm.
     :ivar database: the title of the database server that it gets by default; may be empty.
     :ivar memory_bytes: the memory that it needs.
-    :ivar install_memory_bytes: the memory that its installation and updates need.
+    :ivar install_memory_bytes: the memory that its installation needs.
     :ivar fits: whether this server has enough memory available for both.
     :ivar license: its makers' licence, and any limits on its use.
+    :ivar password: the variable with its generated password; empty if it has none.
     """
 
     source: str
@@ -82,4 +83,5 @@ class CatalogApp(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     fits: bool
     install_memory_bytes: int
     license: str
+    password: str
     guide: tuple[GuideSection, ...]

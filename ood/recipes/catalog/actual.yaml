@@ -3,7 +3,8 @@ package: "@actual-app/sync-server"
 description: Personal finances with envelope budgeting.
 website: https://actualbudget.org/docs/config/
 license: MIT
-memory: 250M
+memory: 300M
+installMemory: 450M
 note: browsers run Actual only over HTTPS, or on a name that ends in .localhost
 files:
   config.json: |

@@ -1,10 +1,11 @@
 title: Cloud Commander
-description: File manager with an editor
+description: File manager with an editor.
 website: https://cloudcmd.io/
 package: cloudcmd
 license: MIT
 note: 'admit only people you trust: it doesn''t keep them inside the directory that it shows'
 memory: 200M
+installMemory: 550M
 settings:
   node: "24"
   ref: 19.* # the newest major version that has been tested

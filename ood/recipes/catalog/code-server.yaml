@@ -4,7 +4,8 @@ description: VS Code in the browser, with a terminal.
 website: https://coder.com/docs/code-server
 license: MIT
 memory: 1G
-note: 'to see the password: ood run {app} -- printenv PASSWORD'
+installMemory: 850M
+password: PASSWORD
 secrets: [PASSWORD]
 settings:
   node: "24"

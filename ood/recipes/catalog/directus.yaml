@@ -4,6 +4,7 @@ description: Headless CMS, with an API for your database.
 website: https://directus.io/docs/configuration/intro
 license: MSCL-1.0-GPL; without a key, 3 seats, 25 collections, 5 flows and no single sign-on
 memory: 1G
+installMemory: 1100M
 secrets: [SECRET]
 database: postgres
 databases:

@@ -4,6 +4,7 @@ description: Builds AI agents and chatbots visually.
 website: https://docs.flowiseai.com/configuration/environment-variables
 license: Apache-2.0; its code for logins and workspaces has a commercial licence, and more than one user needs a key
 memory: 1G
+installMemory: 2500M
 mail:
   SMTP_URL: "{smtp.url}"
   SENDER_EMAIL: "{smtp.from}"

@@ -4,6 +4,7 @@ description: Connects smart-home devices to Apple Home.
 website: https://github.com/homebridge/homebridge/wiki
 license: Apache-2.0
 memory: 300M
+installMemory: 600M
 note: 'Apple Home finds it once you have opened its port to your home network: ood help homebridge'
 files:
   start.mjs: |

@@ -1,9 +1,10 @@
 title: JSON Server
-description: REST API from a JSON file, for prototypes
+description: REST API from a JSON file, for prototypes.
 website: https://github.com/typicode/json-server/tree/v0
 package: json-server
 license: MIT
 memory: 100M
+installMemory: 250M
 settings:
   node: "24"
   ref: 0.17.* # 1.0 is still a beta

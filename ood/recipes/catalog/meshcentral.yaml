@@ -1,10 +1,11 @@
 title: MeshCentral
-description: Remote desktop and device management
+description: Remote desktop and device management.
 website: https://ylianst.github.io/MeshCentral/
 package: meshcentral
 note: 'it works only over HTTPS; if the link has http://, it needs a certificate: ood help https'
 license: Apache-2.0
 memory: 300M
+installMemory: 450M
 secrets: [SESSION_KEY]
 mail:
   SMTP_URL: "{smtp.url}"

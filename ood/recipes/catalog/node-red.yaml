@@ -4,7 +4,9 @@ description: Low-code flows that connect devices and services.
 website: https://nodered.org/docs/user-guide/runtime/configuration
 license: Apache-2.0
 memory: 250M
-note: 'log in as admin; to see the password: ood run {app} -- printenv ADMIN_PASSWORD'
+installMemory: 350M
+note: log in as admin
+password: ADMIN_PASSWORD
 secrets: [ADMIN_PASSWORD]
 files:
   settings.js: |

@@ -4,6 +4,7 @@ description: Backend for mobile and web apps.
 website: https://docs.parseplatform.org/parse-server/guide/
 license: Apache-2.0
 memory: 500M
+installMemory: 500M
 note: 'its API is at /parse; to see the application ID and the master key: ood run {app} -- printenv PARSE_SERVER_APPLICATION_ID PARSE_SERVER_MASTER_KEY. Other computers can use that key only if they are in PARSE_SERVER_MASTER_KEY_IPS'
 secrets: [PARSE_SERVER_APPLICATION_ID, PARSE_SERVER_MASTER_KEY, PARSE_SERVER_MAINTENANCE_KEY]
 database: mongodb

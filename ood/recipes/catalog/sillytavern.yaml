@@ -1,9 +1,10 @@
 title: SillyTavern
-description: Chat interface for language models
+description: Chat interface for language models.
 website: https://docs.sillytavern.app/administration/
 package: sillytavern
 license: AGPL-3.0
 memory: 1G
+installMemory: 900M
 settings:
   node: "24"
   # It creates backups at its start, and keeps plugins and global extensions among its code, which is read-only.

@@ -1,10 +1,11 @@
 title: TiddlyWiki
-description: Personal wiki and notebook
+description: Personal wiki and notebook.
 website: https://tiddlywiki.com/#WebServer
 package: tiddlywiki
 repository: tiddlywiki5
 license: BSD-3-Clause
 memory: 150M
+installMemory: 200M
 settings:
   node: "24"
   script: node_modules/tiddlywiki/tiddlywiki.js

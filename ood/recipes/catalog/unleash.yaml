@@ -4,7 +4,9 @@ description: Feature flags for your own software.
 website: https://docs.getunleash.io/deploy/configuring-unleash
 license: AGPL-3.0-or-later
 memory: 500M
-note: 'log in as admin; to see the first password: ood run {app} -- printenv UNLEASH_DEFAULT_ADMIN_PASSWORD'
+installMemory: 600M
+note: log in as admin
+password: UNLEASH_DEFAULT_ADMIN_PASSWORD
 secrets: [UNLEASH_SECRET, UNLEASH_DEFAULT_ADMIN_PASSWORD]
 database: postgres
 databases:

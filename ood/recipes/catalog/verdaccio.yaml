@@ -1,10 +1,12 @@
 title: Verdaccio
-description: Private npm registry
+description: Private npm registry.
 website: https://verdaccio.org/docs/configuration
 package: verdaccio
 license: MIT
 memory: 200M
-note: "log in as admin; to see the password: ood run {app} -- printenv ADMIN_PASSWORD"
+installMemory: 400M
+note: log in as admin
+password: ADMIN_PASSWORD
 secrets: [ADMIN_PASSWORD]
 settings:
   node: "24"

@@ -10,6 +10,7 @@ from operator import setitem
 from pathlib import Path
 from urllib.parse import urljoin
 
+from ood.model.values.units import parse_size_bytes
 from ood.recipes.shipped import catalog
 from tests.integration.catalog.drivers import Driver
 from tests.integration.catalog.memory import peak_of
@@ -21,6 +22,8 @@ from tests.support.ood import wait_until
 START_SECONDS = 300
 """The largest apps load thousands of files."""
 REDIRECTS_MAX = 5
+MEMORY_MARGIN = 1.5
+"""Node.js collects garbage later if memory is plentiful, so its peaks vary."""
 SENDER, MAIL_LOGIN = "news@example.org", ("ann@example.org", "1e5 p@ss/{port}&")
 TRUE_ADVICE = {"newer_version"}
 """The kinds of advice that the test's own choices deserve."""
@@ -55,6 +58,10 @@ class LifeCycle:
             if step.__name__ == last:
                 break
         assert not self.findings, self.findings
+        recipe = catalog()[self._recipe]
+        for name, stated in (("install", recipe.install_memory), ("fill", recipe.memory)):
+            used = self.peaks[name]
+            assert used <= parse_size_bytes(stated) * MEMORY_MARGIN, f"{name}: {used >> 20} MiB"
 
     def note_findings(self, step: str) -> None:
         listed = self._server.json("problems")

@@ -97,6 +97,6 @@ class PlanTests(WebPageCase):
         self.page.locator("[name=name]").fill("trains")
         self.page.locator("[name=source]").fill(source)
         self.button("Show the plan").click()
-        self.button("Set systemPackages").click()
+        self.button("Change the system packages").click()
         self.button("Save", self.dialog()).click()
         self.page.get_by_role("cell", name="systemPackages sl").wait_for()

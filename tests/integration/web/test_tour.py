@@ -23,8 +23,8 @@ if TYPE_CHECKING:
     from playwright.sync_api import Page
 
 DOMAIN = "ood.team.localhost"
-FOLLOW = r"^#/(?!apps/(?!blog/)[^/]+/)"
-"""All views, but the tabs of only one app."""
+FOLLOW = r"^#/(?!apps/(?!blog/)[^/]+/|.*/files/[^~])"
+"""All views, but the tabs of only one app, and none of its subdirectories."""
 RESULTS = {
     f"{PREFIX}/credentials/recovery-codes": {"codes": ["0123-4567-89ab-cdef-0123"] * 10},
     f"{PREFIX}/users/invited/invitation": {"url": f"https://{DOMAIN}/ui/#…", "seconds": 7200},
@@ -66,6 +66,8 @@ AFTER_TROUBLE = {
 }
 """Scripts that open the dialogs which appear only when something has gone wrong."""
 NOT_OPENED = {
+    "file-uploads.js": ["replacing a file, which test_files opens"],
+    "terms.js": ["the CA's terms, which test_first_screen opens"],
     "rename.js": ["the notes after a rename"],
     "tab-database.js": ["undoing the loading of a dump"],
 }

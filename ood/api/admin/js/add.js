@@ -81,7 +81,7 @@ function verdict(name, { app, notStarted }) {
   return [`${name} is ${app.job ? "scheduled" : isSite(app) ? "online" : "running"}`, "ok"];
 }
 
-function resultContent(name, job, title, tone, whyTab) {
+function resultContent(name, job, privacy, [title, tone, whyTab]) {
   const link = (label, tab) => h("a.btn", { href: appLink(name, tab) }, label);
   const { app, notStarted } = job;
   if (tone === "bad") {
@@ -89,8 +89,6 @@ function resultContent(name, job, title, tone, whyTab) {
     return [h("h2", title), notStarted && h("div.error", errorView({ ...notStarted, hint: "", remedies })),
       h("div.actions", link("See why", whyTab), link("Environment variables", "env"), isProgram(app) && link("Database", "database"))];
   }
-  const privacy = privateNotice();
-  privacy.draw(app);
   return [h("h2", title), ...(app.remarks ?? []).map(findingView),
     app.private ? privacy.node : app.urls.length > 0 && h("p.urls", siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url))),
     h("div.actions", link("View app"))];
@@ -119,6 +117,7 @@ export function addView(root) {
   }
   const job = h("div");
   const result = h("section.card.stack", { hidden: true, "aria-label": "Result" });
+  const privacy = privateNotice();
   let view = null;
   let scrolledTo = null;
   let added = null;
@@ -156,12 +155,13 @@ export function addView(root) {
     show(result, added);
     if (!added) return;
     const [title, tone, whyTab] = verdict(added.app, added.job);
-    const isPrivate = (apps.get(added.app) ?? added.job.app).private;
+    const latest = apps.get(added.app) ?? added.job.app, isPrivate = latest.private;
+    privacy.draw(latest);
     if (title === added.title && isPrivate === added.job.app.private) return;
     added.job.app.private = isPrivate;
     added.title = title;
     result.className = `card stack outcome is-${tone}`;
-    result.replaceChildren(...resultContent(added.app, added.job, title, tone, whyTab).filter(Boolean));
+    result.replaceChildren(...resultContent(added.app, added.job, privacy, [title, tone, whyTab]).filter(Boolean));
   }
 
   /** Run `work(app)` for the form, and show its faults. */

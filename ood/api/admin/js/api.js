@@ -9,7 +9,7 @@ const ROOT = /^\/(services|openapi|ui\/)/;
 export const IS_PUBLIC = "public" in document.documentElement.dataset;
 export const session = new EventTarget();
 /** What the page offers its user; ood checks each request itself. A limited user sees only some apps. */
-export const rights = { isAdmin: false, mayDevelop: false, isLimited: false };
+export const rights = { isAdmin: false, mayDevelop: false, mayUseShell: false, isLimited: false };
 
 export function sessionKey() {
   return localStorage.getItem(KEY) ?? "";

@@ -12,7 +12,7 @@ import { workersTab } from './tab-workers.js';
  * @property {string} key the end of its address; people bookmark these, so they never change
  * @property {string} label
  * @property {Function} make
- * @property {'isAdmin' | 'mayDevelop'} [needs]
+ * @property {'isAdmin' | 'mayDevelop' | 'mayUseShell'} [needs]
  * @property {string[]} [notFor] the types of app that don't have it
  * @property {boolean} [needsRecipe] whether only apps from the catalog have it
  */
@@ -53,6 +53,22 @@ const TABS = {
   Log: [{ key: 'log', label: 'Log', make: lazy('./tab-log.js', 'logTab') }],
   Diagnostics: [
     { key: 'deaths', label: 'Diagnostics', make: lazy('./tab-diagnostics.js', 'diagnosticsTab') },
+  ],
+  Files: [
+    {
+      key: 'files',
+      label: 'Files',
+      make: lazy('./tab-files.js', 'filesTab'),
+      needs: 'mayUseShell',
+      notFor: ['static', 'proxy'],
+    },
+    {
+      key: 'command',
+      label: 'Run a command',
+      make: lazy('./tab-command.js', 'commandTab'),
+      needs: 'mayUseShell',
+      notFor: ['static', 'proxy'],
+    },
   ],
   Resources: [
     { key: 'workers', label: 'Workers', make: workersTab, notFor: ['static'] },

@@ -35,7 +35,7 @@ const HEADLINES = {
 /** @type {Record<string, Figure>} */
 const CERTIFICATES = {
   partial: ['some domains have no certificate', 'warn'],
-  terms: ["the certificate authority's terms are not accepted", 'warn'],
+  terms: ['no certificate yet', 'warn'],
   pending: ['obtaining a certificate'],
   failed: ["a certificate can't be obtained", 'bad'],
 };
@@ -125,16 +125,18 @@ function codeOrigin({ type, release }) {
 function versionView({ origin, version, update, release, built }) {
   const { commit, verdict } = release ?? {};
   const isTag = update?.current && !commit?.name.startsWith(update.current);
+  const named = isTag ? update.current : version;
+  const lead = commit?.message || (named ? `Version ${named}` : origin);
   const facts = {
     Commit: commit && [h('code.chip', commitId(commit)), ` by ${commit.author}`],
     [update?.pinned ? 'Pinned to' : 'Follows']:
       update && (update.ref ? h('code.chip', update.ref) : 'the default branch'),
-    Version: isTag ? update.current : version,
+    Version: commit?.message && named,
     Built: built,
     Verdict: verdictView(verdict)?.[0],
     'Next update': update?.nextUpdate && dateTime(update.nextUpdate),
   };
-  return [h('p.lead', commit?.message || origin), h('dl.facts', factRows(facts))];
+  return [h('p.lead', lead), h('dl.facts', factRows(facts))];
 }
 
 /**

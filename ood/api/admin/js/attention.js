@@ -48,8 +48,8 @@ function problemRow(first) {
 
 /** Return the advice for an app's page or the start page, as lists with one cause each, and each app once. */
 function adviceGroups(name, areSteps) {
-  // Most closed ports are meant to be, and the start page has its own notice for the CA's terms.
-  const isForStartPage = ({ kind, subject }) => kind !== "openPorts" && !(kind === "certificate" && apps.get(subject)?.certificate?.needsTerms);
+  // Most closed ports are meant to be, and the start page shows newer versions and the CA's terms elsewhere.
+  const isForStartPage = ({ kind, subject }) => !["openPorts", "newer_version"].includes(kind) && !(kind === "certificate" && apps.get(subject)?.certificate?.needsTerms);
   const groups = new Map();
   for (const { cause, evidence, remedies, apps: about, isStep = false } of advice.filter(name ? (item) => item.apps.includes(name) : isForStartPage)) {
     if (isStep !== areSteps) continue;
@@ -90,6 +90,20 @@ function card(label, kind, listKind, makeRow) {
   };
 }
 
+/** A list that takes one line until it is opened. */
+function foldedCard(label) {
+  const title = h("summary"), list = h("ul.alerts"), rows = new List(list, adviceRow);
+  const node = h("section.card.notice.folded", { "aria-label": label, hidden: true }, h("details", title, list));
+  return {
+    node,
+    update(items, keyOf) {
+      show(node, items.length);
+      text(title, `${label}: ${count(items.length, "piece")} of advice`);
+      rows.update(items, keyOf);
+    },
+  };
+}
+
 /** Return the diagnoses that the list doesn't repeat, apart from their figures, which keep changing. */
 export function unlisted(name, diagnoses) {
   const gist = (words) => words.toLowerCase().replace(/[\d.,]/g, "");
@@ -101,7 +115,7 @@ export function unlisted(name, diagnoses) {
 export function attention(name) {
   const trouble = card("Problems", "notice.trouble", "problems", problemRow);
   const steps = card("Steps left", "notice", "alerts", adviceRow);
-  const notes = card("Good to know", "notice", "alerts", adviceRow);
+  const notes = !name ? foldedCard("Good to know") : card("Good to know", "notice", "alerts", adviceRow);
   return {
     nodes: [trouble.node, steps.node, notes.node],
     draw() {

@@ -11,9 +11,11 @@ import { bytes } from './format.js';
  * @property {string} description
  * @property {string} database
  * @property {number} memoryBytes
+ * @property {number} installMemoryBytes
  * @property {boolean} fits
  * @property {string} website
  * @property {string} license
+ * @property {string} password
  * @property {{ title: string, text: string }[]} guide
  */
 
@@ -22,7 +24,8 @@ import { bytes } from './format.js';
  * @param {(source: string) => void} choose
  */
 function card(app, choose) {
-  const needs = [`${bytes(app.memoryBytes)} of memory`, app.database].filter(Boolean).join(', ');
+  const memory = `${bytes(app.memoryBytes)} of memory (${bytes(app.installMemoryBytes)} to install)`;
+  const needs = [memory, app.database].filter(Boolean).join(', ');
   return h(
     'button.card',
     { type: 'button', value: app.source, onclick: () => choose(app.source) },

@@ -21,10 +21,12 @@ const IN_PROGRESS_RELOAD_MS = 2000, VERDICT_RELOAD_MS = 10_000;
 
 function description({ build, release }) {
   if (!build && !release) return "Snapshot only";
-  const { source, commit, ref } = release ?? build;
-  const title = commit ? [h("code", commitId(commit)), " ", h("b", escapeControls(commit.message) || "no message")] : [ref, source].filter(Boolean).join(" of ") || "Update";
+  const { source, commit, ref, version } = release ?? build;
+  const origin = [ref, source].filter(Boolean).join(" of ");
+  const title = commit ? [h("code", commitId(commit)), " ", h("b", escapeControls(commit.message) || "no message")]
+    : version ? h("b", `Version ${escapeControls(version)}`) : origin || "Update";
   const id = release?.name ?? build.release;
-  const details = [commit && escapeControls([commit.author, source].filter(Boolean).join(", ")), id && `release ${id}`];
+  const details = [commit ? escapeControls([commit.author, source].filter(Boolean).join(", ")) : version && origin, id && `release ${id}`];
   return [h("span", title), details.filter(Boolean).map((line) => h("small.reason", line))];
 }
 

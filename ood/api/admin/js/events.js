@@ -17,7 +17,7 @@ const OUTCOMES = {
 
 /** Return an actor's name and, if that doesn't say it, their channel. */
 export function who({ via, name }) {
-  return { page: [name || "admin", "web interface"], command: [name, "command line"], api: name ? [name, "API token"] : ["API token"], push: ["git push"] }[via] ?? ["ood", "automatic"];
+  return { page: [name || "admin", "web interface"], command: [name, "command line"], api: name ? [name, "API token"] : ["API token"], push: ["git push"], ssh: [name, "SSH key"] }[via] ?? ["ood", "automatic"];
 }
 
 /** Link the app's name, except on its own page and where it is part of a longer one, such as a host name. */

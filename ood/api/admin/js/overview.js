@@ -1,4 +1,4 @@
-// The start page: the server, its problems, all apps, and the latest actions.
+// The start page: the server, all apps, their problems, and the latest actions.
 
 import * as actions from "./actions.js";
 import { lazy, rights } from "./api.js";
@@ -103,8 +103,10 @@ export function grouped(list) {
 }
 
 export const nameCell = customCell(({ name }) => {
-  const version = h("small"), site = siteLink();
-  return [[h("a", { href: appLink(name), "data-home-of": name }, hostName(name)), version, site.node], (app) => {
+  const version = h("small"), newer = h("small.newer"), site = siteLink();
+  return [[h("a", { href: appLink(name), "data-home-of": name }, hostName(name)), version, newer, site.node], (app) => {
+    const available = app.update?.newer || app.update?.major;
+    show(text(newer, `${available} is available`), available);
     text(version, [app.previewOf ? `preview of ${app.previewBranch}` : app.cloneOf && "clone", app.type !== "node" && KINDS[app.type], app.version && `v${app.version}`].filter(Boolean).join(" · "));
     version.parentNode.classList.toggle("nested", Boolean(app.isNested));
     site.update(app);
@@ -169,10 +171,11 @@ export async function overview(root) {
   const unfinished = h("section", h("h2", "Unfinished installations"), installations.node);
   const recent = feed(() => ({ limit: 8 }));
   const terms = termsNotice();
-  root.append(...machine.nodes, ...trouble.nodes, terms.node,
+  root.append(...machine.nodes,
     h("section", { "aria-label": "Apps" },
       h("div.heading", h("h2", "Apps"), summary, h("div.actions", search, h("a.btn.primary.changes", { href: "#/add" }, icon("plus"), "Add app"))),
       table.node, none),
+    ...trouble.nodes, terms.node,
     unfinished,
     h("section", { "aria-label": "History" },
       h("div.heading", h("h2", "History"), h("a.more", { href: "#/events" }, "See all")),

@@ -15,6 +15,7 @@ import { settingsRemedy } from './remedy-settings.js';
 import { rollbackDialog } from './rollback-dialog.js';
 import { undoChange } from './settings-history.js';
 import { confirmRestore, takeSnapshot } from './snapshots.js';
+import { askForTerms } from './terms.js';
 import { button, toast } from './ui.js';
 import { pendingRebuild } from './unapplied.js';
 
@@ -187,6 +188,8 @@ const FOR_ADMINISTRATORS = {
 /** @param {string[]} words */
 async function offerFor(words) {
   const change = settingsChange(words);
+  if (rights.isAdmin && change?.changes.join() === 'acmeAgreeTos,true')
+    return { label: 'Set up HTTPS', open: askForTerms };
   if (change) return settingsRemedy(change);
   const updated = matchForm('update APP', words)?.APP;
   if (updated && rights.mayDevelop && pendingRebuild(apps.get(updated)))

@@ -29,11 +29,48 @@ export const plannedApps = new Map();
 /** @param {string} key */
 const nameOf = (key) => key.replace(/^env\./, '');
 
+/**
+ * What the settings control whose names don't read as nouns.
+ * @type {Record<string, string>}
+ */
+const SUBJECTS = {
+  acknowledged: 'the accepted risks',
+  allowConnect: 'the apps that it may reach',
+  allowOutgoing: 'the outgoing connections',
+  allowRead: 'the readable paths',
+  allowRun: 'the allowed programs',
+  allowWrite: 'the writable paths',
+  args: 'the arguments',
+  confine: 'the sandbox',
+  cwd: 'the directory',
+  dependsOn: 'the apps that it needs',
+  https: 'HTTPS',
+  instances: 'the number of workers',
+  machines: 'its servers',
+  maxMemoryRestart: 'the memory that causes a restart',
+  node: 'the Node.js version',
+  nodeArgs: "Node.js's options",
+  overlap: 'how workers are replaced',
+  partOf: 'the app that it belongs to',
+  previewUnisolated: 'the isolation of previews',
+  previewsMax: 'the number of previews',
+  rehearse: 'the rehearsal of updates',
+  runTasks: 'whether jobs run',
+  shared: 'the persistent paths',
+  sticky: 'sticky sessions',
+  trustedProxiesOnly: 'who may connect',
+  verify: 'the check of new workers',
+  waitReady: 'when a worker is ready',
+};
+
 /** @param {Change[]} changes */
 function labelOf([{ key, value }, ...more]) {
   if (more.length) return key.startsWith('env.') ? 'Set the variables' : 'Change the settings';
-  if (value === null) return `Reset ${nameOf(key)}`;
-  return key === 'blockCrawlers' ? 'Block these crawlers' : `Set ${nameOf(key)}`;
+  if (key.startsWith('env.')) return `${value === null ? 'Remove' : 'Set'} ${nameOf(key)}`;
+  if (key === 'blockCrawlers' && value !== null) return 'Block these crawlers';
+  const [head] = key.split('.');
+  const words = head.replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+  return `${value === null ? 'Reset' : 'Change'} ${SUBJECTS[head] ?? `the ${words}`}`;
 }
 
 /**

@@ -5,8 +5,8 @@ const COMMAND_NAMES = `
   apply audit backup cache catalog cert chown clone cluster completion config cron database delete deploy
   dismiss doctor env export help import init install lb log mail maintenance monit move nginx node notify
   password plan preview private problems profile publish releases rename report restart restore
-  rollback rotate-secrets run scale shell signal snapshots standby start status stop takeover token traffic
-  update user web why worker`;
+  rollback rotate-secrets run scale shell signal snapshots ssh-key standby start status stop takeover token
+  traffic update user web why worker`;
 const START = `(?:sudo |as root: |ood (?:${COMMAND_NAMES.trim().replace(/\s+/g, '|')})\\b)`;
 /** A command that is suggested, up to the punctuation that ends it. */
 const SUGGESTION = new RegExp(

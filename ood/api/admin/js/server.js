@@ -3,6 +3,7 @@
 import { List, attribute, h, icon, show, text } from "./dom.js";
 import { ago, bytes, count } from "./format.js";
 import { apps, cluster, link, polled, problems } from "./live.js";
+import { button } from "./ui.js";
 
 const MACHINE_MS = 5_000;
 const BACKUPS_MS = 60_000;
@@ -40,7 +41,7 @@ function machineFigures({ disks, memoryBytes, freeMemoryBytes, load, cores, cpuP
 function backupFigure({ state, good, running, sameMachine, gaps = [] }) {
   const detail = {
     off: "backups are turned off", none: "restic is not installed", failed: "the last backup, or its test, has failed", late: "the next one is overdue",
-  }[state] ?? `${gaps.length ? "not complete; " : ""}kept on ${sameMachine ? "this server only" : "another server"}`;
+  }[state] ?? `${gaps.length ? "not complete; " : ""}${good ? "" : "to be "}kept on ${sameMachine ? "this server only" : "another server"}`;
   return {
     label: "Last backup", href: "#/backups", value: good ? ago(good) : "none", detail: running ? `${running} …` : detail,
     tone: ["failed", "late"].includes(state) ? "bad" : good && !gaps.length ? null : "warn",
@@ -52,9 +53,11 @@ export function server() {
   const backups = polled(() => "/backups", BACKUPS_MS);
   const name = h("h1", { tabindex: "-1" }, "Server");
   const well = h("span.badge.ok", { hidden: true }, h("span.pic", icon("online")), "No problems");
+  // With many apps, the list of problems is out of sight.
+  const trouble = button("", () => document.querySelector(".notice.trouble").scrollIntoView(), { class: "btn small danger", hidden: true });
   const list = h("ul.tiles"), tiles = new List(list, tile);
   return {
-    nodes: [h("div.heading", name, well), list],
+    nodes: [h("div.heading", name, well, trouble), list],
     ready: Promise.all([machine.ready, backups.ready]),
     draw() {
       const figures = machine.get(), backup = backups.get(link.actions);
@@ -63,6 +66,8 @@ export function server() {
       const doubtful = [...apps.values()].some(({ state }) => ["errored", "waiting-restart"].includes(state))
         || cluster.machines.some(({ answers }) => !answers);
       show(well, link.loaded && link.state === "open" && !problems.length && !doubtful);
+      const open = problems.filter(({ silencedUntil }) => !silencedUntil).length;
+      show(text(trouble, `See ${count(open, "problem")}`), open);
       tiles.update([...(figures ? machineFigures(figures) : []), ...(backup ? [backupFigure(backup)] : [])], ({ label }) => label);
     },
   };

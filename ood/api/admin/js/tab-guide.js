@@ -3,6 +3,7 @@
 import { request } from './api.js';
 import { h } from './dom.js';
 import { apps } from './live.js';
+import { passwordButton } from './privacy.js';
 import { empty } from './ui.js';
 
 /** @param {string} words */
@@ -45,6 +46,7 @@ export async function guideTab(root, name) {
   );
   root.append(
     h('p', `${app.title}. Licence: ${app.license}. `, manual),
+    app.password ? h('p', passwordButton(name, app.password)) : '',
     ...app.guide.map(({ title, text }) =>
       h('section.stack', h('h2', title), blocks(text.replaceAll('{app}', name)))
     )

@@ -111,7 +111,8 @@ const detailsOf = (app, release) => ({
   Port: app.type === "node" && app.port,
   User: app.user,
   Schedule: app.job?.schedule,
-  "Requests pass through ood": app.proxiedBecause.length > 0 && `to apply these settings: ${app.proxiedBecause.join(", ")}`,
+  Requests: app.proxiedBecause.length > 0
+    && `ood checks and forwards each one, because of the setting${app.proxiedBecause.length > 1 ? "s" : ""} ${app.proxiedBecause.map((key) => `"${key}"`).join(", ")}`,
 });
 
 function detailsView({ urls, ...facts }) {

@@ -4,7 +4,7 @@ import { request } from "./api.js";
 import { dialog } from "./dialog.js";
 import { h, show } from "./dom.js";
 import { count, day } from "./format.js";
-import { accessText, roleField } from "./roles.js";
+import { accessText, roleField, shellField } from "./roles.js";
 import { copyDialog } from "./secrets.js";
 import { button, customCell, empty, field, grid, textInput, toast } from "./ui.js";
 
@@ -26,6 +26,24 @@ function add(load) {
   });
 }
 
+function change({ name, shell }, load) {
+  const allowed = shellField(shell);
+  dialog({
+    title: `Access of ${name}`, ok: "Change", fields: [allowed],
+    submit: async () => {
+      await request("PATCH", `/tokens/${encodeURIComponent(name)}`, { shell: allowed.control.checked });
+      await load();
+    },
+  });
+}
+
+const rowActions = (load) => customCell(({ name }) => {
+  let token;
+  const access = button("Change access", () => change(token, load), { "aria-label": `Change access of ${name}` });
+  const revoke = button("Revoke", () => confirmRevocation(name, load), { class: "btn danger", "aria-label": `Revoke ${name}` });
+  return [[access, revoke], (latest) => show(access, !(token = latest).readOnly)];
+});
+
 const confirmRevocation = (name, load) => dialog({
   title: `Revoke ${name}?`, ok: "Revoke", tone: "danger", body: h("p", "The token stops working at once."),
   submit: async () => {
@@ -41,7 +59,7 @@ export function tokenList() {
     ["Role", "source", accessText],
     ["Created", "", (token) => day(token.created)],
     ["Expires", "", (token) => (token.expired ? "expired" : token.expires ? day(token.expires) : "never")],
-    ["", "acts", customCell(({ name }) => [button("Revoke", () => confirmRevocation(name, load), { class: "btn danger", "aria-label": `Revoke ${name}` })])],
+    ["", "acts", rowActions(load)],
   ], (token) => token.name);
   const none = empty("No API tokens yet. A token lets CI or a developer's computer deploy the apps that you choose.");
   async function load() {

@@ -18,7 +18,7 @@ const VERDICT_BADGES = {
 /**
  * @typedef {{ name: string, message: string }} Commit
  * @typedef {{ name: string, time: string, current: boolean, replaced?: string,
- *   commit?: Commit }} Release
+ *   commit?: Commit, version?: string }} Release
  */
 
 /** @param {Commit} [commit] */
@@ -26,7 +26,8 @@ export const commitText = (commit) =>
   commit && `${commitId(commit)} ${escapeControls(commit.message)}`;
 
 /** @param {Release} release */
-export const releaseText = ({ name, commit }) => commitText(commit) ?? `release ${name}`;
+export const releaseText = ({ name, commit, version }) =>
+  commitText(commit) ?? (version ? `version ${escapeControls(version)}` : `release ${name}`);
 
 /** @param {Verdict | null} [verdict] */
 export const isPending = (verdict) =>

@@ -1,0 +1,142 @@
+// The dialogs of the Files page. A file's content is only ever the value of a text area.
+
+import { appPath, followSteps, request } from './api.js';
+import { dialog } from './dialog.js';
+import { h } from './dom.js';
+import { dateTime, escapeControls } from './format.js';
+import { field, textInput, toast } from './ui.js';
+
+/**
+ * @typedef {object} Target a file or directory
+ * @property {string} app
+ * @property {string} path
+ * @property {() => unknown} reload called after a change
+ * @typedef {{ name: string, type: string, size: number, modified: string, isLink: boolean,
+ *   writable: boolean, persistence: 'persistent' | 'temporary' | 'release' | 'mixed' }} Entry
+ */
+
+export const NOT_KEPT =
+  'An update sets this aside if it came with the release, or if the app could load it as code. To keep it, commit it, or have its path added to the setting shared.';
+
+/** @type {(app: string, action: string, body: object) => Promise<any>} */
+export const post = (app, action, body) => request('POST', appPath(app, 'files', action), body);
+
+/**
+ * @param {string} directory
+ * @param {string} name
+ */
+export const pathIn = (directory, name) =>
+  directory || name === '~' ? `${directory || '.'}/${name}` : name;
+
+/** @type {(target: Target, entry: Entry) => Promise<void>} */
+export async function edit({ app, path, reload }, { writable, persistence }) {
+  const address = appPath(app, 'files', 'text');
+  const { content, version } = await request('GET', `${address}?${new URLSearchParams({ path })}`);
+  // A text area has only line feeds.
+  const newline = content.includes('\r') ? '\r\n' : '\n';
+  const mayEdit = writable && content.replace(/\r\n?|\n/g, newline) === content;
+  const area = h('textarea.code', { rows: 22, spellcheck: 'false', readonly: !mayEdit });
+  area.value = content;
+  const reason = writable
+    ? 'It has mixed line endings, which saving would change.'
+    : 'It is read-only, because it comes with the release.';
+  const doc = mayEdit ? (persistence === 'temporary' ? NOT_KEPT : '') : reason;
+  async function submit() {
+    await request('PUT', address, { path, version, content: area.value.replaceAll('\n', newline) });
+    toast(`Saved ${escapeControls(path)}`, 'ok', 'The app may need a restart to read it.');
+    reload();
+  }
+  const opened = area.value;
+  const node = dialog({
+    title: escapeControls(path),
+    ok: 'Save',
+    fields: [field('content', 'Content', area, doc)],
+    submit: mayEdit ? submit : undefined,
+  });
+  node.classList.add('wide');
+  node.addEventListener('cancel', (/** @type {Event} */ event) => {
+    if (area.value !== opened) event.preventDefault(); // Escape must not discard an edit
+  });
+}
+
+/** @type {(target: Target, entry: Entry) => void} */
+export function rename({ app, path, reload }, entry) {
+  const name = field('name', 'New name', textInput());
+  name.control.value = entry.name;
+  dialog({
+    title: `Rename ${escapeControls(entry.name)}`,
+    ok: 'Rename',
+    fields: [name],
+    async submit() {
+      await post(app, 'rename', { path, name: name.control.value });
+      reload();
+    },
+  });
+}
+
+/** @type {(target: Target, entry: Entry) => void} */
+export function remove({ app, path, reload }, { name, type, isLink }) {
+  const what = type === 'directory' ? 'the directory with all that it contains' : 'the file';
+  dialog({
+    title: `Delete ${escapeControls(name)}?`,
+    ok: 'Delete',
+    tone: 'danger',
+    body: h(
+      'p',
+      isLink
+        ? 'This deletes only the symlink, which the app may need to find its files.'
+        : `This deletes ${what}. Only a backup or snapshot can bring it back.`
+    ),
+    async submit() {
+      await post(app, 'delete', { path });
+      reload();
+    },
+  });
+}
+
+/** @param {Target} directory */
+export function createDirectory({ app, path, reload }) {
+  const name = field('path', 'Name', textInput());
+  dialog({
+    title: 'New directory',
+    ok: 'Create',
+    fields: [name],
+    async submit() {
+      await post(app, 'directory', { path: pathIn(path, name.control.value) });
+      reload();
+    },
+  });
+}
+
+/** @param {Target} target its path may be a file's, or the beginning of a deleted one's */
+export async function restore({ app, path, reload }) {
+  /** @type {{ backups: { name: string, time: string }[] }} */
+  const { backups } = await request('GET', appPath(app, 'files', 'backups'));
+  if (!backups.length) throw new Error(`${app} has no backup yet.`);
+  const where = field('path', 'File or directory', textInput('uploads/logo.png'));
+  where.control.value = path;
+  const options = backups.map(({ name, time }) => h('option', { value: name }, dateTime(time)));
+  const backup = field('at', 'Backup', h('select', options));
+  const progress = h('p.doc', { role: 'status' });
+  dialog({
+    title: 'Restore from a backup',
+    ok: 'Restore',
+    body: [h('p', 'If it still exists, ood sets it aside and restarts the app.'), progress],
+    fields: [where, backup],
+    async submit() {
+      const order = { path: where.control.value, at: backup.control.value };
+      const { result } = /** @type {any} */ (
+        await followSteps(appPath(app, 'files', 'restore'), order, (/** @type {string} */ step) => {
+          progress.textContent = step;
+        }).finally(() => progress.replaceChildren())
+      );
+      reload();
+      if (result.failed[app]) throw new Error(result.failed[app]);
+      const gaps = [...result.gaps, ...result.unrestored].map(({ text }) => text);
+      if (result.down[app]) gaps.push(`${app} doesn't answer: ${result.down[app]}`);
+      const restored = `Restored ${escapeControls(order.path)}`;
+      if (gaps.length) toast(`${restored}, but something is wrong`, 'warn', gaps.join('\n'));
+      else toast(restored, 'ok', result.results[app].notes.join(' '));
+    },
+  });
+}

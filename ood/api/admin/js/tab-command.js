@@ -1,0 +1,103 @@
+// The page that runs a command as an app, with live output. It is no terminal: there is no input.
+
+import { appPath, request } from './api.js';
+import { h, show } from './dom.js';
+import { escapeControls, stripAnsi } from './format.js';
+import { RunningCommand } from './running-command.js';
+import { ariaDisable, button, errorText, field, textInput } from './ui.js';
+
+/** Earlier output is dropped, so that the page stays quick. */
+const OUTPUT_CHARACTERS_MAX = 200_000;
+
+/**
+ * Each app's last run. It outlasts the page, so that looking at the log doesn't stop it.
+ * @typedef {{ line: string, output: string, outcome: string, tone: string,
+ *   command?: RunningCommand, changed?: () => void }} Run
+ * @type {Map<string, Run>}
+ */
+const runs = new Map();
+
+/**
+ * @param {string} app
+ * @param {Run} run
+ */
+async function execute(app, run) {
+  try {
+    const order = { arguments: ['sh', '-c', `exec 2>&1\n${run.line}`] };
+    const { id } = await request('POST', appPath(app, 'commands'), order);
+    run.command = new RunningCommand(app, id);
+    run.changed?.();
+    const following = run.command.follow((text) => {
+      run.output += text;
+      if (run.output.length > OUTPUT_CHARACTERS_MAX)
+        run.output = `… (earlier output is left out)\n${run.output.slice(-OUTPUT_CHARACTERS_MAX)}`;
+      run.changed?.();
+    });
+    const [{ status, error, hint }] = await Promise.all([following, run.command.send(new Blob())]);
+    run.outcome = error ? errorText({ message: error, hint }) : `Exit status ${status}`;
+    run.tone = error || status ? 'bad' : 'ok';
+  } catch (/** @type {any} */ problem) {
+    Object.assign(run, { outcome: errorText(problem), tone: 'bad' });
+  }
+  run.changed?.();
+}
+
+/** @param {string} output */
+const printable = (output) =>
+  stripAnsi(output)
+    .split(/\r*\n/)
+    .map((/** @type {string} */ line) =>
+      escapeControls(line.slice(line.lastIndexOf('\r') + 1).replaceAll('\t', '    '))
+    )
+    .join('\n');
+
+/**
+ * @param {HTMLElement} root
+ * @param {string} app
+ */
+export function commandTab(root, app) {
+  const line = field(
+    'command',
+    'Command',
+    textInput('npm run seed'),
+    "A shell runs it in the app's directory, with its user, variables and sandbox. It gets no input, and stops if you close this browser tab."
+  );
+  const start = h('button.btn.primary', 'Run');
+  const stop = button('Stop', () => runs.get(app)?.command?.stop());
+  const status = h('span.lines', { role: 'status' });
+  const output = h('pre.log.output', { tabindex: '0', role: 'log', 'aria-label': 'Output' });
+  const isRunning = () => runs.get(app)?.outcome === '';
+
+  function update() {
+    const run = runs.get(app);
+    const isAtEnd = output.scrollHeight - output.scrollTop - output.clientHeight < 8;
+    ariaDisable(start, isRunning());
+    show(stop, isRunning() && run?.command);
+    status.textContent = isRunning() ? 'Running …' : (run?.outcome ?? '');
+    status.className = `lines ${run?.tone ?? ''}`;
+    show(output, run?.output).textContent = printable(run?.output ?? '');
+    if (isAtEnd) output.scrollTop = output.scrollHeight;
+  }
+
+  /** @param {Event} event */
+  function onsubmit(event) {
+    event.preventDefault();
+    if (isRunning() || !line.control.value.trim()) return;
+    const run = { line: line.control.value, output: '', outcome: '', tone: '', changed: update };
+    runs.set(app, run);
+    update();
+    execute(app, run);
+  }
+
+  const earlier = runs.get(app);
+  if (earlier) {
+    earlier.changed = update;
+    line.control.value = earlier.line;
+  }
+  update();
+  root.append(
+    h('div.heading', h('h2', 'Run a command')),
+    h('form.card.stack', { onsubmit }, line.node, h('div.actions', start, stop, status)),
+    output
+  );
+}
