@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from shlex import split
+from shlex import join, split
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -116,6 +116,21 @@ class NewRecipeTests(SynchronousTestCase):
 
         self.follow("new_recipe")
         self.assert_updates_keep_content()
+
+    def test_migration_of_a_recipes_app_warns_from_a_tenth_of_a_tables_rows(self) -> None:
+        def sql(statements: str) -> str:
+            connection = "import sqlite3; sqlite3.connect('content/data/ghost.db')"
+            return join(("/usr/bin/python3", "-c", f"{connection}.executescript({statements!r})"))
+
+        def migrate(statement: str) -> str:
+            self.service.ood("config", "-a", "blog", "-s", "releaseCommand", sql(statement))
+            return self.service.ood("deploy", "blog")
+
+        self.install("app:ghost")
+        rows = ",".join(f"({number})" for number in range(20))
+        self.run_as_app(sql(f"CREATE TABLE posts (id); INSERT INTO posts VALUES {rows}"))
+        self.assertNotIn("rows were deleted", migrate("DELETE FROM posts WHERE id < 1"))
+        self.assertIn("posts (from 19 to 17)", migrate("DELETE FROM posts WHERE id < 3"))
 
     def test_files_copied_as_root_get_a_command_that_repairs_them(self) -> None:
         if os.geteuid() != 0:
