@@ -6,7 +6,7 @@ import os
 import re
 import ssl
 from argparse import ArgumentParser
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from http.client import responses
 from typing import Any
 from urllib.parse import quote, quote_plus
@@ -24,6 +24,8 @@ from ood.system.programs.protocol import FAILED, HelperProgramError
 
 UNSUPPORTED = frozenset({"auto", "localzone"})
 """The first runs a program to guess the provider, and the second edits a local file."""
+SHARED_ZONE = frozenset({"duckdns"})
+"""Providers that keep all customers in one zone, and must be given the customer's own name."""
 ZONES_CHECKED_MAX = 10
 """Zones to try new credentials on; many failed logins could lock the account."""
 SECRET_CHARACTERS_MIN = 4
@@ -82,7 +84,10 @@ def _options(request: ProviderRequest) -> dict[str, Any]:
     if request.options.keys() - options.keys():  # not named: it may be a misplaced token
         reason = f"{provider} has only these options: {', '.join(options)}"
         raise HelperProgramError(reason, code=UNTOUCHED)
+    choices = {action.dest: action.choices for action in parser._actions}
     for name, text in request.options.items():
+        if (allowed := choices.get(name)) and text not in allowed:
+            raise HelperProgramError(f"{name} must be one of: {', '.join(allowed)}", code=UNTOUCHED)
         try:
             if isinstance(options[name], bool):
                 options[name] = BOOLEAN.parse(text)
@@ -102,6 +107,7 @@ def _change(
         "provider_name": request.provider,
         "domain": zone,
         "resolve_zone_name": True,
+        "delegated": name if request.provider in SHARED_ZONE else None,
         request.provider: {**options, "domain": zone},  # where ddns looks for it
     }
     code, reason = UNTOUCHED, "the change was refused"
@@ -119,16 +125,39 @@ def _change(
 
 def describe_failure(error: Exception, secrets: Iterable[str]) -> str:
     """Describe a provider's exception, whose text may quote the request with its credentials."""
-    if isinstance(error, requests.HTTPError) and error.response is not None:
-        status = error.response.status_code
-        return f"its API returned HTTP {status} {responses.get(status, '')}".strip()
+    for cause in (error, error.__context__):  # some providers replace it with a guess
+        if isinstance(cause, requests.HTTPError) and cause.response is not None:
+            status = cause.response.status_code
+            summary = f"its API returned HTTP {status} {responses.get(status, '')}".strip()
+            reason = _masked(_reason_in(cause.response), secrets)
+            return summary if reason in summary else f"{summary}: {reason}"
     if isinstance(error, requests.exceptions.SSLError):
         return "its API has no trusted certificate"
     if isinstance(error, requests.ConnectionError):
         return "its API can't be reached"
     if isinstance(error, OSError) and error.filename:
         return "a file in its options can't be read; give base64:: and the encoded content instead"
-    text = str(error) or type(error).__name__
+    return _masked(str(error) or type(error).__name__, secrets)
+
+
+def _reason_in(response: requests.Response) -> str:
+    """Return the strings in a JSON body, or a body of plain text; nothing for HTML or XML."""
+    try:
+        return ", ".join(_strings(response.json()))
+    except ValueError:
+        return "" if response.text.lstrip().startswith("<") else response.text
+
+
+def _strings(value: object) -> Iterator[str]:
+    if isinstance(value, dict | list):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _strings(item)
+    elif isinstance(value, str) and value:
+        yield value
+
+
+def _masked(text: str, secrets: Iterable[str]) -> str:
+    """Return ``text`` as a short line of ASCII, without anything that may be a credential."""
     spellings = {
         spelling
         for secret in secrets
