@@ -84,6 +84,20 @@ class ManagerTests(SynchronousTestCase):
             self.assertEqual((found.name, found.version, found.because), wanted, files)
         self.assertIsNone(manager_of(Project(Tree({"server.js": ""}))))
 
+    def test_pnpm_can_read_the_patches_in_the_lock_file(self) -> None:
+        """pnpm 11 and later record only a patch's hash, which earlier versions refuse."""
+        overrides = "".join(f"  package-{number}: 1.0.0\n" for number in range(100))
+        head = f"lockfileVersion: '9.0'\noverrides:\n{overrides}\npatchedDependencies:\n"
+        for patch, wanted in (
+            ("  ms@2.1.3: 0a2619f0\n", "12"),
+            ("  '@types/ms@2.1.0': 0a2619f0\n", "12"),
+            ("  ms@2.1.3:\n    hash: 0a2619f0\n    path: patches/ms.patch\n", "10"),
+        ):
+            files = {"pnpm-lock.yaml": head + patch, "pnpm-workspace.yaml": "patchedDependencies:"}
+            found = manager_of(Project(Tree({"package.json": package(), **files})))
+            assert found is not None
+            self.assertEqual(found.version, wanted, patch)
+
     def test_npm_to_fetch_satisfies_what_the_project_enforces(self) -> None:
         for pinned, engine, wanted in (
             ("npm@11.19.1", {"version": ">=11.10"}, ("11.19.1", ">=11.10")),

@@ -21,10 +21,14 @@ _YARN_PATH = re.compile(r"^yarnPath:\s*[\"']?([\w./@-]+)", re.M)
 CLASSIC_YARN = "1.22.22"
 """The last version of Yarn 1."""
 _PNPM_OF_LOCK = {"5": "7", "6": "8", "9": "9"}
-"""pnpm's major version for each lock file version; pnpm 9 to 12 write the same format."""
+"""pnpm's major version for each lock file version; pnpm 9 to 12 write the same one."""
 PNPM_WITH_SETTINGS = "10"
 """The first version with settings in pnpm-workspace.yaml; it still reads those in package.json."""
 _PNPM_SETTING = re.compile(r"^(?!packages:|catalogs?:)\w+:", re.M)
+_PNPM_BARE_PATCH = re.compile(r"^patchedDependencies:\s*\n +\S.*: +\S", re.M)
+"""Since version 11, the lock file has only a hash for each patch, which earlier ones refuse."""
+PNPM_WITH_BARE_PATCHES = "12"
+"""It reads the lock files of version 11, and also runs on a Node.js before 22."""
 _MAJOR = re.compile(r"\d+")
 _YARN_OF_LOCK = {"4": "2", "5": "3", "6": "3", "8": "4.13", "9": "4.14"}
 """The last Yarn that writes each lock file version; a later one would have to rewrite the file."""
@@ -202,16 +206,16 @@ def _has_policy(project: Project, name: str) -> bool:
 
 
 def _pnpm_version(project: Project) -> str:
-    head = {
-        scalar.path[-3:]: scalar.value
-        for scalar in yaml_scalars(project.text("pnpm-lock.yaml")[:1000])
-    }
+    text = project.text("pnpm-lock.yaml")
+    head = {scalar.path[-3:]: scalar.value for scalar in yaml_scalars(text[:1000])}
     if own := _PINNED.fullmatch(f"pnpm@{head.get(_PNPM_OWN)}"):
         return own[2]
     lock = _major(head.get(("lockfileVersion",), ""))
     version = _PNPM_OF_LOCK.get(lock, "") if lock else PNPM_WITH_SETTINGS
     workspace = project.text("pnpm-workspace.yaml")
-    if version == "9" and _PNPM_SETTING.search(workspace):
+    if _PNPM_BARE_PATCH.search(text):
+        version = PNPM_WITH_BARE_PATCHES
+    elif version == "9" and _PNPM_SETTING.search(workspace):
         version = PNPM_WITH_SETTINGS
     asked = _major(project.table("engines").get("pnpm", ""))
     return asked if version and asked and int(asked) > int(version) else version
