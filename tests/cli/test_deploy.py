@@ -41,6 +41,11 @@ class DeployTests(CliCase):
         self.ood("deploy", "shop.example")
         self.assertEqual(self.controller.calls[-1], ("deploy", "shop.example"))
 
+    def test_webhook_names_gitlabs_field_for_the_secret(self) -> None:
+        """GitLab also offers a signing token, which ood doesn't accept."""
+        self.ood("config", "-a", "shop.example", "-s", "source", "https://git.example/shop.git")
+        self.assertIn('"Secret token"', self.ood("deploy", "shop.example", "--on-push").out)
+
     def test_script_option_is_passed_on(self) -> None:
         orders = []
         deploy = self.controller.deploy

@@ -365,6 +365,7 @@ def show_webhook(session: CommandContext, hook: responses.PushHook, events: str)
     output.say(f"  URL     {hook['url']}")
     output.say(f"  Secret  {hook['secret']}")
     output.say(f"  Type    application/json, only for {events} events")
+    output.say('GitLab calls the secret "Secret token"; its signing token doesn\'t work.')
 
 
 @command(

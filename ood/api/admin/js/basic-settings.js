@@ -193,7 +193,7 @@ export async function webhook(name, events) {
   try {
     const { url, secret } = await request("GET", appPath(name, "push-hook"));
     return [
-      h("div.what", label, h("p.doc", `Add it to the repository's settings on GitHub, GitLab or Gitea, for ${events} events, with the content type application/json.`)),
+      h("div.what", label, h("p.doc", `Add it to the repository's settings on GitHub, GitLab or Gitea, for ${events} events, with the content type application/json. GitLab calls the secret "Secret token".`)),
       h("dl.value.facts", factRows({ URL: h("code", url), Secret: veiled("the secret", h("code", secret)).node }))];
   } catch (problem) {
     return [h("div.what", label), h("p.error", `${problem.message}.`)];
