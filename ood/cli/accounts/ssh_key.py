@@ -20,7 +20,7 @@ DEFAULT_PORT = 22
 ssh_key = group(
     "ssh-key",
     "Give a developer SSH, SFTP and rsync access to an app.\n\nA key gets the app's shell, files "
-    "and databases, in its sandbox, and nothing else. See: ood help shell-access",
+    "and databases, in its sandbox, and nothing else.",
     "ood ssh-key add ann ann.pub --app example.com",
     "ood ssh-key remove ann",
     default="list",

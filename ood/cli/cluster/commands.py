@@ -40,7 +40,7 @@ class BackupFileError(OodError):
 cluster = group(
     "cluster",
     "Run apps on several servers, so that they stay up when a server fails.\n\nWithout a "
-    "command, it lists the cluster's servers. See: ood help clusters",
+    "command, it lists the cluster's servers.",
     "sudo ood cluster create",
     "ood cluster",
     "sudo ood cluster leave",
