@@ -126,6 +126,20 @@ install_ood() {
     printf '%s\n' "$venv_stamp" >"$1/ood-installed"
 }
 
+# system_release: print the system's release as a package's version names it, such as 12~bookworm.
+system_release() {
+    # shellcheck source=/dev/null
+    (. /etc/os-release && echo "${VERSION_ID:-}~${VERSION_CODENAME:-unknown}")
+}
+
+# system_of PACKAGE COMMIT: print the release and architecture that PACKAGE is for, such as
+# 12~bookworm_amd64, or nothing unless it is ood, built from COMMIT without local changes.
+system_of() {
+    # shellcheck disable=SC2016 # dpkg-deb's fields
+    dpkg-deb --show --showformat '${Package}_${Version}_${Architecture}\n' "$1" 2>/dev/null |
+        sed -n "s/^ood_[0-9.]*+g$(printf %.7s "$2")~//p"
+}
+
 # failed WHAT: print the end of the log and exit.
 failed() {
     tail -n 15 "$log" >&2

@@ -47,7 +47,7 @@ GROUPS = {
         jobs=1,  # Node's suite runs five tests at once, some with deadlines of their own
     ),
     "debian": Group(
-        "integration.package.test_ubuntu_stand_in "
+        "integration.package.test_ubuntu_stand_in integration.package.test_published "
         "integration.package.test_debian integration.package.test_getting_started",
         jobs=1,
         weight=6,
