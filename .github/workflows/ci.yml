@@ -5,6 +5,7 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -35,7 +36,12 @@ jobs:
         with:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2 # for MongoDB and other programs that Debian lacks
+        with:
+          init-shell: none
       - run: sh scripts/test --ci
+      - name: Check that MongoDB's tests weren't skipped
+        run: mongod --version
       - uses: actions/upload-artifact@v4
         if: always()
         with:

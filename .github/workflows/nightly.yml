@@ -4,6 +4,7 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -58,7 +59,13 @@ jobs:
         with:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2 # for MongoDB and other programs that Debian lacks
+        with:
+          init-shell: none
       - run: sh scripts/test --all ${{ matrix.group }}
+      - name: Check that MongoDB's tests weren't skipped
+        if: matrix.group == 'databases'
+        run: mongod --version
       - uses: actions/upload-artifact@v4
         if: always()
         with:
