@@ -226,7 +226,7 @@ class DownloadTests(ForgeTestCase):
         self.assert_gives_up(UNREACHABLE)
 
     def test_nothing_asks_for_a_password(self) -> None:
-        """The stand-in for ssh asks on the terminal, as the real one does."""
+        """The stand-in for ssh asks on the terminal, as that of a jump host does despite BatchMode."""
         ssh = self.place / "ssh"
         ssh.write_text("#!/bin/sh\necho Password: >/dev/tty && read -r _ </dev/tty\n")
         ssh.chmod(0o755)
@@ -235,7 +235,7 @@ class DownloadTests(ForgeTestCase):
             self.git("remote", "set-url", "origin", url)
             with Terminal(
                 str(self.target),
-                environment={**ENVIRONMENT, "GIT_SSH": str(ssh)},
+                environment={**ENVIRONMENT, "PATH": f"{self.place}:{os.environ['PATH']}"},
                 program=("sh", str(self.clone / "scripts/download")),
             ) as terminal:
                 self.assertEqual(terminal.ended({}, PATIENCE_SECONDS), 1)
