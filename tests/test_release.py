@@ -226,7 +226,7 @@ class DownloadTests(ForgeTestCase):
         self.assert_gives_up(UNREACHABLE)
 
     def test_nothing_asks_for_a_password(self) -> None:
-        """The stand-in for ssh asks on the terminal, as that of a jump host does despite BatchMode."""
+        """The stand-in for ssh asks on the terminal, as a jump host's does despite BatchMode."""
         ssh = self.place / "ssh"
         ssh.write_text("#!/bin/sh\necho Password: >/dev/tty && read -r _ </dev/tty\n")
         ssh.chmod(0o755)
