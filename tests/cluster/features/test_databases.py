@@ -76,6 +76,7 @@ class DatabasesTests(ChannelCase):
     """Two machines, with the site's database on the first."""
 
     async def begin(self) -> tuple[Member, Member]:
+        self.patch(feature, "PORTS", free_ports(50))  # other test processes have these names, too
         self.directory.mkdir()
         self.store = FileStore(self.directory, maybeDeferred)
         site = App(cwd="/", script="a.js", running=True)
@@ -197,7 +198,6 @@ class DatabasesTests(ChannelCase):
         await until(lambda: three.of("shop") == [self.login])
 
     async def test_database_has_the_same_port_in_a_new_cluster(self) -> None:
-        self.patch(feature, "PORTS", free_ports(50))  # other test processes have these names, too
         _, two = await self.begin()
         for app in ("wiki", "shop"):
             await self.databases["one"].keep(app, replace(self.login, database=app))
