@@ -73,6 +73,7 @@ class FailureTests(CheckedCase):
         for app in ("shop", "till"):
             self.api(f"/apps/{app}/maintenance", "POST", {"on": True})
         self.show("#/")
+        self.page.get_by_text("Good to know: ").click()
         self.page.get_by_text("shop and 1 other app: in maintenance").click()
         self.check_view()
         for app in ("till", "shop"):

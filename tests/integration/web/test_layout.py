@@ -16,6 +16,7 @@ TABS = {
     "Deployments": ["/releases", "/plan", "/clones"],
     "Log": ["/log", "/log/2026-01-02T03%3A04%3A05.000Z"],
     "Diagnostics": ["/deaths"],
+    "Files": ["/files", "/command"],
     "Resources": ["/workers", "/jobs", "/database", "/storage"],
     "Settings": ["/settings", "/env", "/domains", "/all"],
 }
@@ -54,7 +55,7 @@ class LayoutTests(TeamCase):
         self.page.get_by_role("heading", name="History of blog").wait_for()
         self.assertNotIn("shop", self.page.locator(".feed").inner_text())
 
-    def test_every_address_opens_under_one_of_six_tabs(self) -> None:
+    def test_every_address_opens_under_one_of_the_tabs(self) -> None:
         for tab, addresses in TABS.items():
             for address in addresses:
                 self.show(f"#/apps/shop{address}")
