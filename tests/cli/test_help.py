@@ -12,6 +12,8 @@ import click
 from ood.cli.commands import ALIASES, ALTERNATIVES, all_commands
 from ood.cli.sections import SECTIONS
 from tests.cli.support import CliCase
+from tests.support.command_syntax import command_fault
+from tests.support.pages import commands_in
 
 COMMON = {"--home", "--host", "--json"}
 """Options that every command accepts."""
@@ -79,6 +81,16 @@ class HelpTests(CliCase):
         for one in every_command():
             self.assertTrue(getattr(one, "examples", ()), one.name)
             self.assertIn(one.name, " ".join(one.examples))
+
+    def test_examples_use_options_and_settings_that_exist(self) -> None:
+        examples = [line for one in every_command() for line in getattr(one, "examples", ())]
+        refused = [
+            f"{example}: {fault}"
+            for example in examples
+            for arguments in commands_in(example)
+            if (fault := command_fault(arguments))
+        ]
+        self.assertEqual(refused, [])
 
     def test_of_a_command_of_a_group(self) -> None:
         """``help`` finds subcommands, and reports when a command has none."""

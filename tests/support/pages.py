@@ -54,10 +54,15 @@ def shell_lines(page: Path) -> Iterator[str]:
             yield from (line for line in typed or lines if not line.startswith("#"))
 
 
+def commands_in(line: str) -> Iterator[list[str]]:
+    """Yield the arguments of each ``ood`` command in a shell line."""
+    return map(shlex.split, _COMMAND.findall(line))
+
+
 def ood_commands(page: Path) -> Iterator[list[str]]:
     """Yield the arguments of each ``ood`` command in the text and the examples."""
     for line in (*code_spans(page), *shell_lines(page)):
-        yield from map(shlex.split, _COMMAND.findall(line))
+        yield from commands_in(line)
 
 
 def transcript(page: Path) -> Iterator[tuple[str, list[str]]]:

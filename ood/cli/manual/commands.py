@@ -72,8 +72,8 @@ def help_command(_: Invocation, command: tuple[str, ...]) -> None:
 def completion_command(_: Invocation, shell: str) -> None:
     """Print a script for completing ood's commands, options and apps in a shell.
 
-    bash, zsh: put the line below into ~/.bashrc or ~/.zshrc.  fish: write the
-    output to ~/.config/fish/completions/ood.fish.
+    bash, zsh: pass the output to eval in ~/.bashrc or ~/.zshrc.  fish: write it
+    to ~/.config/fish/completions/ood.fish.
     """
     kind = get_completion_class(shell)
     assert kind is not None, shell

@@ -9,18 +9,19 @@ import click
 
 from ood.cli.commands import ALIASES, all_commands
 from ood.cli.sections import SECTIONS
+from ood.cli.topics import REFERENCE, find_page
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 
 Row = tuple[str, str]
 VERBATIM = "\b\n"
 """Begins a paragraph that click doesn't wrap."""
 SHARED_OPTIONS_MIN = 3
-"""Options to replace by a link to an earlier subcommand; fewer are quicker to read again."""
+"""Options to replace by a link to an earlier command; fewer are quicker to read again."""
 HEAD = """\
 # Commands
 
-Commands that change something need `sudo`. `ood COMMAND --help` explains each; see also the
-[exit codes](exit-codes.md). Every command accepts these options:
+For a command's examples, run `ood COMMAND --help`. Commands that change something need `sudo`; see
+also the [exit codes](exit-codes.md). Every command accepts these options:
 """
 
 
@@ -55,18 +56,32 @@ def escape_markdown(text: str) -> str:
     return re.sub(r"[\\*|]", r"\\\g<0>", " ".join(text.split())).replace("<", "&lt;")
 
 
+def _with_links(text: str) -> str:
+    """Replace each ``ood help TOPIC`` with a link to that page of the manual."""
+
+    def link(command: re.Match[str]) -> str:
+        page = find_page(command[1])
+        assert page is not None, command[0]
+        folder = "" if page.parent.name == REFERENCE else f"../{page.parent.name}/"
+        return f"[{command[1]}]({folder}{page.name})"
+
+    return re.sub(r"(?<=: )ood help ([a-z/-]+)", link, text)
+
+
 def _definitions(rows: Iterable[Row]) -> str:
-    return "".join(f"- `{term.strip()}`: {escape_markdown(text)}\n" for term, text in rows)
+    return "".join(
+        f"- `{term.strip()}`: {_with_links(escape_markdown(text))}\n" for term, text in rows
+    )
 
 
 class MarkdownFormatter(click.HelpFormatter):
     """A click help formatter that writes Markdown for the manual's command reference.
 
-    It leaves out what the page says nearby: a group's list of subcommands, their examples, and the
-    options that they share.
+    It leaves examples to ``--help``, and omits what the manual says nearby: exit codes, a group's
+    list of subcommands, and options that an earlier command has.
 
     :param common: ``(term, help)`` rows that are documented elsewhere, and omitted like ``--help``.
-    :param earlier: the rows of the group's earlier commands, by command; gets this one's too.
+    :param earlier: the rows of the page's earlier commands, by command; gets this one's too.
     """
 
     def __init__(
@@ -75,9 +90,6 @@ class MarkdownFormatter(click.HelpFormatter):
         super().__init__()
         self._path, self._common, self._earlier = ctx.command_path, frozenset(common), earlier
         self._heading = ""
-        self._repeated = set() if subcommands(ctx) else {self._path}
-        for child in subcommands(ctx):
-            self._repeated.update(getattr(child.command, "examples", ()))
 
     def _write_block(self, text: str) -> None:
         """Append a block, after its heading if it is the first one."""
@@ -87,16 +99,16 @@ class MarkdownFormatter(click.HelpFormatter):
         self.buffer.append(f"\n{text}")
 
     def write(self, string: str) -> None:
-        example = string.strip()
-        if self._repeated.isdisjoint((example, example.removeprefix("sudo "))):
-            self._write_block(f"```\n{example}\n```\n")
+        if self._heading != "Examples":
+            self._write_block(f"```\n{string.strip()}\n```\n")
 
     def write_usage(self, prog: str, args: str = "", prefix: str | None = None) -> None:
-        if args.strip() not in {"[OPTIONS]", "[command]"}:  # or else the heading says it all
-            self.buffer.append(f"\n```text\n{prefix or ''}{prog} {args.strip()}\n```\n")
+        arguments = args.replace("[OPTIONS]", "").strip()  # every command has some
+        if arguments not in {"", "[command]"}:  # or else the heading says it all
+            self.buffer.append(f"\n```text\n{prefix or ''}{prog} {arguments}\n```\n")
 
     def write_heading(self, heading: str) -> None:
-        self._heading = heading
+        self._heading = "" if heading == "Options" else heading  # that list explains itself
 
     def write_paragraph(self) -> None:
         """Drop a heading that has had no content; each block begins its own paragraph."""
@@ -107,11 +119,11 @@ class MarkdownFormatter(click.HelpFormatter):
             if paragraph.startswith(VERBATIM):
                 self.write(paragraph.removeprefix(VERBATIM))
             else:
-                self._write_block(f"{escape_markdown(paragraph)}\n")
+                self._write_block(f"{_with_links(escape_markdown(paragraph))}\n")
 
     def write_dl(self, rows: Iterable[Row], *_: int, **__: int) -> None:
         own = [row for row in rows if row not in self._common and "--help" not in row[0]]
-        if not own or self._heading == "Commands":
+        if not own or self._heading in {"Commands", "Exit status"}:
             return
         text = ""
         for path, explained in self._earlier.items():
@@ -122,10 +134,6 @@ class MarkdownFormatter(click.HelpFormatter):
                 own = [row for row in own if row not in explained]
         self._earlier.setdefault(self._path, set()).update(own)
         self._write_block(text + _definitions(own))
-
-    def getvalue(self) -> str:
-        """Return the text, with adjacent examples in one code block."""
-        return super().getvalue().replace("```\n\n```\n", "")
 
 
 def _section(ctx: click.Context, common: Iterable[Row], earlier: dict[str, set[Row]]) -> str:
@@ -146,9 +154,9 @@ def generate_page() -> str:
     blocks = [HEAD, _definitions(common)]
     # The settings have a page of their own.
     common += ((name, key.doc) for keys in (APP_KEYS, SETTINGS_KEYS) for name, key in keys.items())
+    earlier: dict[str, set[Row]] = {}
     for title, names in SECTIONS.items():
         blocks.append(f"## {title}\n")
         for name in names:
-            earlier: dict[str, set[Row]] = {}
             blocks += (_section(ctx, common, earlier) for ctx in walk_commands(commands[name]))
     return "\n".join(blocks)

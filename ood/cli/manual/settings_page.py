@@ -32,7 +32,7 @@ nothing is changed. `--unset KEY` restores a default. The same keys are used in
 | duration | `10s`, `5 min`, `1.5h`, `1h 30m`, `2d`, `500ms`; a plain number is milliseconds |
 | size | `300M`, `0.5G`, `64 KiB`; a plain number is bytes |
 | rate | `10/s`, `100/m`, `1000/h`, `10r/s` |
-| true or false | `true`, `on`, `yes`, `1`; `false`, `off`, `no`, `0` |
+| boolean | `true`, `on`, `yes`, `1`; `false`, `off`, `no`, `0` |
 | signal | `SIGTERM`, `TERM` or `15` |
 | host name | any case, with umlauts or as `xn--`; `*.` in front matches all subdomains |
 | address | `192.0.2.1`, `10.0.0.0/8`, `10.0.0.0 255.0.0.0`, `10.0.0.5-10.0.0.20`, `10.1.*`, `all` |
@@ -41,13 +41,14 @@ nothing is changed. `--unset KEY` restores a default. The same keys are used in
 EXPLAINED_KINDS = {
     kinds.DURATION.allowed: "a duration",
     kinds.SIZE.allowed: f"a size from {format_size_bytes(kinds.SIZE_BYTES_MIN)}",
+    kinds.BOOLEAN.allowed: "boolean",
     NETWORKS.allowed: "addresses",
 }
 """Short names for the kinds of values that the table above explains."""
 
 LIMITS = f"""
-Unless stated otherwise, strings can have up to {kinds.TEXT_LENGTH_MAX} characters, and lists
-and objects up to {kinds.LIST_LENGTH_MAX} entries. The maximum duration is
+Unless stated otherwise, numbers are whole, strings can have up to {kinds.TEXT_LENGTH_MAX}
+characters, and lists and objects up to {kinds.LIST_LENGTH_MAX} entries. The maximum duration is
 {format_duration_ms(kinds.DURATION_MS_MAX)}, and the maximum size is
 {format_size_bytes(kinds.SIZE_BYTES_MAX)}.
 """
@@ -75,7 +76,7 @@ Separate the items of a list with commas, or write it as JSON. `args` and `nodeA
 words as in a shell.
 """
 
-ADMIN_KEYS = keys_where(App, lambda key: not key.in_project and not key.internal)
+PROJECT_KEYS = keys_where(App, lambda key: key.in_project and not key.internal)
 RESTART_KEYS = keys_where(App, lambda key: key.needs_restart and not key.internal)
 BUILD_KEYS = keys_where(App, lambda key: key.needs_build)
 APP_NOTE = f"""
@@ -87,8 +88,8 @@ The next deployment applies {_listed(BUILD_KEYS)}.
 
 ### Settings in the repository
 
-A project's [`ood.json`](projects.md) can contain any app setting except
-{_listed(ADMIN_KEYS)}.
+A project's [`ood.json`](projects.md) can contain only
+{_listed(PROJECT_KEYS)}.
 """
 
 
@@ -118,6 +119,7 @@ def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str
         for name, key in listed.items():
             default = _default(defaults[name], key)
             allowed = EXPLAINED_KINDS.get(key.kind.allowed, key.kind.allowed)
+            allowed = allowed.removeprefix("a whole number from ")  # as LIMITS says
             yield (
                 f"| `{name}` | {escape_markdown(key.doc)} | "
                 f"{escape_markdown(allowed)} | {default} |"
