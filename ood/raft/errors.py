@@ -86,7 +86,7 @@ class ReadTimeoutError(RaftError, UnavailableError):
 
 
 class StoppedError(RaftError):
-    """The node is stopped; nothing was done."""
+    """The node is stopped; a command that was in progress may still be committed."""
 
     code = "stopped"
     http_status = 503
