@@ -48,7 +48,10 @@ class Recipe(msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_u
 
     :ivar description: empty for an app that ood only recognizes, and doesn't offer.
     :ivar repository: the name of its git repository, if that differs from the package's.
-    :ivar install_memory: what its installation needs.
+    :ivar memory: what it needs to run, with room for use.
+    :ivar install_memory: what its installation needs. In the catalog, this is the peak of anonymous
+        memory of the app's user, on a Debian 12 with two cores and memory to spare, rounded up. The
+        life-cycle test fails if this or ``memory`` is exceeded by half.
     :ivar password: the one of ``secrets`` with which the administrator logs in.
     :ivar mail: the variables that it gets while it has a mail server.
     :ivar rename: new names for the package's files, which a persistent path would hide.
