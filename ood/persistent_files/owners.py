@@ -102,8 +102,9 @@ def _is_hard_linked(status: os.stat_result) -> bool:
 def _places(app_files: AppFiles, app: App) -> Iterator[tuple[UserTree, str, Callable[[str], str]]]:
     """Yield each tree and path with data, and the function that names its files."""
     yield app_files.data, "", str
-    if app_files.has_release(app.release):
+    if app.shared and app_files.has_release(app.release):
         release = app_files.current(app)
+        release.limit_to(())  # its manifest has what places() needs, and packages have many files
         for path in app.shared:
             for place in filter(release.tree.is_real, release.places(path.rstrip("/"))):
                 yield release.tree, place, release.key
