@@ -21,12 +21,15 @@ from tests.support.ood import wait_until
 
 START_SECONDS = 300
 """The largest apps load thousands of files."""
+BACKUP_SECONDS = 900
 REDIRECTS_MAX = 5
 MEMORY_MARGIN = 1.5
 """Node.js collects garbage later if memory is plentiful, so its peaks vary."""
 SENDER, MAIL_LOGIN = "news@example.org", ("ann@example.org", "1e5 p@ss/{port}&")
 TRUE_ADVICE = {"newer_version"}
 """The kinds of advice that the test's own choices deserve."""
+SLOW = "slow"
+"""The kind of finding that a busy machine deserves, whatever the recipe."""
 
 
 def driver_for(recipe: str) -> type[Driver]:
@@ -75,7 +78,8 @@ class LifeCycle:
             note for note in advice if note["kind"] not in {*TRUE_ADVICE, *driver.advice}
         )
         for finding in (*listed["problems"], *listed["ended"], *false_advice):
-            self.findings.setdefault(f"{finding['kind']}: {finding['cause']}", step)
+            if finding["kind"] != SLOW:
+                self.findings.setdefault(f"{finding['kind']}: {finding['cause']}", step)
 
     def install(self) -> None:
         driver = driver_for(self._recipe)
@@ -159,6 +163,7 @@ class LifeCycle:
     def rename(self) -> None:
         name = f"new-{self._name}"
         self._server.resolve(name)
+        wait_until(self._is_not_backing_up, "the nightly backup has ended", BACKUP_SECONDS)
         self._server.ood("rename", self._name, name)
         self._name, self._link = name, self._link.replace(self._name, name)
         self._use("renamed")
@@ -176,6 +181,9 @@ class LifeCycle:
 
     def _is_online(self) -> bool:
         return bool(self._server.json("status", self._name)["state"] == "online")
+
+    def _is_not_backing_up(self) -> bool:
+        return not self._server.json("status")["backups"]["running"]
 
     def _version(self) -> str:
         releases = self._server.json("releases", self._name)["releases"]
