@@ -9,7 +9,7 @@ import os
 import posixpath
 import stat
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -43,6 +43,19 @@ class ForeignFile(NamedTuple):
     is_needed: bool
 
 
+class _Place(NamedTuple):
+    """A path with an app's data.
+
+    :ivar key_of: names its files.
+    :ivar shipped: the files that came with a release; ood itself makes those read-only.
+    """
+
+    tree: UserTree
+    top: str
+    key_of: Callable[[str], str]
+    shipped: Container[str]
+
+
 def find_foreign_files(home: Path, app: App) -> list[ForeignFile]:
     """Return the outermost of an app's files that it can't write because of their owner.
 
@@ -52,10 +65,11 @@ def find_foreign_files(home: Path, app: App) -> list[ForeignFile]:
     persistent = {path.rstrip("/") for path in app.shared}
     with AppFiles.of(home, app) as app_files:
         account = app_files.account
-        for tree, top, key_of in _places(app_files, app):
+        for tree, top, key_of, shipped in _places(app_files, app):
             for entry in islice(_walk(tree, top, DIRECTORY_ENTRIES_MAX), ENTRIES_MAX):
                 key, is_directory = key_of(entry.path), stat.S_ISDIR(entry.status.st_mode)
-                if entry.status.st_uid == account.uid or is_env_file(key) or is_within(key, found):
+                is_right = entry.status.st_uid == account.uid or entry.path in shipped
+                if is_right or is_env_file(key) or is_within(key, found):
                     continue
                 with userfiles.acting_as(account.identity):
                     if _is_unwritable(entry):
@@ -76,8 +90,8 @@ def take_ownership(home: Path, app: App) -> int:
     changed = 0
     with AppFiles.of(home, app) as app_files:
         account = app_files.account
-        for tree, top, _ in _places(app_files, app):
-            for entry in _walk(tree, top, None):
+        for place in _places(app_files, app):
+            for entry in _walk(place.tree, place.top, None):
                 if entry.status.st_uid != account.uid:
                     with suppress(FileNotFoundError):  # the app is running
                         changed += _give(entry, account.uid, account.gid)
@@ -99,15 +113,14 @@ def _is_hard_linked(status: os.stat_result) -> bool:
     return status.st_nlink > 1 and not stat.S_ISDIR(status.st_mode)
 
 
-def _places(app_files: AppFiles, app: App) -> Iterator[tuple[UserTree, str, Callable[[str], str]]]:
-    """Yield each tree and path with data, and the function that names its files."""
-    yield app_files.data, "", str
+def _places(app_files: AppFiles, app: App) -> Iterator[_Place]:
+    yield _Place(app_files.data, "", str, ())
     if app.shared and app_files.has_release(app.release):
         release = app_files.current(app)
         release.limit_to(())  # its manifest has what places() needs, and packages have many files
         for path in app.shared:
             for place in filter(release.tree.is_real, release.places(path.rstrip("/"))):
-                yield release.tree, place, release.key
+                yield _Place(release.tree, place, release.key, release.shipped)
 
 
 def _walk(tree: UserTree, top: str, entries_max: int | None) -> Iterator[TreeEntry]:

@@ -20,3 +20,11 @@ class SearchTests(HandoverCase):
         self.patch(UserTree, "files", lambda *_: self.fail("it has listed the whole release"))
         found = find_foreign_files(self.apps / "shop", app)
         self.assertIn(ForeignFile("uploads", 0, is_needed=True), found)
+
+    def test_read_only_file_of_the_release_is_no_wrong_copy(self) -> None:
+        themes = self.update("themes/shipped.html") / "themes"
+        themes.chmod(0o1777)
+        put(themes, "copied.html")
+        app = replace(self.app, user="nobody", shared=("themes/",))
+        found = {file.path for file in find_foreign_files(self.apps / "shop", app)}
+        self.assertEqual(found, {"themes/copied.html"})

@@ -3,7 +3,7 @@ package: ghost
 description: Blog, newsletter and memberships.
 website: https://docs.ghost.org/config
 license: MIT
-note: 'members can sign up once it can send mail: ood mail enable {app}. For its files, or to move a blog in: ood help ghost'
+note: 'members sign up by mail. For mail, files, or moving a blog in: ood help ghost'
 memory: 1G
 installMemory: 1100M
 database: mariadb
