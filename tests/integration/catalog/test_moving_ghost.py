@@ -51,9 +51,9 @@ class MovingTests(LifeCycleCase):
         moving = moving.replace("mysqldump", f"{PREFIX}/bin/mysqldump {CLIENT}")
         for line in re.findall(r"(?m)^sudo (.*)", moving):
             if not line.startswith("ood mail"):  # send_mail does that
-                output = server.shell(
-                    f"cd /srv; {line}".replace("DATABASE", "old").replace("APP", APP)
-                )
+                command = line.replace("DATABASE", "old").replace("APP", APP)
+                consent = " --yes" if line.startswith("ood database load") else ""
+                output = server.shell(f"cd /srv; {command}{consent}")
                 self.assertNotIn("warning", output, line)
         for step in (life.publish, life.send_mail, life.update):
             step()

@@ -11,6 +11,7 @@ import subprocess
 from base64 import b64decode
 from http.client import HTTPConnection, IncompleteRead
 from typing import Any
+from unittest import skipIf
 from urllib.parse import urlencode
 
 import psutil
@@ -19,6 +20,7 @@ from ood.api.commands.files import PAGE_ENTRIES
 from ood.api.operations import OPERATIONS
 from tests.support.developers import SECRET, DeveloperCase
 from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
+from tests.support.sshd import SshServer, is_missing
 
 ODD_NAMES = ("-rf", "a b", "line\nbreak\n", "{port}", "$(id)", "*", "é<b>")
 
@@ -210,6 +212,24 @@ class CommandTests(TokenCase):
         interrupted.stdout.readline()
         interrupted.send_signal(signal.SIGINT)
         self.assertEqual(interrupted.wait(COMMAND_SECONDS), 9)
+
+    @skipIf(is_missing(), "sshd or ssh is not installed (openssh-server)")
+    def test_ood_run_reaches_another_host_over_ssh(self) -> None:
+        server = SshServer()
+        self.addCleanup(server.stop)
+        there = ("--host", "other", "--home", str(self.service.home))
+        done = subprocess.run(
+            [*OOD, *there, "run", self.app, "--", "sh", "-c", "cat; id -un; exit 7"],
+            env={**os.environ, "PATH": f"{server.directory}:{os.environ['PATH']}"},
+            input="sent\n",
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_SECONDS,
+            check=False,
+        )
+        user = self.service.ood("run", self.app, "--", "id", "-un")
+        self.assertEqual((done.returncode, done.stdout), (7, f"sent\n{user}"), done.stderr)
+        self.assertIn("Accepted publickey", (server.directory / "log").read_text())
 
     def test_command_ends_when_it_is_stopped_or_its_token_is_revoked(self) -> None:
         order = {"arguments": ["sh", "-c", "sleep 600 & echo $!; wait"]}

@@ -138,7 +138,7 @@ class PipeTests(CommandCase):
             (("run", "missing", "true"), 1, "there is no app"),
             (("shell", "pages"), 1, "it has no Node.js"),
             (("run", self.name), 2, "the command is missing"),
-            (("run", self.name, "--host", "other", "id"), 1, "ssh -t other 'ood run"),
+            (("shell", self.name, "--host", "other"), 1, "ssh -t other 'ood shell"),
         ):
             done = self.service.run(*arguments)
             self.assertEqual(done.returncode, status, done.stderr)

@@ -119,7 +119,7 @@ class NewRecipeTests(SynchronousTestCase):
 
     def test_migration_of_a_recipes_app_warns_from_a_tenth_of_a_tables_rows(self) -> None:
         def sql(statements: str) -> str:
-            connection = "import sqlite3; sqlite3.connect('content/data/ghost.db')"
+            connection = "import sqlite3; sqlite3.connect('content/ghost.db')"
             return join(("/usr/bin/python3", "-c", f"{connection}.executescript({statements!r})"))
 
         def migrate(statement: str) -> str:
