@@ -77,6 +77,7 @@ class PrivateAppTests(SynchronousTestCase):
         self.set(accessLog="json", cache="true")
         found = re.fullmatch(
             rf"{BLOG} is online, and private. Create your account: http://{BLOG}:\d+(/\S+=(\w+))\n"
+            r"  Without HTTPS, its key and your password travel unencrypted: .*acmeAgreeTos true\n"
             rf"Then: (sudo )?ood publish {BLOG}\n",
             self.started,
         )
