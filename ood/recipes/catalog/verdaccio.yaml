@@ -4,7 +4,7 @@ website: https://verdaccio.org/docs/configuration
 package: verdaccio
 license: MIT
 memory: 200M
-installMemory: 400M
+installMemory: 250M
 note: log in as admin
 password: ADMIN_PASSWORD
 secrets: [ADMIN_PASSWORD]
