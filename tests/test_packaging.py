@@ -155,6 +155,23 @@ class LockTests(SynchronousTestCase):
                     )
 
 
+class BytecodeTests(SynchronousTestCase):
+    def test_docstrings_go_but_assertions_and_help_stay(self) -> None:
+        lib = Path(self.mktemp()).absolute()
+        top = lib / "python3/site-packages"
+        (top / "ood/cli").mkdir(parents=True)
+        for name in ("__init__.py", "cli/__init__.py"):
+            (top / "ood" / name).write_text('def run():\n    "Help."\n    assert False, "kept"\n')
+        for command in (("-m", "compileall", "-q"), (ROOT / "scripts/bytecode.py",)):
+            subprocess.run([sys.executable, *command, lib], check=True)
+        code = "import ood.cli; print(ood.run.__doc__, ood.cli.run.__doc__); ood.run()"
+        command = [sys.executable, "-S", "-c", code]
+        done = subprocess.run(command, cwd=top, capture_output=True, text=True, check=False)
+        self.assertEqual(done.stdout, "See the source. Help.\n")
+        self.assertIn("line 3, in run", done.stderr)
+        self.assertIn("AssertionError: kept", done.stderr)
+
+
 class ManualPageTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.pages = Path(self.mktemp())
