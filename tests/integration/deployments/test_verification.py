@@ -99,6 +99,12 @@ class VerificationTests(SynchronousTestCase):
             self.assertIn("is online", self.update("answer(++asked < 6 ? 503 : 200)"))
         self.assertEqual((load.failures, self.served()), ([], "new"))
 
+    def test_first_request_comes_during_the_probation(self):
+        self.start(WORKS, "--instances", "2", "-s", "minUptime", "10s")
+        said = self.assert_refused_unnoticed("process.exit(7)")
+        self.assertIn("status 7", said)
+        self.assertNotIn("verifying the home page", said)
+
     def test_home_page_may_refuse_visitors(self):
         self.start("answer(404)")
         self.assertIn("is online", self.update("answer(401)"))
