@@ -228,7 +228,7 @@ class ReleaseStore(TaskService):
         return self.tracked(lambda: self._remove(name, release))
 
     def prune(self, name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
-        """Remove the oldest releases, and remains of incomplete ones."""
+        """Remove the oldest releases, and remains of incomplete ones; their space is freed soon."""
         return self.tracked(lambda: self._prune(name, current, spared))
 
     def purge(self, name: str) -> Deferred[None]:
@@ -369,11 +369,17 @@ class ReleaseStore(TaskService):
         if record is None:
             await run_shielded(self._remove(name, release))
         else:
-            _ = self.tracked(lambda: self._discard_remains(name))
+            self._discard_remains(name)
 
-    async def _discard_remains(self, name: str) -> None:
-        with suppress(CancelledError):  # ood is stopping, and tidies up later
-            await self._unfinished.discard(name)
+    def _discard_remains(self, name: str) -> None:
+        """Free the space of an app's unused files, without keeping a command waiting."""
+
+        async def discard() -> None:
+            with suppress(CancelledError):  # ood is stopping, and tidies up later
+                await self._unfinished.discard(name)
+
+        if self.running:
+            _ = self.tracked(discard)
 
     async def _build_context(
         self, name: str, app: App, account: SystemUser, target: Path
@@ -416,11 +422,11 @@ class ReleaseStore(TaskService):
 
     # -- removing
 
-    async def _remove(self, name: str, release: str) -> None:
+    async def _remove(self, name: str, release: str, *, later: bool = False) -> None:
         await self._in_thread(self._rescue, self._apps, name, release)
         if self.others is not None:
             await self.others.withdraw(name, release)
-        await self._files.remove(self._runner, name, release)
+        await self._files.remove(self._runner, name, release, later=later)
 
     async def _abandon(self, name: str) -> None:
         await self._unfinished.keep(name)
@@ -441,8 +447,11 @@ class ReleaseStore(TaskService):
         spared = {*spared, *(record.replaced for record in records if record.current)}
         unfinished = {*self._local(name)} - {*complete, current}
         oldest = (old for old in releases.releases_to_prune(complete, current) if old not in spared)
-        for release in (*oldest, *sorted(unfinished)):
-            await self._remove(name, release)
+        try:
+            for release in (*oldest, *sorted(unfinished)):
+                await self._remove(name, release, later=True)
+        finally:
+            self._discard_remains(name)
 
 
 async def _after_failure(steps: StepRunner, error: ReleaseError) -> None:

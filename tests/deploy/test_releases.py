@@ -23,6 +23,7 @@ import psutil
 from msgspec import structs
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred, succeed
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import SkipTest, TestCase
 from zope.interface.verify import verifyObject
 
@@ -979,6 +980,8 @@ class KeepingTests(ReleasesCase):
         self.assertEqual({one.name for one in self.releases.listed("app", None)}, kept)
         directories = {name.partition(".")[0] for name in self.left()}
         self.assertEqual(directories, kept)
+        while any(self.apps.glob("app/.*.replaced")):  # their space is freed in the background
+            await deferLater(reactor, 0.05)
 
     @run
     async def test_removing_a_release_does_not_follow_its_symlinks(self) -> None:

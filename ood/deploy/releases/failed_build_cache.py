@@ -84,7 +84,7 @@ class FailedBuildCache:
     # -- removing
 
     async def discard(self, name: str) -> None:
-        """Remove the files kept for an app, and those that read-only ones have replaced."""
+        """Remove the files kept for an app, and the files and releases that were replaced."""
         replaced = (self._apps / name).glob(f"{STAGING_PREFIX}*{REPLACED_SUFFIX}")
         for directory in (self._directory / name, *replaced):
             await self._remove(directory)

@@ -16,6 +16,7 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from shlex import quote
@@ -206,12 +207,13 @@ class ReleaseFiles:
                 reason, write_error_remedy(error, "is the disk read-only?")
             ) from None
 
-    async def remove(self, runner: Runner, name: str, release: str) -> None:
+    async def remove(self, runner: Runner, name: str, release: str, *, later: bool = False) -> None:
         """Remove all files of a release.
 
+        :param later: only move its directory to a name with ``REPLACED_SUFFIX``, if possible.
         :raises ReleaseError: something is left.
         """
-        archive = self.archive(name, release)
+        archive, directory = self.archive(name, release), self.directory(name, release)
         incomplete = archive.with_name(archive.name + PARTIAL)
         try:
             for path in (
@@ -225,7 +227,11 @@ class ReleaseFiles:
         except OSError as error:
             reason = f"release {release} can't be removed: {error.strerror}"
             raise ReleaseError(reason, "is the disk read-only?") from None
-        await remove_tree(runner, self.directory(name, release))
+        if later and not mounts_below(directory):
+            away = f"{readonly.STAGING_PREFIX}{release}{readonly.REPLACED_SUFFIX}"
+            with suppress(OSError):
+                directory.rename(self.apps / name / away)
+        await remove_tree(runner, directory)
 
 
 async def remove_tree(runner: Runner, path: Path) -> None:
