@@ -20,6 +20,7 @@ from twisted.python.failure import Failure
 from ood.errors import UnavailableError
 
 T = TypeVar("T")
+U = TypeVar("U")
 P = ParamSpec("P")
 
 InThread = Callable[..., "Deferred[Any]"]
@@ -76,6 +77,19 @@ async def wait_shielded(work: Deferred[T]) -> T:
         return await work
 
     return await run_shielded(result())
+
+
+async def side_by_side(
+    first: Coroutine[Deferred[Any], Any, T], second: Coroutine[Deferred[Any], Any, U]
+) -> tuple[T, U]:
+    """Run two coroutines at once. If the first fails, the second is cancelled."""
+    tasks = Background()
+    running = tasks.start(first), tasks.start(second)
+    try:
+        return await running[0], await running[1]
+    finally:
+        _ = running[1].addErrback(lambda _: None)  # it was awaited, or nobody needs it
+        await wait_shielded(tasks.stop())
 
 
 def with_plain_cancellation(asked: Deferred[T]) -> Deferred[T]:

@@ -19,7 +19,7 @@ from msgspec import structs
 from zope.interface import implementer
 
 from ood.common import userfiles
-from ood.common.background import wait_shielded
+from ood.common.background import side_by_side, wait_shielded
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.core import releases
@@ -43,6 +43,7 @@ from ood.deploy.releases.inherited_state import (
 from ood.deploy.releases.npm import (
     LOCK,
     chooses_version,
+    is_program,
     lacks_lock_file,
     package_version,
     resolve_version,
@@ -276,39 +277,46 @@ class Draft:
         if not isinstance(self._source, releases.NpmSource):
             return False
         runtime = await self._node.provision()
-        package = await self._choose_package(self._source, runtime)
-        script = self._situation.app.script or ""
-        try:
-            is_project = await unpack_project(package, script, self._steps, runtime)
-        except ReleaseError as error:
-            lacks_version = any("No match" in line for line in error.log)
-            if self._steps.context.is_first or not (self._source.version and lacks_version):
-                raise
-            raise UnknownRefError(error.message, "latest", f"npm:{self._source.name}") from None
-        if is_project:
+        steps, source, app = self._steps, self._source, self._situation.app
+        steps.begin(f"looking for {source.name}@{source.version or app.update_channel or 'latest'}")
+        if chooses_version(app) or isinstance(self._inherited.order, AgedOrder):
+            if resolved := await self._resolve_package(source, runtime):
+                source = replace(source, version=resolved.version)
+                await steps.replace("package.json", releases.wrapper_manifest(source))
+            has_program = await self._is_program(source, runtime)
+        else:
+            _, has_program = await side_by_side(
+                self._resolve_package(source, runtime), self._is_program(source, runtime)
+            )
+        if not has_program:
+            await unpack_project(source, steps, runtime)
             return False
-        await write_lock_file(self._steps, runtime, revalidate=True)
+        await write_lock_file(steps, runtime, revalidate=True)
         self._added.add(LOCK)
         return True
 
-    async def _choose_package(
+    async def _resolve_package(
         self, source: releases.NpmSource, runtime: NodeRuntime
-    ) -> releases.NpmSource:
-        """Resolve the ref, unless a schedule has done so; return what npm is to install."""
-        steps, name, app = self._steps, self._situation.name, self._situation.app
-        steps.begin(f"looking for {source.name}@{source.version or app.update_channel or 'latest'}")
+    ) -> ResolvedRef | None:
+        """Resolve the ref, unless a schedule has done so; None leaves that to npm."""
+        name, app = self._situation.name, self._situation.app
         if self._resolved is None:
             deployed = deployed_version(self._deps.files, name, app, source)
             try:
-                self._resolved = await resolve_version(source, steps, runtime, app, deployed)
+                self._resolved = await resolve_version(source, self._steps, runtime, app, deployed)
             except ReleaseError:
                 if app.update_channel or isinstance(self._inherited.order, PushOrder):
                     raise  # npm's own choice might be a beta or a downgrade
-                return source
-        if chooses_version(app) or isinstance(self._inherited.order, AgedOrder):
-            source = replace(source, version=self._resolved.version)
-            await steps.replace("package.json", releases.wrapper_manifest(source))
-        return source
+        return self._resolved
+
+    async def _is_program(self, source: releases.NpmSource, runtime: NodeRuntime) -> bool:
+        try:
+            return await is_program(source, self._situation.app.script or "", self._steps, runtime)
+        except ReleaseError as error:
+            lacks_version = any("No match" in line for line in error.log)
+            if self._steps.context.is_first or not (source.version and lacks_version):
+                raise
+            raise UnknownRefError(error.message, "latest", f"npm:{source.name}") from None
 
     async def plan(self) -> Plan:
         deps, steps = self._deps, self._steps

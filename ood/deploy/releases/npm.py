@@ -123,22 +123,29 @@ def package_version(release: Path, name: str = "") -> str:
     return next(filter(semver.is_version, (str(found.get("version")) for found in manifests)), "")
 
 
-async def unpack_project(
+def _spec(source: NpmSource) -> str:
+    return f"{source.name}@{source.version or 'latest'}"
+
+
+async def is_program(
     source: NpmSource, script: str, steps: StepRunner, runtime: NodeRuntime
 ) -> bool:
-    """Unpack an npm package as the release's source; return False if it has a ``bin``.
+    """Whether an npm package has a ``bin``, and so is installed as a dependency.
 
     A package without one is a whole project with a start script, whose lock file and settings would
-    be ignored if it were installed as a dependency.
+    be ignored that way.
 
     :param script: the app's; one in the installed package counts as a ``bin``.
     :raises ReleaseError: the registry doesn't have it.
     """
-    spec = f"{source.name}@{source.version or 'latest'}"
-    npm, cache = runtime.npm(), steps.context.cache
-    programs = await steps.run((*npm, "view", QUIET, spec, "bin"), ASK_SECONDS_MAX, directory=cache)
-    if programs or script.startswith(f"node_modules/{source.name}/"):
-        return False
+    command = (*runtime.npm(), "view", QUIET, _spec(source), "bin")
+    programs = await steps.run(command, ASK_SECONDS_MAX, directory=steps.context.cache)
+    return bool(programs) or script.startswith(f"node_modules/{source.name}/")
+
+
+async def unpack_project(source: NpmSource, steps: StepRunner, runtime: NodeRuntime) -> None:
+    """Unpack an npm package as the release's source."""
+    spec, npm, cache = _spec(source), runtime.npm(), steps.context.cache
     steps.begin(f"fetching {spec}")
     fetched = await steps.run(
         (*npm, "pack", QUIET, _REVALIDATE, spec), FETCH_SECONDS_MAX, directory=cache
@@ -150,7 +157,6 @@ async def unpack_project(
         steps.runner, ArchiveLocation(archive, spec), context.target, context.account, context.env
     )
     await steps.run(("rm", "--", archive), ASK_SECONDS_MAX)
-    return True
 
 
 def lacks_lock_file(directory: Path) -> bool:
