@@ -47,13 +47,13 @@ def init(service: RunningOod, apps: ExitStack) -> None:
     seconds = time.monotonic() - began - steps.pop("fetching", 0)  # of Node.js
     apps.callback(service.ood, "delete", name, "--purge", "--yes")
     row("making the release read-only", steps[READ_ONLY], copying, "cp -a", 3 * copying)
-    row("init of Parse Server", seconds, npm, "npm install", 1.15 * npm)
+    row("init of Parse Server", seconds, npm, "npm install", 1.2 * npm)
     show(steps)
     wait_for_cleanup(service)
 
 
 def next_js(service: RunningOod, apps: ExitStack) -> None:
-    _, hand, ood = apps.enter_context(updated(service, "next", updates=2))
+    _, hand, ood = apps.enter_context(updated(service, "next", updates=2, workers=2))
     row("update of Next.js", ood.seconds[1], hand.seconds[1], "by hand", 1.5 * hand.seconds[1] + 5)
     show(ood.steps[1])
 

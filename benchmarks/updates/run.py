@@ -27,7 +27,7 @@ sys.path.insert(0, str(Path(__file__).parents[2]))
 from benchmarks.replacement.sides import Pm2Side, pm2_program
 from ood.system.readonly import STAGING_PREFIX
 from tests import FOR_REGISTRY
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import OOD, RunningOod, as_root, wait_until
 from tests.support.ports import free_ports
 
 UPDATES = 3
@@ -134,6 +134,7 @@ def updated(
     *,
     confined: bool = True,
     updates: int = UPDATES,
+    workers: int = 1,
     pm2: str = "",
 ) -> Iterator[tuple[str, Side, Side]]:
     """Yield an app's name, and the measurements of its updates by hand and by ood.
@@ -168,6 +169,8 @@ def updated(
     run(checkout, "npm", "ci", "--no-audit", "--no-fund", env=env)
     by_hand()
     add(service, name, source, confined=confined)
+    if workers > 1:
+        service.ood("scale", name, str(workers))
     reloaded = None
     if pm2 and project in PM2_SCRIPTS:
         reloaded = Pm2Side(f'process.chdir("{checkout}"); {PM2_SCRIPTS[project]}', 1, pm2)
@@ -214,7 +217,15 @@ def wait_for_cleanup(service: RunningOod) -> None:
 
 
 def steps_of(service: RunningOod, *command: str) -> Steps:
-    done = service.run(*command, seconds=INSTALL_SECONDS_MAX)
+    done = subprocess.run(  # unlike service.run, this includes the command's own start
+        (*OOD, *as_root(command)),
+        env=service.environment,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=INSTALL_SECONDS_MAX,
+        check=False,
+    )
     assert done.returncode == 0, done.stdout + done.stderr
     steps: Steps = defaultdict(float)
     for (began, step), (ended, _) in pairwise(STEP.findall(done.stderr)):
