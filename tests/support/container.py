@@ -134,6 +134,7 @@ def run(module: str, units: dict[str, str], given: Path | None = None) -> str:
 
 def boot_command(name: str = "ood-test") -> list[str]:
     boot = ["systemd-nspawn", "--boot", "--register=no", "--keep-unit", "--private-network"]
+    boot.append("--system-call-filter=pidfd_getfd")  # a takeover shares sockets with it
     return [*boot, f"--machine={name}-{os.getpid()}", "--link-journal=no"]
 
 

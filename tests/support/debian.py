@@ -102,7 +102,6 @@ class Debian:
         groups = self._running.enter_context(container.private_groups(self.name))
         boot = [*container.boot_command(self.name), "--resolv-conf=off", f"--directory={self.root}"]
         boot.append("--system-call-filter=@memlock")  # for MongoDB
-        boot.append("--system-call-filter=pidfd_getfd")  # for a takeover's recovery
         boot.append(f"--system-call-filter={LANDLOCK_CALLS}")
         nspawn = self._start("unshare", "--mount", "sh", "-ec", JOIN_GROUPS, "sh", groups, *boot)
 

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import os
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from ood.common.paths import SYSTEM_BACKUPS, SYSTEM_HOME
 from ood.common.system import SYSTEM_PATH
+from tests.support.load import Load
+from tests.support.ood import wait_until
 
 
 def run(*command: str, typed: str = "") -> str:
@@ -35,3 +39,22 @@ def prepare() -> None:
 def purge_with_data() -> str:
     """Purge the package, and agree to delete the apps' data."""
     return run("env", "DEBIAN_FRONTEND=teletype", "dpkg", "--purge", "ood", typed="yes\n")
+
+
+@contextmanager
+def visitors(host: str, keep_alive: int, short: int) -> Iterator[None]:
+    """Send requests to port 80 during a block, and check that none fails."""
+    load = Load(80, keep_alive, short, host=host)
+
+    def wait_for_traffic() -> None:
+        enough = load.requests + 20
+        wait_until(lambda: load.failures or load.requests > enough, "visitors are served")
+
+    load.start()
+    try:
+        wait_for_traffic()
+        yield
+        wait_for_traffic()
+    finally:
+        load.stop()
+    assert not load.failures, load.failures

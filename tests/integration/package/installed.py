@@ -6,9 +6,8 @@ from pathlib import Path
 
 from ood.common.paths import SYSTEM_BACKUPS, SYSTEM_HOME
 from tests.support.container import GIVEN
-from tests.support.guest import prepare, purge_with_data, run
+from tests.support.guest import prepare, purge_with_data, run, visitors
 from tests.support.http import Client, get
-from tests.support.load import Load
 from tests.support.ood import wait_until
 
 APP = "notes"
@@ -83,20 +82,8 @@ def deploy() -> None:
 
 def update_under_load() -> None:
     write_source(2)
-    load = Load(80, KEEP_ALIVE, SHORT, host=HOST)
-
-    def wait_for_traffic() -> None:
-        enough = load.requests + 20
-        wait_until(lambda: load.failures or load.requests > enough, "visitors are served")
-
-    load.start()
-    try:
-        wait_for_traffic()
+    with visitors(HOST, KEEP_ALIVE, SHORT):
         run("ood", "update", APP)
-        wait_for_traffic()
-    finally:
-        load.stop()
-    assert not load.failures, load.failures
     assert_notes("a")
 
 

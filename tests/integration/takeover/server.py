@@ -63,7 +63,7 @@ class Server(debian.Debian):
         layers = f"lowerdir={_image()},upperdir={place}/upper,workdir={place}/work,volatile"
         self.mount("/", "-t", "overlay", "-o", layers, "overlay")
         self.mount("/opt/node", "--bind", "--read-only", node)
-        self.mount("/node_modules", "--bind", "--read-only", _modules(node))
+        self.mount("/node_modules", "--bind", "--read-only", npm_modules(node))
         manager = f"{container.MANAGER}DefaultEnvironment=OOD_AUDIT_ON_REQUEST=1\n"
         self.write("/etc/systemd/system.conf.d/shared.conf", manager)
         shutil.copy(package, self.root / "srv/ood.deb")
@@ -168,7 +168,8 @@ def _image() -> Path:
     return IMAGE
 
 
-def _modules(node: Path) -> Path:
+def npm_modules(node: Path) -> Path:
+    """Return a directory with PM2 and pg; it is made once."""
     if not MODULES.exists():
         with tempfile.TemporaryDirectory(dir=debian.CACHE) as place:
             install = ["install", "-s", "--no-audit", "--ignore-scripts", "pm2@7.0.4", "pg@8"]
