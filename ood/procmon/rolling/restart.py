@@ -436,11 +436,11 @@ class RollingRestart:
             await self._until(
                 lambda: new.is_online or failed(), start_timeout_seconds(new.settings)
             )
-            if probation and new.worker is not None and new.is_online:
+            if probation and new.is_online:
                 if not quiet:
                     self._report_progress(f"watching worker {new.instance} for {probation:g} s")
-                with self._verifier.warming_up(new.worker, probation / 2):
-                    await self._until(failed, probation)
+                # Without any request: many apps listen before they can survive one.
+                await self._until(failed, probation)
             if self._verifier.is_active and new.worker is not None and new.is_online:
                 if not quiet:
                     self._report_progress(VERIFYING)

@@ -21,7 +21,6 @@ from ood.procmon.core.causes import OF_LOGINS, UNKNOWN_CAUSE, CrashCause, explai
 from ood.procmon.core.remedy_order import Failure, order_remedies
 from ood.procmon.crashes.app_facts import collect_app_facts
 from ood.procmon.verification.home_page import (
-    PAGE_SECONDS,
     RETRY_SECONDS,
     check_home_page,
     log_with_response,
@@ -84,25 +83,6 @@ class WorkerVerifier:
         finally:
             self._decide(is_required=False)
             self._files = None
-
-    @contextmanager
-    def warming_up(self, worker: Worker, delay: float) -> Iterator[None]:
-        """Request a worker's home page during a block, because its first response is the slowest.
-
-        :param delay: seconds to wait: many apps listen before they can take a request.
-        """
-
-        async def request() -> None:
-            await deferLater(self._app.context.clock, delay)
-            if self._is_required:
-                await self._visitor(worker.endpoints.connect).visit("/", PAGE_SECONDS)
-
-        requesting = Background()
-        requesting.run(f"warming up a worker of {self._app.name}", request())
-        try:
-            yield
-        finally:
-            _ = requesting.stop()
 
     async def survey_old_files(self) -> Survey:
         """Request the old version's files, once. Call this before its last worker is stopped."""

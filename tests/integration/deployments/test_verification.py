@@ -99,11 +99,10 @@ class VerificationTests(SynchronousTestCase):
             self.assertIn("is online", self.update("answer(++asked < 6 ? 503 : 200)"))
         self.assertEqual((load.failures, self.served()), ([], "new"))
 
-    def test_first_request_comes_during_the_probation(self):
-        self.start(WORKS, "--instances", "2", "-s", "minUptime", "10s")
-        said = self.assert_refused_unnoticed("process.exit(7)")
-        self.assertIn("status 7", said)
-        self.assertNotIn("verifying the home page", said)
+    def test_app_that_listens_before_it_is_ready_gets_no_request_during_its_probation(self):
+        self.start(WORKS, "--instances", "2", "-s", "minUptime", "6s")  # 2 s at the tests' speed
+        self.update(f"if (process.uptime() < 2) throw new Error('not ready'); {WORKS}")
+        self.assertEqual(self.served(), "new")
 
     def test_home_page_may_refuse_visitors(self):
         self.start("answer(404)")
