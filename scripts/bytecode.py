@@ -14,7 +14,7 @@ import sys
 from importlib.util import cache_from_source
 from pathlib import Path
 
-PACKAGES = ("ood", "twisted", "OpenSSL", "psutil")
+PACKAGES = ("ood", "twisted", "OpenSSL", "attr", "cryptography", "hyperlink", "psutil")
 KEPT = (
     *(
         "ood/api",
@@ -30,17 +30,21 @@ PLACEHOLDER = "See the source."
 HEADER_BYTES = 16
 """The start of a .pyc file, which ties it to its source (PEP 552)."""
 
-_DOCUMENTED = (ast.Module, ast.ClassDef, ast.FunctionDef, ast.AsyncFunctionDef)
+_CODE = (ast.Module, ast.FunctionDef, ast.AsyncFunctionDef)
 
 
-def strip(source: Path) -> None:
-    """Replace the bytecode of a module, if it has some."""
+def strip(source: Path, *, classes: bool) -> None:
+    """Replace the bytecode of a module, if it has some.
+
+    :param classes: whether they lose their docstrings, too.
+    """
     cache = Path(cache_from_source(str(source)))
     if not cache.exists():
         return
     tree, before = ast.parse(source.read_bytes()), cache.read_bytes()
     for node in ast.walk(tree):
-        match node.body if isinstance(node, _DOCUMENTED) else []:
+        is_stripped = isinstance(node, _CODE) or (classes and isinstance(node, ast.ClassDef))
+        match vars(node)["body"] if is_stripped else []:
             case [ast.Expr(value=ast.Constant(value=str()) as docstring), *_]:
                 docstring.value = PLACEHOLDER
     installed_path = marshal.loads(before[HEADER_BYTES:]).co_filename  # noqa: S302 - just compiled
@@ -52,7 +56,8 @@ def main(lib: str) -> None:
     (top,) = Path(lib).glob("python*/site-packages")
     for source in (path for package in PACKAGES for path in (top / package).rglob("*.py")):
         if not any(source.is_relative_to(top / kept) for kept in KEPT):
-            strip(source)
+            # The OpenAPI document describes its schemas with the docstrings of ood's classes.
+            strip(source, classes=not source.is_relative_to(top / "ood"))
 
 
 if __name__ == "__main__":

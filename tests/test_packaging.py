@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import pkgutil
 import re
@@ -22,9 +23,11 @@ from packaging.utils import canonicalize_name
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood
+from ood.api.openapi import openapi_document
 from ood.cli.sections import SECTIONS
 from ood.proxy.ipc import messages
 from ood.version import SERIES, STAMP
+from tests.support.forks import PYTHON
 
 ROOT = Path(__file__).parent.parent
 DIRECTORIES = ("ood", "twisted")
@@ -170,6 +173,13 @@ class BytecodeTests(SynchronousTestCase):
         self.assertEqual(done.stdout, "See the source. Help.\n")
         self.assertIn("line 3, in run", done.stderr)
         self.assertIn("AssertionError: kept", done.stderr)
+
+    def test_packaged_api_document_lacks_no_text(self) -> None:
+        code = "import json, ood.api.openapi as api; print(json.dumps(api.openapi_document()))"
+        packaged = json.loads(subprocess.check_output([PYTHON, "-I", "-c", code]))
+        source = json.loads(json.dumps(openapi_document()))
+        for part in ("paths", "components"):
+            self.assertEqual(packaged[part], source[part])
 
 
 class ManualPageTests(SynchronousTestCase):
