@@ -158,7 +158,7 @@ class ReleaseStore(TaskService):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._timer.start()
+        self._timer.call_now()
 
     def stopService(self) -> Deferred[None]:
         self._timer.stop()

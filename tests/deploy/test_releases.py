@@ -984,6 +984,14 @@ class KeepingTests(ReleasesCase):
             await deferLater(reactor, 0.05)
 
     @run
+    async def test_start_removes_what_an_interrupted_cleanup_has_left(self) -> None:
+        await self.releases.stopService()
+        (left := self.apps / "app/.sealing-20200101-000000-0000.replaced").mkdir(parents=True)
+        self.releases.startService()
+        while left.exists():
+            await deferLater(reactor, 0.05)
+
+    @run
     async def test_removing_a_release_does_not_follow_its_symlinks(self) -> None:
         release = await self.made()
         (release / "away").symlink_to(self.site)
