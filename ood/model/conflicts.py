@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterable, Iterator, Mapping, Set
+from functools import lru_cache
 from ipaddress import ip_address, ip_network
 from shlex import quote
 
@@ -14,6 +15,8 @@ from ood.model.http.upstreams import UpstreamAddress
 from ood.model.services import Service
 from ood.model.timezones import check_new_zones
 
+ADDRESSES_CACHED_MAX = 1024
+"""Each change of a setting looks at the upstreams of all apps."""
 UNUSED_PORT = "an unused port"
 OWN_LISTENERS = "ports that the app itself listens on"
 PUBLIC = ("settings.httpPort", "settings.httpsPort")
@@ -379,6 +382,7 @@ def loop_faults(apps: Mapping[str, App], public: Set[int], machine: Set[str]) ->
     ]
 
 
+@lru_cache(maxsize=ADDRESSES_CACHED_MAX)
 def _is_loopback(target: UpstreamAddress) -> bool:
     if not target.literal:
         return target.host == "localhost" or target.host.endswith(".localhost")

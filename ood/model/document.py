@@ -247,12 +247,13 @@ class App(AppSettings, frozen=True, dict=True):
         values["rules"] = {path: rule for path, rule in by_path if rule}
         return {key: value for key, value in values.items() if value}
 
-    @property
-    def access_rule_keys(self) -> set[str]:
+    @cached_property
+    def access_rule_keys(self) -> frozenset[str]:
         """The keys of the access rules that are on, for the whole app or for some path."""
         by_path = self.access_rules.get("rules", {}).values()
         scopes = (self.access_rules, *by_path)
-        return {key for scope in scopes for key, value in scope.items() if value} - {"rules"}
+        keys = frozenset(key for scope in scopes for key, value in scope.items() if value)
+        return keys - {"rules"}
 
     @property
     def hides_content(self) -> bool:

@@ -110,7 +110,7 @@ class RecordingStore:
             old, new = before.apps[name], after.apps[name]
             if old.cloned_secrets and not new.cloned_secrets:  # no undo may bring them back
                 self._replace(name, SettingsRecord(salt=token_hex()))
-            else:
+            elif old is not new or cause.apply:
                 self._add(name, before, after, cause)
 
     def _add(self, name: str, earlier: Document, later: Document, cause: Cause) -> None:
