@@ -12,7 +12,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
-from tests.integration.package.upgraded import PACKAGED
+from tests.integration.package.upgraded import PACKAGED, SHORT
 from tests.support import container
 from tests.support.package import built_package
 
@@ -78,5 +78,9 @@ class UpgradeTests(SynchronousTestCase):
         output = container.run("tests.integration.package.upgraded", {}, self.given)
         for release, line in zip((FIRST, *PACKAGED), output.splitlines(), strict=True):
             found = json.loads(line)
-            self.assertEqual((found["missing"], found["failures"]), ([], []), f"{release}: {line}")
+            failures = found["failures"]
+            if release == FIRST:  # whenever it stops, it may reset each client's newest connection
+                resets = [one for one in failures if "ConnectionResetError" in one][:SHORT]
+                failures = [one for one in failures if one not in resets]
+            self.assertEqual((found["missing"], failures), ([], []), f"{release}: {line}")
             self.assertEqual(found["changed"], [], f"{release} would load new files: {line}")
