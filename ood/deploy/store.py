@@ -25,7 +25,7 @@ from typing import Protocol, TypeVar
 
 import msgspec
 from msgspec import structs
-from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
@@ -165,7 +165,7 @@ class ReleaseStore(TaskService):
         return super().stopService()
 
     def _tidy(self) -> None:
-        _ = self.tracked(self._unfinished.tidy)
+        self._tasks.run("removing unused files", self._unfinished.tidy())
 
     # -- IReleases
 
@@ -373,13 +373,8 @@ class ReleaseStore(TaskService):
 
     def _discard_remains(self, name: str) -> None:
         """Free the space of an app's unused files, without keeping a command waiting."""
-
-        async def discard() -> None:
-            with suppress(CancelledError):  # ood is stopping, and tidies up later
-                await self._unfinished.discard(name)
-
-        if self.running:
-            _ = self.tracked(discard)
+        if self.running:  # else the next start does it
+            self._tasks.run(f"removing unused files of {name}", self._unfinished.discard(name))
 
     async def _build_context(
         self, name: str, app: App, account: SystemUser, target: Path

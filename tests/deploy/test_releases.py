@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import grp
 import json
 import os
@@ -990,6 +991,15 @@ class KeepingTests(ReleasesCase):
         self.releases.startService()
         while left.exists():
             await deferLater(reactor, 0.05)
+
+    @run
+    async def test_stopping_during_a_cleanup_logs_no_error(self) -> None:
+        await self.releases.stopService()
+        (self.apps / "app/.sealing-20200101-000000-0000.replaced").mkdir(parents=True)
+        self.releases.startService()
+        await self.releases.stopService()
+        await deferLater(reactor, 0, gc.collect)  # an unhandled failure is logged when it is freed
+        self.assertEqual(self.flushLoggedErrors(), [])
 
     @run
     async def test_removing_a_release_does_not_follow_its_symlinks(self) -> None:
