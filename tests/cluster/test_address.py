@@ -230,6 +230,8 @@ class CheckTests(SynchronousTestCase):
         """Start a server that sends ``answer`` (or nothing, if None); return its address."""
         sock = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(sock.close)
+        # close() alone leaves the thread in accept(), where it can take a later test's clients.
+        self.addCleanup(sock.shutdown, socket.SHUT_RDWR)
 
         def serve() -> None:
             while answer is not None:

@@ -155,7 +155,11 @@ class SiteTests(WatchedTests):
 
     def test_upstream_that_drops_requests_is_not_over_before_it_answers_one(self) -> None:
         server, own_port = free_ports(2)
-        with socket.create_server(("127.0.0.1", server)) as listener:
+        with (
+            socket.create_server(("127.0.0.1", server)) as listener,
+            contextlib.ExitStack() as stack,
+        ):
+            stack.callback(listener.shutdown, socket.SHUT_RDWR)  # ends the thread, unlike close()
             answers = threading.Event()
             threading.Thread(target=_drop, args=(listener, answers), daemon=True).start()
             upstream = ("--upstream", f"127.0.0.1:{server}", "--port", str(own_port))
