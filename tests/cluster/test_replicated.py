@@ -141,6 +141,28 @@ class EtcdTests(SharedSuite, TestCase):
         self.assertTrue((await self.two.acquire_lease("order")).held)
         self.assertEqual(told, [False, True])
 
+    async def test_catching_up_waits_for_a_watch_that_lags(self) -> None:
+        client: Any = self.etcds.client()
+        watch, resumed = client.watch, Deferred()
+
+        async def lagging(*arguments: Any) -> None:
+            await resumed
+            await watch(*arguments)
+
+        client.watch = lagging
+        values = EncryptedValues(client, clock, ValueCipher(SECRET), "/ood/", "three")
+        three, seen = ReplicatedStore(values), Watched()
+        values.startService()
+        self.addCleanup(values.stopService)
+        three.watch("a/", seen)
+        await until(lambda: three.quorum)
+        await self.one.put({"a/1": b"1"})
+        caught_up = three.catch_up("a/").addCallback(lambda _: dict(seen.known))
+        await three.read("a/")
+        await three.read("a/")
+        resumed.callback(None)
+        self.assertEqual(await caught_up, {"a/1": b"1"})
+
     async def test_announcements_and_watches_resume_after_an_exception(self) -> None:
         """Announcements and watches resume after an unexpected exception."""
         client: Any = self.etcds.client()

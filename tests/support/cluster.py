@@ -72,6 +72,9 @@ class SharedValues:
             return fail(_no_majority())
         return succeed({key: one for key, one in self.values.items() if key.startswith(prefix)})
 
+    def catch_up(self, prefix: str) -> Deferred[None]:
+        return self.read(prefix).addCallback(lambda _: None)
+
     def watch(self, prefix: str, changed: Changed) -> Callable[[], None]:
         entry = (prefix, changed)
         self._watching.append(entry)

@@ -124,6 +124,7 @@ class ClusterContext:
     :ivar standing: whether this machine may act as a member.
     :ivar app_guards: raise an error if commands must leave an app alone; features add theirs.
     :ivar syncs: like ``catch_up``, for shared state outside the document; features add theirs.
+    :ivar app_syncs: like ``syncs``, for state that a command on a single app changes, too.
     """
 
     members: IMembers
@@ -142,3 +143,4 @@ class ClusterContext:
 
     app_guards: list[Callable[[str], None]] = field(default_factory=list)
     syncs: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
+    app_syncs: list[Callable[[], Awaitable[None]]] = field(default_factory=list)

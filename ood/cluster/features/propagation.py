@@ -70,6 +70,7 @@ class PropagationChecker(BackgroundService):
         self._members = cluster.members
         self._shared = cluster.shared
         self._syncs = cluster.syncs
+        self._app_syncs = cluster.app_syncs
         self._clock = deps.clock
         self._trouble = deps.controller.machines.trouble
         self._store = store
@@ -101,8 +102,15 @@ class PropagationChecker(BackgroundService):
                     report(text)
 
     async def _missed(self, app: str | None) -> dict[str, str]:
-        """Return the machines that aren't up to date, each with the reason."""
+        """Return the machines that aren't up to date, each with the reason.
+
+        They are asked twice: what one publishes in the first round, all apply in the second.
+        """
         machines = [machine for machine in self._members.machines.values() if not machine.witness]
+        missed = await self._reasons(machines, app)
+        return missed | await self._reasons([m for m in machines if m.name not in missed], app)
+
+    async def _reasons(self, machines: list[Machine], app: str | None) -> dict[str, str]:
         work = [Deferred.fromCoroutine(self._reason(machine, app)) for machine in machines]
         reasons = await with_plain_cancellation(gatherResults(work, consumeErrors=True))
         found = zip(machines, reasons, strict=True)
@@ -154,7 +162,7 @@ class PropagationChecker(BackgroundService):
 
     async def _reason_here(self, name: str | None) -> str:
         await self._store.catch_up()
-        for sync in self._syncs if name is None else ():
+        for sync in chain(self._app_syncs, self._syncs if name is None else ()):
             await sync()
         unread = self._store.unread
         for subject in unread.keys if name is None else {name} & unread.keys.keys():

@@ -20,7 +20,7 @@ import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
@@ -101,7 +101,9 @@ def new_certificate(now: datetime, naming: bytes = b"") -> MachinesCertificate:
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Set up the forwarding of visitors' requests between machines."""
-    VisitorForwarder(cluster, deps).setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+    forwarder = VisitorForwarder(cluster, deps)
+    forwarder.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+    cluster.app_syncs.append(forwarder.exchange)
 
 
 class VisitorForwarder(BackgroundService):
@@ -124,6 +126,7 @@ class VisitorForwarder(BackgroundService):
         self._sock: socket.socket | None = None
         self._timer: IDelayedCall | None = None
         self._is_due = False
+        self._announcing = DeferredLock()
         self._keys: ProxyCertificateRecord | None = None
         self._states: dict[str, MachineState] = {}
         self._known = False
@@ -154,6 +157,15 @@ class VisitorForwarder(BackgroundService):
         if self._admission is not None and self._admission.active():
             self._admission.cancel()
         return super().stopService()
+
+    async def exchange(self) -> None:
+        """Publish this machine's state without the usual delay, and apply that of the others.
+
+        :raises UnavailableError: there is no quorum.
+        """
+        if self.running:
+            await self._announce()
+            await self._shared.catch_up(MACHINE_STATES)
 
     # -- known state
 
@@ -283,12 +295,13 @@ class VisitorForwarder(BackgroundService):
     async def _announce(self) -> None:
         """Publish the apps that this machine can serve."""
         me, secret = self._members.me, self._deps.proxies.cookie_secret
-        if self._sock is None or me not in self._names:
-            return
-        port = self._sock.getsockname()[1]
-        state = MachineState(self._address, port, secret, self._apps())
-        if state != self._states.get(me):
-            await self._shared.put({f"{MACHINE_STATES}{me}": msgspec.msgpack.encode(state)})
+        async with self._announcing:  # or the comparison would miss a write that is under way
+            if self._sock is None or me not in self._names or not self.running:
+                return
+            port = self._sock.getsockname()[1]
+            state = MachineState(self._address, port, secret, self._apps())
+            if state != self._states.get(me):
+                await self._shared.put({f"{MACHINE_STATES}{me}": msgspec.msgpack.encode(state)})
 
     def _apps(self) -> dict[str, int]:
         """Return the apps that this machine can serve, with the number of their workers."""

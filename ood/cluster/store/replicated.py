@@ -50,6 +50,12 @@ class ISwappingStore(IReplicatedStore):
         :param more: other values to set in the same write.
         """
 
+    def catch_up(prefix: str) -> Deferred[None]:
+        """Fire when local watchers have seen the present values below ``prefix``.
+
+        Fails as :meth:`read` does.
+        """
+
 
 @implementer(ISwappingStore)
 class ReplicatedStore(Service):
@@ -109,6 +115,15 @@ class ReplicatedStore(Service):
         end = self._values.clock.seconds() + CHANGE_SECONDS
         values = await self._values.read(SHARED + prefix, end)
         return {name.removeprefix(SHARED): value.content for name, value in values.items()}
+
+    def catch_up(self, prefix: str) -> Deferred[None]:
+        return self._run(self._catch_up(prefix))
+
+    async def _catch_up(self, prefix: str) -> None:
+        end = self._values.clock.seconds() + CHANGE_SECONDS
+        values = await self._values.read(SHARED + prefix, end)
+        newest = max((value.revision for value in values.values()), default=0)
+        await self._values.mirror.wait_for_revision(newest)
 
     def watch(
         self, prefix: str, changed: Callable[[Mapping[str, bytes | None]], None]

@@ -8,11 +8,14 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
 
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
+from ood.cluster.features.propagation import PropagationChecker
 from ood.cluster.features.visitors import (
     HOLD_SECONDS,
     PAUSE_SECONDS,
@@ -53,6 +56,31 @@ class EdgesHere:
         self.state, self.absent, self.sock = state, absent, sock
 
 
+class LaggingValues:
+    """One machine's view of the shared values, whose watch can fall behind."""
+
+    def __init__(self, shared: SharedValues) -> None:
+        self._shared = shared
+        self.withheld: list[Callable[[], None]] | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._shared, name)
+
+    def watch(self, prefix: str, changed: Any) -> Callable[[], None]:
+        def deliver(values: Any) -> None:
+            if self.withheld is None:
+                changed(values)
+            else:
+                self.withheld.append(lambda: changed(values))
+
+        return self._shared.watch(prefix, deliver)
+
+    def catch_up(self, prefix: str) -> Deferred[None]:
+        while self.withheld:
+            self.withheld.pop(0)()
+        return self._shared.catch_up(prefix)
+
+
 class VisitorsTests(SynchronousTestCase):
     """Two machines, ``one`` and ``two``."""
 
@@ -60,7 +88,12 @@ class VisitorsTests(SynchronousTestCase):
         self.clock = Clock()
         self.shared = SharedValues()
         self.document = Document(apps={"shop": App(cwd="/srv/shop", running=True)})
-        self.members = {"one": Members("one", {"two": None}), "two": Members("two", {"one": None})}
+        self.members = {
+            "one": Members("one", {"two": self.ask_two}),
+            "two": Members("two", {"one": None}),
+        }
+        self.views: dict[str, LaggingValues] = {}
+        self.checkers: dict[str, PropagationChecker] = {}
         self.edges = {name: EdgesHere(name.encode()) for name in self.members}
         for name in self.members:
             self.start(name)
@@ -68,17 +101,30 @@ class VisitorsTests(SynchronousTestCase):
         self.clock.pump([PAUSE_SECONDS] * 5)
 
     def start(self, name: str) -> None:
-        cluster = ClusterContext(self.members[name], self.shared, MemberRoutes())
-        store = SimpleNamespace(document=self.document, subscribe=lambda _: lambda: None)
+        self.views[name] = LaggingValues(self.shared)
+        cluster = ClusterContext(self.members[name], self.views[name], MemberRoutes())
+        store = SimpleNamespace(
+            document=self.document,
+            subscribe=lambda _: lambda: None,
+            catch_up=lambda: succeed(None),
+            unread=SimpleNamespace(keys={}),
+        )
         parts = SimpleNamespace(
             clock=self.clock,
             proxies=self.edges[name],
             store=store,
             releases=SimpleNamespace(placed=lambda _, app: app),
+            controller=SimpleNamespace(machines=SimpleNamespace(trouble=lambda _: ())),
         )
         visitors = VisitorForwarder(cluster, cast(FeatureDependencies, parts), port=0)
+        cluster.app_syncs.append(visitors.exchange)
+        self.checkers[name] = PropagationChecker(cluster, parts, store)
         visitors.startService()
         self.addCleanup(self.stop, visitors, self.edges[name])
+
+    def ask_two(self, method: str, path: str, body: Any) -> Deferred[object]:
+        request = SimpleNamespace(uri=path.encode())
+        return Deferred.fromCoroutine(self.checkers["two"].here(request))
 
     def stop(self, visitors: VisitorForwarder, edges: EdgesHere) -> None:
         self.successResultOf(visitors.stopService())
@@ -128,6 +174,17 @@ class VisitorsTests(SynchronousTestCase):
             self.edges["two"].apps = apps
             self.edges["two"].changed()
             self.clock.advance(PAUSE_SECONDS)
+            self.assertEqual(self.state("one").machines["two"].apps, apps)
+
+    def test_change_is_confirmed_only_once_all_machines_know_where_the_app_runs(self) -> None:
+        machines = self.members["one"].machines
+        machines["two"] = replace(machines["two"], version="1.1")
+        self.views["one"].withheld = []
+        for query, apps in ((b"?app=shop", {}), (b"?app=shop", {"shop": 1}), (b"", {"shop": 3})):
+            self.edges["two"].apps = apps
+            self.edges["two"].changed()
+            asked = self.checkers["one"].everywhere(SimpleNamespace(uri=b"/effect" + query))
+            self.assertEqual(self.successResultOf(asked), {"notInEffect": []})
             self.assertEqual(self.state("one").machines["two"].apps, apps)
 
     def test_a_machine_that_does_not_answer(self) -> None:
