@@ -27,7 +27,7 @@ from ood.snapshots.service import snapshot_taker
 from ood.system import live_copy
 from tests.snapshots.support import OLD, LineDatabases, Machine, StagingLineEngine
 from tests.snapshots.test_app_archives import SiteDataCase
-from tests.support.ood import wait_until
+from tests.support.ood import is_alive, wait_until
 
 MB = 1 << 20
 
@@ -127,13 +127,6 @@ class ChildTests(SynchronousTestCase):
             finally:
                 parent.kill()
         wait_until(lambda: not any(map(is_alive, descendants)), "both have ended")
-
-
-def is_alive(process: psutil.Process) -> bool:
-    try:
-        return process.status() != psutil.STATUS_ZOMBIE
-    except psutil.NoSuchProcess:
-        return False
 
 
 @implementer(IDumpStreamingEngine)

@@ -106,7 +106,11 @@ class Debian:
         nspawn = self._start("unshare", "--mount", "sh", "-ec", JOIN_GROUPS, "sh", groups, *boot)
 
         def find_init() -> int:
-            return next((child.pid for child in nspawn.children() if child.name() == "systemd"), 0)
+            for child in nspawn.children():
+                with suppress(psutil.NoSuchProcess):  # a helper that sets the container up
+                    if child.name() == "systemd":
+                        return child.pid
+            return 0
 
         wait_until(find_init, "systemd starts")
         self._init = find_init()

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.http import Answer, Client, get
 from tests.support.ipv6 import IPV4
 from tests.support.load import SERVER, Load
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import RunningOod, is_alive, wait_until
 from tests.support.unverified import unverified
 
 KEEP_ALIVE, SHORT = 8, 4
@@ -37,7 +37,7 @@ class ProxyProcessTests(SynchronousTestCase):
         """Return the edges, which are the children of the service's first child."""
         children = psutil.Process(self.service.pid).children()
         server = min(children, key=lambda one: one.create_time())  # pids can wrap around
-        return [one for one in server.children() if one.status() != psutil.STATUS_ZOMBIE]
+        return [one for one in server.children() if is_alive(one)]
 
     def until_two(self, *without: int) -> None:
         """Wait until there are two edges, neither with a pid in ``without``."""
