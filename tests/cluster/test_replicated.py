@@ -141,27 +141,37 @@ class EtcdTests(SharedSuite, TestCase):
         self.assertTrue((await self.two.acquire_lease("order")).held)
         self.assertEqual(told, [False, True])
 
-    async def test_catching_up_waits_for_a_watch_that_lags(self) -> None:
+    async def machine_whose_watch_waits_for(self, resumed: Any) -> ReplicatedStore:
         client: Any = self.etcds.client()
-        watch, resumed = client.watch, Deferred()
+        watch = client.watch
 
         async def lagging(*arguments: Any) -> None:
-            await resumed
+            await resumed()
             await watch(*arguments)
 
         client.watch = lagging
         values = EncryptedValues(client, clock, ValueCipher(SECRET), "/ood/", "three")
-        three, seen = ReplicatedStore(values), Watched()
+        three = ReplicatedStore(values)
         values.startService()
         self.addCleanup(values.stopService)
-        three.watch("a/", seen)
         await until(lambda: three.quorum)
+        return three
+
+    async def test_catching_up_waits_for_a_watch_that_lags(self) -> None:
+        resumed, seen = Deferred(), Watched()
+        three = await self.machine_whose_watch_waits_for(lambda: resumed)
+        three.watch("a/", seen)
         await self.one.put({"a/1": b"1"})
         caught_up = three.catch_up("a/").addCallback(lambda _: dict(seen.known))
         await three.read("a/")
         await three.read("a/")
         resumed.callback(None)
         self.assertEqual(await caught_up, {"a/1": b"1"})
+
+    async def test_catching_up_fails_if_the_watch_is_stalled(self) -> None:
+        three = await self.machine_whose_watch_waits_for(Deferred)
+        await self.one.put({"a/1": b"1"})
+        await self.assertFailure(three.catch_up("a/"), UnavailableError)
 
     async def test_announcements_and_watches_resume_after_an_exception(self) -> None:
         """Announcements and watches resume after an unexpected exception."""

@@ -92,12 +92,13 @@ class EtcdMirror(BackgroundService):
         self._subscribers.append(callback)
         return lambda: self._subscribers.remove(callback)
 
-    async def wait_for_revision(self, revision: int) -> None:
-        """Wait until subscribers have seen the changes up to ``revision``, or a few seconds."""
+    async def wait_for_revision(self, revision: int) -> bool:
+        """Return whether subscribers see the changes up to ``revision`` within a few seconds."""
         end = self._clock.seconds() + REACH_SECONDS
         while self.running and self._revision < revision and self._clock.seconds() < end:
             with suppress(TimeoutError):
                 await self._progress.wait().addTimeout(REACH_SECONDS, self._clock)
+        return self._revision >= revision
 
     async def _follow(self) -> None:
         while self.running:  # subscribers may stop it

@@ -53,7 +53,7 @@ class ISwappingStore(IReplicatedStore):
     def catch_up(prefix: str) -> Deferred[None]:
         """Fire when local watchers have seen the present values below ``prefix``.
 
-        Fails as :meth:`read` does.
+        Fails as :meth:`read` does, also if the watch is stalled.
         """
 
 
@@ -123,7 +123,8 @@ class ReplicatedStore(Service):
         end = self._values.clock.seconds() + CHANGE_SECONDS
         values = await self._values.read(SHARED + prefix, end)
         newest = max((value.revision for value in values.values()), default=0)
-        await self._values.mirror.wait_for_revision(newest)
+        if not await self._values.mirror.wait_for_revision(newest):
+            raise UnavailableError("it has yet to receive the latest changes")
 
     def watch(
         self, prefix: str, changed: Callable[[Mapping[str, bytes | None]], None]
