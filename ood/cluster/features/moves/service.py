@@ -20,7 +20,6 @@ from ood.cluster.features.moves.departure import MoveSource
 from ood.cluster.features.moves.plan import check_destination
 from ood.cluster.features.moves.records import TOPIC, decode_move
 from ood.cluster.features.moves.switch import AppSwitch
-from ood.cluster.features.moves.visitors import ExpectedWorkers
 from ood.common.background import BackgroundService
 from ood.errors import ConflictError, OodError
 from ood.interfaces.cluster import IMemberMoves
@@ -115,5 +114,4 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Let ``ood move`` move apps between the members."""
     moves = deps.api.move_handlers.member_moves = MemberMoves(cluster, deps)
     cluster.app_guards.append(moves.check_not_paused)
-    for service in (moves, ExpectedWorkers(deps)):
-        service.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
+    moves.setServiceParent(deps.service)  # type: ignore[no-untyped-call]
