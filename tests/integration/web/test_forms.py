@@ -239,7 +239,7 @@ class FormTests(WebPageCase):
         self.service.ood("init", "twice", source)
         self.api("/apps/twice", "PATCH", {"env.OLD": "kept"})
         self.show("#/apps/twice")  # until the page knows the app, the form treats it as new
-        self.page.get_by_role("heading", name="twice").first.wait_for()
+        self.button("More actions").wait_for()  # an unknown app has the heading, too
         self.show("#/add")
         self.labelled("Database").select_option("redis")
         self.button("Install and start").click()
