@@ -234,7 +234,12 @@ class FormTests(WebPageCase):
         self.labelled("Result").get_by_text("GET / returned 500").wait_for()
         self.assertEqual(self.page.locator(".badge.ok, .toast.ok").count(), 0)
 
+    def drop_draft(self) -> None:
+        self.page.reload()
+        self.page.locator("main[data-view]").wait_for()
+
     def test_adding_an_app_again_promises_nothing_and_risks_no_variables(self) -> None:
+        self.addCleanup(self.drop_draft)
         source = str(self.add("twice"))
         self.service.ood("init", "twice", source)
         self.api("/apps/twice", "PATCH", {"env.OLD": "kept"})
@@ -249,8 +254,6 @@ class FormTests(WebPageCase):
         self.labelled("Value").fill("given")
         self.button("Install and start").click()
         self.button("Set KEY").first.wait_for()
-        self.page.reload()  # drops the draft
-        self.page.locator("main[data-view]").wait_for()
 
     def test_adding_a_user_does_not_replace_one(self) -> None:
         self.api("/users/bob", "PUT", {"password": SECRET, "readOnly": True})
