@@ -303,6 +303,5 @@ class RunningOod:
         try:
             self.stop()
         finally:
-            public_ports.difference_update((self.http_port, self.https_port))
             self._end_leftovers()
             shutil.rmtree(self.directory, ignore_errors=True)

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from functools import cache
 
 from ood.common.ports import BLOCK_PORTS
+from tests.support.ipv6 import public_ports
 
 BLOCKS = range(10_000, 32_000, BLOCK_PORTS)
 """Ports from 32768 up are ephemeral. Low blocks go first: workers' ports begin at 20000."""
@@ -61,6 +62,7 @@ def _is_unused(port: int) -> bool:
 def free_port() -> int:
     for port in _ports:
         if _is_unused(port):
+            public_ports.discard(port)  # its next server may listen on 127.0.0.1 alone
             return port
     raise AssertionError("unreachable")
 
