@@ -132,6 +132,11 @@ class ProblemLedger:
     def announced(self) -> list[Problem]:
         return [problem for problem in self.unresolved() if self.record.entries[problem.id].told]
 
+    def announced_remedy(self, problem: Problem) -> str:
+        """Return the first remedy that a problem's last alert had; its present one may differ."""
+        entry = self.record.entries[problem.id]
+        return entry.first_remedy if entry.told_remedy is None else entry.told_remedy
+
     def early(self) -> list[Problem]:
         """Return the problems that views show already, but that may be over in a moment."""
         return [self._shown(self._listed(id_, trouble)) for id_, trouble in self._early.items()]
@@ -431,6 +436,7 @@ class ProblemLedger:
                         - {CRASH}  # crashes come in bursts
                     )
                 entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
+                entry.told_remedy = entry.first_remedy
                 entry.told_impact = entry.impact.with_signs_of(entry.told_impact)
                 entry.returns += news is News.CAME_UP
                 self._trends[id_].reset()

@@ -146,6 +146,9 @@ class ProblemService(MultiService):
         """Return the lasting problems whose beginning was announced, as their end will be."""
         return self._ledger.announced()
 
+    def announced_remedy(self, problem: Problem) -> str:
+        return self._ledger.announced_remedy(problem)
+
     def of_app(self, name: str) -> tuple[Problem, ...]:
         """Return the problems that affected an app at the last poll."""
         return tuple(self._by_app.get(name, ()))

@@ -133,7 +133,7 @@ class ReadinessProbe(PeriodicProbe):
     def _was_announced(self, name: str, finding: Finding) -> bool:
         """Whether an alert about failed requests has come first, with the same remedy."""
         return any(
-            problem.remedies[:1] == finding.remedies[:1]
+            self._problems.announced_remedy(problem) in map(str, finding.remedies[:1])
             for problem in self._problems.announced()
             if problem.subject == name and problem.kind in FAILED_REQUESTS
         )

@@ -118,6 +118,10 @@ class FaultCase(SynchronousTestCase):
         listed = self.service.json("problems")["problems"]
         return [problem for problem in listed if self.app in problem["apps"]]
 
+    def alert(self, words: str) -> str:
+        """Wait for a mail about the app with these words."""
+        return self._mail.wait_for(self.app, words).text
+
     def repair(self, fault: Fault) -> None:
         failed = fault.cause(self)
         printed = self._check_error(fault, failed) if failed else ""
@@ -161,7 +165,7 @@ class FaultCase(SynchronousTestCase):
         first = problems[0]["remedies"][0]
         printed = printed or f"{first['text']}: {first['command'].replace('sudo ', '')}"
         self.assertIn(_plain(first["command"]), _plain(printed))
-        views = {"alert": self._mail.wait_for(self.app, fault.says).text}
+        views = {"alert": self.alert(fault.says)}
         for view in (("status", self.app), ("problems",), ("why", self.app), ("doctor",)):
             views[view[0]] = self.service.run(*view).stdout
         for name, text in views.items():

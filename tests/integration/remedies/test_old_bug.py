@@ -43,7 +43,12 @@ class PageTests(OldBugCase):
 
 
 class PostgresTests(OldBugCase, test_running_apps.PostgresTests):
-    pass
+    def test_missing_table_is_announced_after_a_single_burst_of_errors(self) -> None:
+        """The burst gives the old bug's problem the same remedy, which no alert has had."""
+        test_running_apps.serve_without_table(self)
+        for _ in range(40):
+            self.page("/cart")
+        self.assertIn("ood run", self.alert("lacks a table"))
 
 
 class UpdateTests(OldBugCase, test_faults.UpdateTests):

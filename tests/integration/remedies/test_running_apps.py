@@ -162,12 +162,16 @@ def suspended_server(case: FaultCase) -> None:
     case.addCleanup(os.kill, server.process.pid, signal.SIGCONT)
 
 
-def missing_table(case: FaultCase) -> None:
+def serve_without_table(case: FaultCase) -> None:
     query = QUERY.replace("SELECT 1", "TABLE carts")
     code = f"try {{ {query} }} catch {{ throw new Error('relation \"carts\" does not exist') }}"
     case.serve(DRIVER | site(code, "/cart"), "--database", "postgres")
+
+
+def missing_table(case: FaultCase) -> None:
+    serve_without_table(case)
     case.page("/cart")
-    wait_until(case.problems, "it isn't ready")
+    case.alert("lacks a table")
     for _ in range(10):
         visit_until_listed(case)
 
