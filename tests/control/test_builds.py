@@ -42,6 +42,19 @@ class BuildsTests(SynchronousTestCase):
         order = DeployOrder(source="https://ann:secret@git.example/shop.git", ref="main")
         return self.builds.record(app, order, self.told.append, work), gate
 
+    def test_output_after_the_end_of_a_build_is_dropped(self) -> None:
+        reporters = []
+
+        async def work(told) -> AppStatus:
+            reporters.append(told)
+            told(Step(step="installing", elapsed_ms=1))
+            raise WorkerError("it failed")
+
+        result = self.builds.record("shop", DeployOrder(), self.told.append, work)
+        self.failureResultOf(result, WorkerError)
+        reporters[0](Step(step="installing", elapsed_ms=2, line="late"))
+        self.assertEqual([step.line for step in self.told], [""])
+
     def test_failed_build_keeps_its_sender_and_commit(self) -> None:
         commit = Commit(name="a" * 40, author="Bob", message="Break it")
 

@@ -151,6 +151,8 @@ class BuildRecorder:
         started: Deferred[None] = Deferred()
 
         def take(step: Step) -> None:
+            if recordings and not self.is_running(app, recordings[0].build.name):
+                return  # from a process that has outlived its command
             if not recordings and step.step:
                 recordings.append(self._begin(app, order))
                 self._running[app, recordings[0].build.name] = (recordings[0], command)
