@@ -134,8 +134,7 @@ class ProblemLedger:
 
     def announced_remedy(self, problem: Problem) -> str:
         """Return the first remedy that a problem's last alert had; its present one may differ."""
-        entry = self.record.entries[problem.id]
-        return entry.first_remedy if entry.told_remedy is None else entry.told_remedy
+        return self.record.entries[problem.id].told_remedy
 
     def early(self) -> list[Problem]:
         """Return the problems that views show already, but that may be over in a moment."""
@@ -436,7 +435,7 @@ class ProblemLedger:
                         - {CRASH}  # crashes come in bursts
                     )
                 entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
-                entry.told_remedy = entry.first_remedy
+                entry.told_remedy = "".join(map(str, entry.problem.remedies[:1]))
                 entry.told_impact = entry.impact.with_signs_of(entry.told_impact)
                 entry.returns += news is News.CAME_UP
                 self._trends[id_].reset()

@@ -19,7 +19,7 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
     :ivar told_cause: its cause then, by which people recognize it when it is over.
     :ivar told_as_warning: whether no app failed because of it then; only earlier versions set it.
     :ivar told_kind: its kind then.
-    :ivar told_remedy: its first remedy then; None in the record of an earlier version.
+    :ivar told_remedy: its first remedy then; empty in the record of an earlier version.
     :ivar told_impact: how bad people know it to be.
     :ivar covers: for a cause, the conditions of its apps that its alert stands for.
     :ivar returns: how often it has come back.
@@ -34,15 +34,11 @@ class LedgerEntry(msgspec.Struct, kw_only=True):
     told_cause: str = ""
     told_as_warning: bool = False
     told_kind: str = ""
-    told_remedy: str | None = None
+    told_remedy: str = ""
     told_impact: Impact = Impact()
     covers: dict[str, AppCondition] = {}
     returns: int = 0
     topic: str = ""
-
-    @property
-    def first_remedy(self) -> str:
-        return "".join(map(str, self.problem.remedies[:1]))
 
 
 class LedgerRecord(msgspec.Struct, kw_only=True):

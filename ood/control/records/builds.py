@@ -152,7 +152,7 @@ class BuildRecorder:
 
         def take(step: Step) -> None:
             if recordings and not self.is_running(app, recordings[0].build.name):
-                return  # from a process that has outlived its command
+                return  # the build has ended, and its log is closed
             if not recordings and step.step:
                 recordings.append(self._begin(app, order))
                 self._running[app, recordings[0].build.name] = (recordings[0], command)
