@@ -5,7 +5,6 @@ import { archive, deploy, sourceOf } from './deploying.js';
 import { dialog } from './dialog.js';
 import { h, text } from './dom.js';
 import { appLink } from './format.js';
-import { apps } from './live.js';
 import { maskCredentials } from './secrets.js';
 import { button, checkField, factRows, field, textInput } from './ui.js';
 import { releaseText } from './verdict.js';
@@ -60,12 +59,14 @@ export async function startDeployment(name, order) {
  * @param {Order} [preset] the initial values of the fields
  */
 export async function deployDialog(name, preset = {}) {
-  const [origin, { releases }] = await Promise.all(
-    ['config', 'releases'].map((part) => request('GET', appPath(name, part)))
+  // The live status can be a second old, and then disagree with the settings about a pin.
+  const paths = [appPath(name), appPath(name, 'config'), appPath(name, 'releases')];
+  const [status, origin, { releases }] = await Promise.all(
+    paths.map((path) => request('GET', path))
   );
   const running = releases.find((/** @type {{ current: boolean }} */ { current }) => current);
   /** @type {Update | undefined} */
-  const update = apps.get(name)?.update;
+  const update = status.update;
   const isNpm = origin.source?.startsWith('npm:');
   const ref = field(
     'ref',
