@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 from tests.integration.package.standby.scenario import CURL, PATIENCE_SECONDS, VISITOR, Scenario
 from tests.integration.package.standby.visitors import APP
+from tests.support.hosts import Host
+from tests.support.ood import wait_until
 
 INSTANCE = "/var/lib/ood/databases/postgres-standby-*"
 PATRONI = f"$(ps -o pid=,comm= --ppid $(cut -d' ' -f1 {INSTANCE}/pid) | sed -n 's/patroni//p')"
@@ -39,14 +42,21 @@ def _fence(scenario: Scenario, event: str, signal: str) -> None:
     scenario.survive(event, host, fail, repair)
 
 
+def _problem_kinds(host: Host) -> set[str]:
+    answer = json.loads(host.run("ood problems --json 2>/dev/null || [ $? = 3 ]"))
+    return {problem["kind"] for problem in answer["problems"]}
+
+
 def outrun_standby(scenario: Scenario) -> None:
     """The leader alerts, and the standby is copied anew if the WAL that it needs is gone."""
     leader, standby = scenario.leader, scenario.standby
+    # Asking makes ood look now; its next poll might take this fault for the rest of the last one.
+    wait_until(lambda: "standby" not in _problem_kinds(leader), "all is well", PATIENCE_SECONDS)
     standby.run("systemctl stop ood")
     segments = "-c 'SELECT txid_current()' -c 'SELECT pg_switch_wal()' " * 140
     leader.run(f"{PSQL} {segments} -c CHECKPOINT")
     leader.wait_for("ood problems | tr -s '\\n ' ' ' | grep 'respond. .* runs on .* not in sync'")
-    assert "The standby of" not in leader.attempt("ood problems").stdout, "one cause, two alerts"
+    assert "standby" not in _problem_kinds(leader), "one cause, two alerts"
     assert "not in sync" in leader.attempt(f"ood standby switch {APP}").stdout
     standby.run("systemctl start ood")
     standby.wait_for("journalctl -u ood | grep anew")
