@@ -93,7 +93,11 @@ test('CPU time belongs to the request that uses it, and is a delay for the other
     async spin() {
       events.emit('spin');
       await both;
-      for (const end = Date.now() + MS; Date.now() < end;);
+      // A process is sampled only while it runs, and on a busy machine it mostly waits.
+      const [start, end] = [process.cpuUsage(), Date.now() + MS];
+      while (Date.now() < end || process.cpuUsage(start).user < MS * 1000) {
+        for (let i = 0; i < 1e5; i++);
+      }
     },
   };
   const { recording, spin, victim } = await trace(t, handlers, null);
