@@ -130,7 +130,10 @@ class NginxTests(TestCase):
         server.write(site, SITE.replace("expires 1d", "auth_request /check"))
         self.assertIn(f"{site}:6: auth_request", server.run(TAKE, 1))
         server.write(site, SITE.replace("deny all;", "deny 192.0.2.1;"))  # without a reload
-        self.assertRegex(server.run(TAKE, 1), "/metrics.*nginx answers 403, ood 200")
+        for _ in range(3):
+            refusal = server.run(TAKE, 1)
+            self.assertRegex(refusal, "/metrics.*nginx answers 403, ood 200")
+            self.assertNotIn("shop.example/login", refusal)  # earlier attempts count in its limit
         self.assertEqual(before, server.run("ood config -a shop; ood config"))
         self.assert_served_by("nginx")
 

@@ -10,6 +10,7 @@ from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection, HTTPException
 from ipaddress import ip_network
 from itertools import cycle
+from random import shuffle
 
 from ood.cli.takeover.nginx.core.comparison import CLOSED, MADE_UP, Answer, Probe, difference
 from ood.cli.takeover.systemctl import run_checked
@@ -43,8 +44,10 @@ def find_differences(probes: Sequence[Probe], network: str, ood_port: int) -> li
         place = f"{source.file}:{source.line}: " if source else ""
         return text and f"{place}{probe.method} {probe.url}: {text}"
 
+    hosts = [str(host) for host in ip_network(network).hosts()]
+    shuffle(hosts)  # nginx's rate limits remember the addresses of an earlier attempt
     with _local(network), ThreadPoolExecutor(REQUESTS_AT_ONCE) as threads:
-        addresses = cycle(map(str, ip_network(network).hosts()))
+        addresses = cycle(hosts)
         first = zip(probes, threads.map(compare, probes, addresses), strict=True)
         # Asked again, since a file or an app may have changed between the two requests.
         suspects = [probe for probe, line in first if line]
