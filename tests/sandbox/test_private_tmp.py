@@ -12,9 +12,10 @@ from tests.support.ood import wait_until
 
 class PrivateTests(PrivateTmpTestCase):
     def test_processes_of_an_app_share_directories_that_nobody_else_sees(self) -> None:
-        mounts = self.on_host("cat", "/proc/self/mountinfo")
+        before = self.on_host("cat", "/proc/self/mountinfo").splitlines()
         site, neighbour = self.deployed(), self.deployed(allowWrite="/tmp")
-        self.assertEqual(self.on_host("cat", "/proc/self/mountinfo"), mounts)
+        after = self.on_host("cat", "/proc/self/mountinfo").splitlines()
+        self.assertEqual({*after} - {*before}, set())  # those of other tests may have ended
         for shared in self.replaceable():
             file = Path(shared, site.name)
             self.assertEqual(site.runs_dropped(file), "EACCES")
