@@ -137,6 +137,22 @@ def find_daemon(reactor: Any, directory: Path) -> RunningProcess | None:
     return None
 
 
+class _Start(ProcessProtocol):
+    """Opens the pidfd before Twisted can reap a program that exits at once."""
+
+    transport: Any
+    outcome: RunningProcess | OSError
+
+    def __init__(self, reactor: Any) -> None:
+        self._reactor = reactor
+
+    def connectionMade(self) -> None:
+        try:
+            self.outcome = RunningProcess(self._reactor, self.transport.pid)
+        except OSError as error:  # Twisted would only log it
+            self.outcome = error
+
+
 def start_daemon(
     reactor: Any,
     command: Sequence[str],
@@ -157,10 +173,11 @@ def start_daemon(
         raise StartupError(
             "setsid is not installed", Remedy("install it", "apt install util-linux")
         )
+    start = _Start(reactor)
     with open(os.devnull, "r+b") as nothing:
         written = nothing.fileno() if output is None else output
-        transport = reactor.spawnProcess(
-            ProcessProtocol(),
+        reactor.spawnProcess(
+            start,
             setsid,
             [setsid, *command],
             env=dict(environment),
@@ -169,4 +186,6 @@ def start_daemon(
             gid=None if user is None else user.pw_gid,
             childFDs={0: nothing.fileno(), 1: written, 2: written},
         )
-    return RunningProcess(reactor, transport.pid)
+    if isinstance(start.outcome, OSError):
+        raise start.outcome
+    return start.outcome
