@@ -61,6 +61,6 @@ class MixedClusterTests(MachinesCase):
         current.ood("cluster", "create")
         old.join(current)
         wait_until(lambda: current.sees(*self.names), "both machines answer")
-        version = current.ood("--version").strip()
+        version = current.api("/version")["ood"]
         self.assertIn(f"server2 runs ood {OLD}, but this server runs {version}", warnings(current))
         self.assertIn("different versions of ood", current.run("cluster").stdout)
