@@ -105,7 +105,7 @@ async function route() {
   loadFailed = false;
   // Disable the previous view while the next one loads.
   main.inert = true;
-  const slow = setTimeout(() => main.replaceChildren(empty("Loading …")), LOADING_DELAY_MS);
+  const slow = setTimeout(() => id === lastRouteId && main.replaceChildren(empty("Loading …")), LOADING_DELAY_MS);
   try {
     next = await make(root, ...rest);
   } catch (problem) {

@@ -62,6 +62,20 @@ class LayoutTests(TeamCase):
                 self.assertEqual(self.page.locator(".tabs [aria-current]").inner_text(), tab)
         self.assertEqual(self.page.locator(".tabs a:visible").all_inner_texts(), list(TABS))
 
+    def test_page_left_while_it_loads_does_not_replace_the_next_one(self) -> None:
+        page = self.browser.page()
+        self.addCleanup(page.close)
+        page.clock.install(time=0)
+        page.goto(self.service.json("web")["url"])
+        page.locator("main[data-view]").wait_for()
+        page.clock.pause_at(3600)
+        page.route("**/certificates.js", lambda _: None)  # never answered
+        with page.expect_request("**/certificates.js"):
+            page.evaluate("location.hash = '#/certificates'")
+        self.show("#/about", page)
+        page.clock.run_for(1000)
+        self.assertNotIn("Loading", page.locator("main").inner_text())
+
     def test_menu_follows_the_keys_and_closes_on_a_click_elsewhere(self) -> None:
         self.show("#/apps/shop")
         self.button("More actions").press("ArrowUp")
