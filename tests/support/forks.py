@@ -20,8 +20,8 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Callable, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from functools import cache
 from importlib import import_module
 from pathlib import Path
@@ -119,6 +119,17 @@ def set_namespace(namespace: IO[str]) -> None:
     """Move this thread into a namespace; a PID namespace applies only to its children."""
     if _LIBC.setns(namespace.fileno(), 0):
         raise OSError(ctypes.get_errno(), "setns")
+
+
+@contextmanager
+def in_network(path: str) -> Iterator[None]:
+    """Put this thread in the network namespace at ``path`` for the block."""
+    with open("/proc/thread-self/ns/net") as own, open(path) as other:
+        set_namespace(other)
+        try:
+            yield
+        finally:
+            set_namespace(own)
 
 
 class _HelperServer:

@@ -247,15 +247,8 @@ class Machine(RunningOod):
     @contextmanager
     def network(self) -> Iterator[None]:
         """Put the calling thread in this machine's network namespace for the block."""
-        with (
-            open("/proc/thread-self/ns/net") as own,
-            open(f"/proc/{self.network_pid}/ns/net") as its,
-        ):
-            forks.set_namespace(its)
-            try:
-                yield
-            finally:
-                forks.set_namespace(own)
+        with forks.in_network(f"/proc/{self.network_pid}/ns/net"):
+            yield
 
     def start(self) -> None:
         """Start the service and wait until its API answers."""

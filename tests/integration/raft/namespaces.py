@@ -1,17 +1,23 @@
 """A network that tests can partition at will.
 
-Each member has its own network namespace. Veth pairs connect the members, and the test process, to
-a bridge in a hub namespace.
+Each member has its own network namespace, and so do the clients. Veth pairs connect them to a
+bridge in a hub namespace. The host's network stays as it is: when one of its addresses changes,
+Chromium aborts the requests of other tests.
 """
 
 from __future__ import annotations
 
 import os
 import shutil
-import socket
 import subprocess
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from random import Random
+
+from tests.support.forks import in_network
+
+NET = "10.213.0"
+CLIENTS = "t"
+"""Name of the clients' namespace, among those of the members."""
 
 
 class IpError(Exception):
@@ -55,23 +61,10 @@ class Network:
 
     def __init__(self, names: str) -> None:
         self._tag = f"{os.getpid() % 10000}{Random(os.urandom(4)).randrange(100):02}"
-        self._net = self._take_net()
         self._names = names
         self._hub = f"oodhub{self._tag}"
-        self.hosts = [f"{self._net}.{place}" for place in range(1, len(names) + 1)]
+        self.hosts = [f"{NET}.{place}" for place in range(1, len(names) + 1)]
         self.prefixes = [["ip", "netns", "exec", self._space(name)] for name in names]
-
-    def _take_net(self) -> str:
-        """Reserve a 10.213.<random>.0/24 network that no other test process uses.
-
-        An abstract socket name holds the reservation until :meth:`down`.
-        """
-        self._holder = socket.socket(socket.AF_UNIX)
-        for number in Random(os.urandom(4)).sample(range(1, 255), 254):
-            with suppress(OSError):
-                self._holder.bind(f"\0ood-test-net-{number}")
-                return f"10.213.{number}"
-        raise IpError("other tests use all nets")
 
     def _space(self, name: str) -> str:
         return f"ood{name}{self._tag}"
@@ -82,21 +75,21 @@ class Network:
         ip("-n", self._hub, "link", "add", "br0", "type", "bridge")
         ip("-n", self._hub, "link", "set", "br0", "up")
         for name, host in zip(self._names, self.hosts, strict=True):
-            ip("netns", "add", self._space(name))
-            self._cable(name, host, self._space(name))
-        self._cable("t", f"{self._net}.254", None)
+            self._connect(name, host)
+        self._connect(CLIENTS, f"{NET}.254")
 
-    def _cable(self, name: str, host: str, space: str | None) -> None:
-        near, far = f"v{name}{self._tag}", f"h{name}{self._tag}"
-        ip("link", "add", near, "type", "veth", "peer", "name", far)
-        ip("link", "set", far, "netns", self._hub)
+    def _connect(self, name: str, host: str) -> None:
+        space, far = self._space(name), f"h{name}{self._tag}"
+        ip("netns", "add", space)
+        ip("-n", self._hub, "link", "add", far, "type", "veth", "peer", "eth0", "netns", space)
         ip("-n", self._hub, "link", "set", far, "master", "br0", "up")
-        inside = [] if space is None else ["-n", space]
-        if space is not None:
-            ip("link", "set", near, "netns", space)
-            ip(*inside, "link", "set", "lo", "up")
-        ip(*inside, "address", "add", f"{host}/24", "dev", near)
-        ip(*inside, "link", "set", near, "up")
+        ip("-n", space, "address", "add", f"{host}/24", "dev", "eth0")
+        for device in ("lo", "eth0"):
+            ip("-n", space, "link", "set", device, "up")
+
+    def as_client(self) -> AbstractContextManager[None]:
+        """Put the calling thread in the clients' namespace for the block."""
+        return in_network(f"/run/netns/{self._space(CLIENTS)}")
 
     def unplug(self, name: str) -> None:
         """Disconnect a member from the network."""
@@ -119,9 +112,6 @@ class Network:
 
     def down(self) -> None:
         """Remove the network, even if it was only partly created."""
-        for space in [*(self._space(name) for name in self._names), self._hub]:
+        for space in [*(self._space(name) for name in self._names + CLIENTS), self._hub]:
             with suppress(IpError):
                 ip("netns", "del", space)
-        with suppress(IpError):
-            ip("link", "del", f"vt{self._tag}")
-        self._holder.close()

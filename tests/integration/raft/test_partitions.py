@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
+
 from twisted.trial.unittest import SkipTest
 
 from tests.integration.raft.clients import Recorder, sleep
@@ -24,6 +26,10 @@ class PartitionTests(ProcessCase):
             3, hosts=self.network.hosts, prefix=self.network.prefixes
         )
         self.processes.start()
+        # Only now: ports are reserved in the host's namespace.
+        stack = ExitStack()
+        self.addCleanup(stack.close)
+        stack.enter_context(self.network.as_client())
 
     async def goes_on(self, recorder: Recorder) -> None:
         await recorder.until_more(30, RECOVERY_SECONDS)
