@@ -56,7 +56,8 @@ class Scenario:
         return {*json.loads(self.leader.run(f"{CURL} {visitor} localhost/{what}"))}
 
     def logs(self) -> str:
-        script = "journalctl -u ood -n 60; timeout 20 ood standby; timeout 20 ood problems"
+        script = """journalctl -u ood -n 60; timeout 20 ood standby; timeout 20 ood problems
+            tail -n 300 /var/lib/ood/databases/postgres-standby-*/log"""
         return "\n".join(f"{host.name}:\n{host.attempt(script).stdout}" for host in self.hosts)
 
     def wait_until_in_sync(self) -> None:
@@ -123,7 +124,8 @@ class Scenario:
         self.assert_kept(former, {write.id for write in lost if write.store == "uploads"})
         self.expected = [write for write in self.expected if write not in lost]
         if planned and errors:
-            self.failed_requests.append(f"{event}: {outage:.1f} s, {errors}")
+            # By the end of the run, the standby's logs are deleted.
+            self.failed_requests.append(f"{event}: {outage:.1f} s, {errors}\n{self.logs()}")
 
     def assert_kept(self, host: Host, uploads: set[str]) -> None:
         unsynced = f"var/lib/ood/apps/{APP}/unsynced"
