@@ -26,7 +26,7 @@ import subprocess
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -244,11 +244,9 @@ class Machine(RunningOod):
         machines = self.api("/cluster")["machines"]
         return {one["name"]: one["answering"] for one in machines} == dict.fromkeys(names, True)
 
-    @contextmanager
-    def network(self) -> Iterator[None]:
+    def network(self) -> AbstractContextManager[None]:
         """Put the calling thread in this machine's network namespace for the block."""
-        with forks.in_network(f"/proc/{self.network_pid}/ns/net"):
-            yield
+        return forks.in_network(f"/proc/{self.network_pid}/ns/net")
 
     def start(self) -> None:
         """Start the service and wait until its API answers."""

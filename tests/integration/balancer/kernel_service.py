@@ -6,7 +6,6 @@ effects are observed from outside with ``ipvsadm -Ln``.
 
 from __future__ import annotations
 
-import ctypes
 import errno
 import json
 import re
@@ -15,10 +14,10 @@ import socketserver
 import subprocess
 import threading
 import urllib.request
-from contextlib import contextmanager
 
 from tests.integration.raft.namespaces import ip
 from tests.support import ood as support
+from tests.support.forks import in_network
 from tests.support.ood import RunningOod, wait_until
 
 SLOW_SECONDS = 120
@@ -56,18 +55,6 @@ def lay_cable():
         ip(*where, "link", "set", device, "up")
 
 
-@contextmanager
-def lan():
-    """Create this thread's sockets in the LAN namespace."""
-    libc = ctypes.CDLL(None)
-    with open("/proc/thread-self/ns/net") as here, open(LAN) as there:
-        assert libc.setns(there.fileno(), 0) == 0
-        try:
-            yield
-        finally:
-            assert libc.setns(here.fileno(), 0) == 0
-
-
 def ipvsadm(*arguments):
     done = subprocess.run(["ipvsadm", *arguments], capture_output=True, text=True, check=True)
     return [" ".join(line.split()) for line in done.stdout.splitlines()]
@@ -98,7 +85,7 @@ def reach_chosen_forwarders(ood):
     """Every service answers its clients, with or without an explicit forwarder."""
     server = {"host": SERVER, "port": 8080}
     here = {"host": "127.0.0.1", "port": BACKENDS[0]}
-    with lan():
+    with in_network(LAN):
         echo_server(*server.values())
     put(
         ood,
@@ -108,7 +95,7 @@ def reach_chosen_forwarders(ood):
             {"host": "127.0.0.1", "port": 8080, "servers": [{**server, "forwarder": "m"}]},
         ],
     )
-    with lan():
+    with in_network(LAN):
         outside = [socket.create_connection((PUBLIC, port), SLOW_SECONDS) for port in (8000, 8080)]
     inside = socket.create_connection(("127.0.0.1", 8080), SLOW_SECONDS)
     for sock, port in zip((*outside, inside), (8080, BACKENDS[0], 8080), strict=True):

@@ -93,7 +93,7 @@ class UpgradeTests(SynchronousTestCase):
             scenario.add_standby()
             scenario.upgrade_ood(built_package())
             scenario.cut_power(scenario.leader)
-            self.assertEqual(scenario.failed_requests, [])
+            self.assertFalse(scenario.failed_requests, "\n".join(scenario.failed_requests))
 
 
 class FailoverTests(SynchronousTestCase):
@@ -117,4 +117,4 @@ class FailoverTests(SynchronousTestCase):
         scenario.restore()
         scenario.upgrade_ood()
         scenario.remove_standby()
-        self.assertEqual(scenario.failed_requests, [])
+        self.assertFalse(scenario.failed_requests, "\n".join(scenario.failed_requests))
