@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from ood.cluster.etcd.messages import prefix_end
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.features.standby.decisions import Removal, publish_removal
+from ood.cluster.features.standby.decisions import Removal, publish_removal, release_commits
 from ood.cluster.features.standby.gateway import EtcdGateway
 from ood.cluster.features.standby.patroni import Patroni
 from ood.cluster.features.standby.replica import ReplicaContext
@@ -46,6 +46,8 @@ LEFT_BEHIND_SECONDS = 60.0
 """Time without progress after which a follower is copied anew, as when it lacks too much WAL."""
 INSPECT_SECONDS = 15.0
 """Interval between checks of the requirements; two of them must fail for an alert."""
+COMMITS_SECONDS = 2.0
+"""Interval between checks that commits can finish without a standby; each runs psql."""
 
 
 class Role(Enum):
@@ -133,6 +135,7 @@ class DataCopy:
         if not len(self._background):
             self._background.run(f"running the standby of {self.app}", self._run())
             self._background.run(f"checking the standby of {self.app}", self._keep_inspecting())
+            self._background.run(f"checking the commits of {self.app}", self._keep_committing())
 
     async def stop(self) -> None:
         """Stop converging."""
@@ -219,6 +222,14 @@ class DataCopy:
             await self.inspect()
 
     # -- converging
+
+    async def _keep_committing(self) -> None:
+        while not self.is_removed:
+            await deferLater(self._clock, COMMITS_SECONDS)
+            is_alone = self.leads and not self._records.synchronous(self.standby)
+            if is_alone and await self.patroni.waits_in_vain():
+                with suppress(OodError):  # the next check repeats it
+                    await release_commits(self._records, self.standby, self.me)
 
     async def _run(self) -> None:
         while not self.is_removed:

@@ -1,4 +1,4 @@
-"""Changes to a standby's record. Each holds only if the leader hasn't changed meanwhile."""
+"""Changes to a standby's keys. Each holds only if the leader hasn't changed meanwhile."""
 
 from __future__ import annotations
 
@@ -11,6 +11,9 @@ from ood.cluster.store.replicated import SHARED
 from ood.cluster.store.standbys import APPS, LAGS, REMOVALS, StandbyRecords
 from ood.errors import ConflictError, Remedy
 from ood.model.cluster.standbys import Standby
+
+NOBODY = "(nobody)"
+"""Not a valid name of a member."""
 
 
 class Removal(msgspec.Struct, frozen=True):
@@ -33,6 +36,19 @@ async def publish_removal(records: StandbyRecords, standby: Standby, removal: Re
     """Replace a standby's record by its removal, which both members then carry out."""
     changes = {APPS + standby.app: None, LAGS + standby.id: None, REMOVALS + standby.id: removal}
     await _write(records, standby, removal.keeper, changes)
+
+
+async def release_commits(records: StandbyRecords, standby: Standby, me: str) -> None:
+    """Make Patroni choose the synchronous standby again, unless it has recorded one.
+
+    Patroni 3.0 only updates PostgreSQL's setting when its choice differs from its record. If a
+    standby fails between the two, commits would wait until it returns.
+    """
+    leader, sync = records.patroni_key(standby, "leader"), records.patroni_key(standby, "sync")
+    if records.leader(standby) == me and not records.synchronous(standby):
+        unchanged = [m.revision_equals(one.key, one.mod_revision) for one in (leader, sync)]
+        record = msgspec.json.encode({"leader": me, "sync_standby": NOBODY})
+        await records.values.client.txn(unchanged, [m.put(sync.key, record)])
 
 
 async def _write(

@@ -38,6 +38,7 @@ PROGRAM = "/usr/bin/patroni"
 CONTROL_FILE = f"{PGDATA}/global/pg_control"
 IS_PRIMARY = "SELECT NOT pg_is_in_recovery()"
 HAS_NO_FOLLOWER = f"{IS_PRIMARY} AND NOT EXISTS (SELECT FROM pg_stat_replication)"
+WAITS_IN_VAIN = f"{HAS_NO_FOLLOWER} AND current_setting('synchronous_standby_names') <> ''"
 
 
 class Patroni:
@@ -121,6 +122,10 @@ class Patroni:
         """Whether the peer is a reachable primary, and yet sends nothing to this member."""
         peer = self._standby.addresses[self._standby.other(self._me)]
         return await self._ask(peer, HAS_NO_FOLLOWER)
+
+    async def waits_in_vain(self) -> bool:
+        """Whether commits wait for a standby that isn't connected."""
+        return await self._ask(str(self._directory / DATA), WAITS_IN_VAIN)
 
     async def _ask(self, host: str, query: str) -> bool:
         """Whether a query succeeds, and returns true."""

@@ -63,6 +63,23 @@ def outrun_standby(scenario: Scenario) -> None:
     scenario.switch()
 
 
+def lose_returning_standby(scenario: Scenario) -> None:
+    """The standby fails after commits began to wait for it, and before Patroni recorded that."""
+    leader, standby = scenario.leader, scenario.standby
+    is_awaited = f"{PSQL} -c 'SHOW synchronous_standby_names' | grep -q ."
+    standby.run("systemctl stop ood")
+    leader.wait_for(f"! {is_awaited}")
+    standby.run("systemctl start --no-block ood")
+    leader.run(f"until {is_awaited}; do sleep 0.05; done; kill -STOP {PATRONI}")
+    standby.cut_power()
+    disconnect = "SELECT pg_terminate_backend(pid) FROM pg_stat_replication"
+    leader.run(f"{PSQL} -c '{disconnect}'; kill -CONT {PATRONI}")
+    leader.run(f"{CURL} {VISITOR} -d '' localhost/orders/alone")
+    standby.boot()
+    scenario.switch()
+    assert "alone" in scenario.read("orders")
+
+
 def interrupt_adding(scenario: Scenario) -> None:
     """ood crashes as soon as the app's login has moved to the new instance."""
     leader = scenario.leader

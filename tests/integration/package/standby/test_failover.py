@@ -57,6 +57,11 @@ class SafeguardTests(SynchronousTestCase):
             safeguards.outrun_standby(scenario)
             safeguards.recreate_cluster(scenario)
 
+    def test_commits_dont_wait_for_a_standby_that_fails_as_it_returns(self) -> None:
+        with shop_on_three_hosts() as scenario:
+            scenario.add_standby()
+            safeguards.lose_returning_standby(scenario)
+
     def test_unfinished_or_stale_standby_never_takes_over_unasked(self) -> None:
         with shop_on_three_hosts() as scenario:
             safeguards.interrupt_adding(scenario)
