@@ -56,7 +56,7 @@ class Scenario:
         return {*json.loads(self.leader.run(f"{CURL} {visitor} localhost/{what}"))}
 
     def logs(self) -> str:
-        script = """journalctl -u ood -n 60; timeout 20 ood standby; timeout 20 ood problems
+        script = """set +e; journalctl -u ood -n 60; timeout 20 ood standby; timeout 20 ood problems
             tail -n 300 /var/lib/ood/databases/postgres-standby-*/log"""
         return "\n".join(f"{host.name}:\n{host.attempt(script).stdout}" for host in self.hosts)
 
