@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from playwright.sync_api import Page
 
 TROUBLED = """\
-const work = { 'MARKUP'() { for (const end = Date.now() + 10; Date.now() < end; ); } };
-setInterval(work['MARKUP'], 100);
+function spin() { for (const end = Date.now() + 10; Date.now() < end; ); }
+setInterval({ 'MARKUP'() { spin(); } }['MARKUP'], 100);
 require('http').createServer((request, response) => {
   try {
     if (request.url !== '/') throw new TypeError('no cart </script>MARKUP');
@@ -29,6 +29,7 @@ require('http').createServer((request, response) => {
   response.end();
 }).listen(process.env.PORT);
 """.replace("MARKUP", MARKUP)
+"""The markup names the loop's caller, which V8 may credit with the time of an optimized loop."""
 FAILS = "GET /shop/:id fails"
 """The route contains the name of another app, which isn't to be masked."""
 
