@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
 
 from twisted.internet.threads import deferToThread
@@ -25,7 +24,6 @@ from ood.control.apps.registry import AppRegistry, AppSource
 from ood.control.controller import Controller
 from ood.control.records.builds import BuildRecorder
 from ood.control.settings.provenance import configure_for_release
-from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.intrusions.service import IntrusionMonitor
 from ood.model.apps.types import PROGRAMS, PROXY, STATIC
@@ -70,7 +68,7 @@ class AppStateSubsystem:
             deferToThread,
             base.events,
             describe=partial(describe_watched_app, base.home.apps, base.home.run),
-            workers=self._pids,
+            workers=runtime.monitor.pids,
             remark=records.logs.notice,
         )
         self.archives = AppTransfers(
@@ -89,7 +87,7 @@ class AppStateSubsystem:
             merged=lambda name, app, release: configure_for_release(name, app, release)[0],
             restored=records.losses.restored,
             adopted=lambda *args: controller().machines.adopted(*args),  # noqa: PLW0108 - created later
-            workers=self._pids,
+            workers=runtime.monitor.pids,
             commands=runtime.commands,
             clock=base.clock,
             in_thread=deferToThread,
@@ -98,10 +96,3 @@ class AppStateSubsystem:
             home / FORMER_VALUES_FILE, store, runtime.databases, runtime.monitor.apps
         )
         base.events.subscribe(self.masker.follow)
-
-    def _pids(self, app: str) -> tuple[int, ...]:
-        """Return the ids of an app's processes; none if it was deleted."""
-        with suppress(NotFoundError):
-            workers = self.apps.find(app).status().all_workers
-            return tuple(worker.pid for worker in workers if worker.pid is not None)
-        return ()

@@ -218,6 +218,11 @@ class ProcessMonitor(Service):
         task.run_now()
         await task.settled()
 
+    def pids(self, name: str) -> tuple[int, ...]:
+        """Return the process ids of an app's workers, and those of its tasks."""
+        workers = self.apps[name].all_workers if name in self.apps else ()
+        return tuple(worker.pid for worker in workers)
+
     def busy_releases(self, name: str) -> list[str]:
         """Return the releases in which an app's jobs run, or its background workers shut down."""
         workers = self.apps[name].all_workers if name in self.apps else ()
