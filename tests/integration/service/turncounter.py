@@ -21,8 +21,11 @@ from twisted.internet import reactor as installed
 from twisted.scripts import twistd
 
 from ood.common.clock import PeriodicCall
+from ood.problems.service import ProblemService
 
 NAMED_MAX = 12
+PERIODIC = (PeriodicCall.call_now.__code__, ProblemService.refresh.__code__)
+"""A request for the problems runs their periodic check early."""
 reactor: Any = installed
 
 
@@ -64,7 +67,7 @@ class CountingPoller:
         self._calls.clear()
 
     def _count(self, frame: FrameType, event: str, called: object) -> None:
-        periodic = frame.f_code is PeriodicCall.call_now.__code__
+        periodic = frame.f_code in PERIODIC
         if periodic and event == "call":
             self._outer.append(self._calls)
             self._calls = Counter()
