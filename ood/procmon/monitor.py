@@ -6,7 +6,7 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import timedelta
 from functools import partial
 from importlib import resources
@@ -40,6 +40,7 @@ from ood.procmon.scaler import Autoscaler
 from ood.procmon.tmp_cleaner import TmpCleaner
 from ood.procmon.upgrade import SavedWorker
 from ood.procmon.watchdog import Watchdog
+from ood.procmon.workers.worker import Worker
 from ood.system.sandbox.watch import RulesetWatch
 
 Program = NodeApp | JobApp
@@ -218,17 +219,18 @@ class ProcessMonitor(Service):
         task.run_now()
         await task.settled()
 
+    def _workers_of(self, name: str) -> Sequence[Worker]:
+        return self.apps[name].all_workers if name in self.apps else ()
+
     def pids(self, name: str) -> tuple[int, ...]:
         """Return the process ids of an app's workers, and those of its tasks."""
-        workers = self.apps[name].all_workers if name in self.apps else ()
-        return tuple(worker.pid for worker in workers)
+        return tuple(worker.pid for worker in self._workers_of(name))
 
     def busy_releases(self, name: str) -> list[str]:
         """Return the releases in which an app's jobs run, or its background workers shut down."""
-        workers = self.apps[name].all_workers if name in self.apps else ()
         return [
             worker.settings.release
-            for worker in workers
+            for worker in self._workers_of(name)
             if worker.settings.release
             if worker.settings.type == JOB or (worker.app.task and worker.owner is None)
         ]
