@@ -43,6 +43,22 @@ class MonitorTests(MonitorTestCase):
         self.assertEqual(self.monitor.apps, {})
         self.assertEqual(list((self.home / "run").glob("app*")), [])
 
+    def test_process_ids_are_those_of_the_running_workers(self) -> Deferred[None]:
+        self.write("server.js", f"console.log('pid', process.pid); {SERVER}")
+
+        async def play() -> None:
+            await self.run_app()
+            await until(lambda: re.search(r"pid \d+", self.texts()))
+            logged = re.findall(r"pid (\d+)", self.texts())
+            self.assertEqual(self.monitor.pids("app"), tuple(map(int, logged)))
+
+        return Deferred.fromCoroutine(play())
+
+    def test_deleted_app_has_no_process_ids(self) -> None:
+        self.converge(running=False)
+        self.monitor.converge(Document())
+        self.assertEqual(self.monitor.pids("app"), ())
+
     def test_others_can_traverse_the_run_directory_but_not_list_it(self) -> None:
         """Other users can traverse the run directory and read the guard, but can't list it."""
         run = self.home / "run"
