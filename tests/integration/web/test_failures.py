@@ -27,7 +27,7 @@ class FailureTests(CheckedCase):
         self.show("#/")
         self.button("Restart shop", self.row("shop")).click()
         notice = self.failure("Restarting failed", ".apps tr + tr .failure")
-        notice.get_by_text("shop is still serving visitors").wait_for()
+        notice.get_by_text("shop is still running, but has 1 problem").wait_for()
         self.check_view()
         self.show("#/apps/shop/releases")
         self.failure("Restarting failed", ".app-header + .failure")
