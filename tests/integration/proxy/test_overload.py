@@ -72,7 +72,15 @@ class HandedOffTests(SynchronousTestCase):
         crawler = replace(crawler, tunnelled=tunnelled)
         browsers = replace(crawler, rate=8, agent=BROWSER, network="127.9", addresses=100)
         with crawler.running(), browsers.running() as people:
-            settled = time.monotonic() + 4
+            flooded = time.monotonic() + 4
+
+            def served_promptly() -> list[float]:
+                visits = [visit for visit in people.visits() if visit.status == 200]
+                return [each.sent for each in visits if each.sent > flooded and each.seconds < 2]
+
+            # What reached the app before the queue began takes longer on a busy machine.
+            wait_until(served_promptly, "the app has worked off its backlog")
+            settled = served_promptly()[0]
 
             def statuses() -> list[int]:
                 return [visit.status for visit in people.visits() if visit.sent > settled]
