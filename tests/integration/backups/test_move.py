@@ -6,6 +6,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -13,6 +14,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.model.data.moves import EXPECT
 from ood.plugins.ood_databases import SYSTEMD
 from tests.integration.deployments.test_releases import HOST, Load
 from tests.integration.proxy.test_access_bypass import ANN, HASH, outer_address
@@ -247,11 +249,28 @@ class DirectoryTests(MoveCase):
         self.assertEqual(os.listdir(there / "app"), ["server.js"])
 
 
+def move_record(machine: RunningOod) -> dict[str, object]:
+    """Return what a machine has stored about the site's latest move."""
+    try:
+        return json.loads((machine.home / "moves" / f"{HOST}.json").read_text())
+    except FileNotFoundError:
+        return {}
+
+
+def has_unread_request(machine: RunningOod) -> bool:
+    """Return whether a connection to a machine's API has data that it hasn't read."""
+    sockets = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
+    return any(
+        local.endswith(f":{machine.api_port:04X}") and state == "01" and int(queues[-8:], 16)
+        for _, local, _, state, queues, *_ in sockets
+    )
+
+
 class KilledTests(MoveCase):
     database = HAS_DATABASE
 
-    def test_site_is_intact_on_exactly_one_machine_after_any_kill(self) -> None:
-        """After any kill, the site is intact on exactly one machine and can move again."""
+    def test_site_is_intact_after_any_kill(self) -> None:
+        """It is on exactly one machine, unless the kill came during the switch."""
         chance, here, there = random.Random(SEED), self.old, self.new
         whole = self.ask(here)
         seconds = 0.0
@@ -265,34 +284,70 @@ class KilledTests(MoveCase):
             else:
                 self.kill_during(here, there, victim, moment)
             told = f"{number}: {victim} killed after {moment:.3f} s of {seconds:.3f} s"
-            wait_until(self.is_settled, f"{told}: {self.types()}")
-            self.assertEqual(self.ask(here), whole, told)
+            self.settle(here, there, whole, told)
             moved = json.loads((here.home / "config.json").read_text())["apps"][HOST].get("type")
             if moved:
                 self.assertEqual(self.ask(there), whole, told)
                 here, there = there, here
 
-    def is_settled(self) -> bool:
-        """Return whether exactly one machine runs the site and no move is in progress."""
-        moves = [one.home / "moves" for one in (self.old, self.new)]
-        under_way = [path for place in moves for path in place.glob("*/")]
-        return self.types().count("node") == 1 and not under_way
+    def test_kill_during_the_switch_keeps_both_copies_and_says_which_to_delete(self) -> None:
+        old, new = self.old, self.new
+        whole = self.ask(old)
+        with self.start_move(old, new) as process:
+            try:
+                wait_until(lambda: move_record(new).get("occasion"), "the site is being loaded")
+                os.kill(old.pid, signal.SIGSTOP)
+                wait_until(lambda: has_unread_request(old), "the command asks for the switch")
+            finally:
+                old.kill()
+            _, said = process.communicate()
+        self.restart(old)
+        self.assertEqual((process.returncode, self.types()), (1, ["node", "node"]))
+        self.assertIn("if it still runs here, delete it there", said.lower())
+        self.settle(old, new, whole, "killed during the switch")
+        self.assertEqual(self.types(), ["node", ""])
+        old.ood("move", HOST, f"other:{new.home}")
+        self.assertEqual((self.types(), self.ask(new)), (["proxy", "node"], whole))
 
-    def kill_during(self, here: RunningOod, there: RunningOod, victim: str, seconds: float) -> None:
-        """Kill one party to a move, and restart it if it is a service."""
-        with subprocess.Popen(
+    def settle(self, here: RunningOod, there: RunningOod, whole: str, told: str) -> None:
+        """Wait for a move to end, check the data, and delete a second copy as the manual says.
+
+        Once the destination expects the switch, it keeps the site: it may have the only copy.
+        """
+
+        def has_ended() -> bool:
+            under_way = [path for one in (here, there) for path in one.home.glob("moves/*/")]
+            is_expected = move_record(there).get("state") == EXPECT
+            return not under_way and (self.types().count("node") == 1 or is_expected)
+
+        wait_until(has_ended, f"{told}: {self.types()}, {move_record(there)}")
+        self.assertEqual(self.ask(here), whole, told)
+        if self.types() == ["node", "node"]:
+            self.assertEqual(self.ask(there), whole, told)
+            there.ood("delete", HOST, "--purge", "--yes")
+
+    def start_move(self, here: RunningOod, there: RunningOod) -> subprocess.Popen[str]:
+        return subprocess.Popen(
             [*OOD, "move", HOST, f"other:{there.home}"],
             env=here.environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
-            stderr=subprocess.DEVNULL,
-        ) as process:
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+
+    def kill_during(self, here: RunningOod, there: RunningOod, victim: str, seconds: float) -> None:
+        """Kill one party to a move, and restart it if it is a service."""
+        with self.start_move(here, there) as process:
             threading.Event().wait(seconds)
             if victim == "command":
                 process.kill()
                 return
             service = {"here": here, "there": there}[victim]
             service.kill()
-            process.wait()
-        (service.home / "run/api.json").unlink()
-        service.start()
+            process.communicate()
+        self.restart(service)
+
+    def restart(self, killed: RunningOod) -> None:
+        (killed.home / "run/api.json").unlink()
+        killed.start()
