@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from functools import partial
 
 from pymongo import MongoClient
@@ -9,6 +10,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
+from ood.common.ports import PORT_BLOCK
 from ood.databases.clients import ClientRunner
 from ood.databases.logins import url_of
 from ood.databases.mariadb.dumps import MariadbSession
@@ -18,6 +20,7 @@ from ood.model.document import App
 from ood.net.listen import port_is_free
 from ood.plugins import ood_databases
 from tests.support.databases import NO_MARIADB, NO_MONGODB, NO_POSTGRES, psql, server_directory
+from tests.support.ports import port_block
 
 
 class InstanceCase(TestCase):
@@ -25,6 +28,8 @@ class InstanceCase(TestCase):
     engine = ""
 
     async def setUp(self):
+        # Otherwise a test that runs beside this one may take a port that has just been freed.
+        self.patch(os, "environ", {**os.environ, PORT_BLOCK: str(port_block())})
         self.top = server_directory(self, in_memory=False)
         self.patch(ood_databases, "SYSTEMD", self.top / "missing")
         self.apps = {"shop": App(), "staging": App(clone_of="shop")}
