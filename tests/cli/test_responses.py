@@ -25,7 +25,7 @@ class GeneratedTests(SynchronousTestCase):
 
 
 class OlderServiceTests(CliCase):
-    """A service that sends only the fields that every release has."""
+    """A service that sends only the fields that the last release always has."""
 
     def setUp(self) -> None:
         super().setUp()

@@ -1,13 +1,18 @@
-"""Backward compatibility: ``released/`` records what users, scripts and plugins rely on.
+"""Compatibility: programs for the last release keep working, and data of every release opens.
 
-Its files only grow with each release. They hold command lines, the API's operations and fields,
-settings with their accepted values, Python names with their arguments, metrics, and stored data:
-``data.tar.xz`` (a home and a Raft log from the first release), ``data-2.tar.xz`` (a home from the
-second), ``member.tar.xz`` (a cluster member from the second), ``data-3.tar.xz`` (a home from the
-third, with databases, a copy and its backups), ``data-4.tar.xz`` (a home from the fourth, with a
-sandboxed site and its backups), ``problems-4.json`` (a list of problems from the fourth),
-``data-5.tar.xz`` (a home from the fifth, with tasks, a token, a clone and backups),
-``data-6.tar.xz`` (a home from the sixth, with files inside its release, statistics and backups),
-``data-7.tar.xz`` (a home from the seventh, with prebuilt and private apps, backups and its export)
-and ``recipe-7.tar.xz`` (a home from the seventh, with an app from a recipe).
+The text files in ``released/`` record what the last release's manual offers. To break something in
+them on purpose, add the line that the failing test prints to ``breaks.txt``.
+
+Stored data has no such exception. Each archive has a home, and from the third on its backups:
+
+=================== ======================================================================
+``data.tar.xz``     three kinds of app, and a Raft log
+``data-2.tar.xz``   a git source, users, a job; ``member.tar.xz`` is a cluster member
+``data-3.tar.xz``   databases and a snapshot
+``data-4.tar.xz``   a sandboxed app; ``problems-4.json`` is its list of problems
+``data-5.tar.xz``   tasks, a token and a clone
+``data-6.tar.xz``   persistent files inside the release, and statistics
+``data-7.tar.xz``   prebuilt and private apps, an export; ``recipe-7.tar.xz`` has a recipe
+``data-8.tar.xz``   a signing key, a mail server, an SSH key and another host's files
+=================== ======================================================================
 """

@@ -1,4 +1,4 @@
-"""The public surface of the API and the Python modules, in the format of ``released/``."""
+"""The public surface of the API, commands and Python modules, in the format of ``released/``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,11 @@ from prometheus_client import Metric
 from prometheus_client.parser import text_string_to_metric_families
 from zope.interface.interface import InterfaceClass, Method
 
+from ood.cli.commands import ALIASES
+from ood.cli.manual.commands_page import root_context, walk_commands
+
 RELEASED = Path(__file__).parent / "released"
+BREAKS = Path(__file__).parent / "breaks.txt"
 REFERENCE = "#/components/schemas/"
 
 
@@ -25,6 +29,33 @@ def released_words(name: str) -> dict[str, set[str]]:
     """Parse a file in ``released/`` into a set of words for each name."""
     parts = [line.rpartition(":" if line.endswith(":") else ": ") for line in released(name)]
     return {name: set(words.split(" ")) - {""} for name, _, words in parts}
+
+
+def missing(name: str, now: Mapping[str, set[str]]) -> Iterator[str]:
+    """Yield the names in a file of ``released/`` that ``now`` lacks, and the words of others."""
+    for key, words in released_words(name).items():
+        if key not in now:
+            yield key
+        else:
+            yield from (f"{key}: {word}" for word in words - now[key])
+
+
+def assert_only_listed_breaks(kind: str, broken: Iterable[str]) -> None:
+    """Assert that ``breaks.txt`` lists exactly these breaks of a kind, such as ``api``."""
+    lines = BREAKS.read_text(encoding="utf-8").splitlines()
+    listed = {line for line in lines if line.startswith(f"{kind} ")}
+    found = {f"{kind} {name}" for name in broken}
+    assert found <= listed, "\n".join([f"repair, or add to {BREAKS}:", *sorted(found - listed)])
+    assert listed <= found, "\n".join([f"not broken; remove from {BREAKS}:", *listed - found])
+
+
+def command_options() -> Iterator[tuple[str, set[str]]]:
+    """Yield each command with its options and aliases."""
+    for context in walk_commands(root_context()):
+        options = [one for one in context.command.params if one.param_type_name == "option"]
+        words = {name for one in options for name in (*one.opts, *one.secondary_opts)}
+        words |= {alias for alias, name in ALIASES.items() if context.command_path == f"ood {name}"}
+        yield context.command_path, words
 
 
 def samples(metrics: str) -> set[str]:

@@ -1,4 +1,4 @@
-"""Every command line that was released is still understood."""
+"""Every command line of the last release is still understood."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import click
 
 from ood.cli.commands import ALIASES
 from tests.cli.support import CliCase
-from tests.compat.surface import released
+from tests.compat.surface import assert_only_listed_breaks, command_options, missing, released
 
 NAMED_FILES = (
     "services.json",
@@ -39,8 +39,15 @@ class CommandTests(CliCase):
             understood.append(str(command.name))
 
         self.patch(click.Command, "invoke", invoke)
+        refused = []
         for line in released("commands.txt"):
             words = shlex.split(line)
             result = self.ood(*words)
-            self.assertEqual((result.status, result.err), (0, ""), line)
-            self.assertIn(understood.pop(), [*words, ALIASES.get(words[0])])
+            if result.status or result.err:
+                refused.append(line)
+            else:
+                self.assertIn(understood.pop(), [*words, ALIASES.get(words[0])])
+        assert_only_listed_breaks("command", refused)
+
+    def test_no_command_option_or_alias_is_gone(self) -> None:
+        assert_only_listed_breaks("option", missing("options.txt", dict(command_options())))

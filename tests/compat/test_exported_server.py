@@ -44,12 +44,6 @@ class SeventhReleaseTests(SiteDataCase):
         self.machine.start()
         self.assert_whole()
 
-    def push(self) -> None:
-        with (self.machine.directory / "example/notes/server.js").open("a") as server:
-            server.write("// three\n")
-        git = ("git", "-C", f"{EXAMPLE}/notes", "-c", "user.name=Ann", "-c", "user.email=a@example")
-        self.machine.shell(*git, "commit", "-am", "three")
-
     def assert_settings_apply(self) -> None:
         wait_until(lambda: self.answer(BUILT) == "built", "the prebuilt app answers")
         self.assertEqual(self.answer(NOTES, "/title"), "second")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.openapi import openapi_document
-from tests.compat.surface import operation_ids, released, resolve
+from tests.compat.surface import assert_only_listed_breaks, operation_ids, released, resolve
 
 
 class FieldTests(SynchronousTestCase):
@@ -21,4 +21,4 @@ class FieldTests(SynchronousTestCase):
     def test_operations_keep_their_ids(self) -> None:
         """Generated clients name their methods after them."""
         gone = set(released("operations.txt")) - set(operation_ids(openapi_document()))
-        self.assertEqual(gone, set())
+        assert_only_listed_breaks("operation", gone)

@@ -41,6 +41,13 @@ class SiteDataCase(RestoredCase):
             json.dumps(json.loads(path.read_text()) | {"since": to_rfc3339(wall_time())})
         )
 
+    def push(self) -> None:
+        """Commit a change to the source of the app that has the notes."""
+        with (self.machine.directory / "example/notes/server.js").open("a") as server:
+            server.write("// three\n")
+        git = ("git", "-C", f"{EXAMPLE}/notes", "-c", "user.name=Ann", "-c", "user.email=a@example")
+        self.machine.shell(*git, "commit", "-am", "three")
+
     def restore_without(self, *directories: str) -> None:
         """Delete directories of the example, start the service, and restore the backup."""
         for name in directories:

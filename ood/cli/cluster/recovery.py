@@ -36,8 +36,9 @@ async def recover(session: CommandContext, address: str | None, *, yes: bool) ->
             if status is not None:
                 await membership.become_standalone(session, force=True)
             place = {"name": plan["machine"] or None, "address": address or plan["address"] or None}
-            order = {**place, "recover": True} if "recovered" in plan else place
-            await membership.become_member(session, routes.create_cluster(), order)
+            await membership.become_member(
+                session, routes.create_cluster(), {**place, "recover": True}
+            )
     errors = await _resume(session, plan, floating)
     recovered = [copy["app"] for copy in plan["copies"] if copy["app"] not in errors]
     output.result(
@@ -71,7 +72,7 @@ async def _advise(
             output.sentence(f"To restore {app} from its backup", command)
     if (await session.client.ask(routes.plan_recovery())).get("recovered"):
         output.sentence("To take back a server that returns, run here", readmit_command("SERVER"))
-    else:  # an older service, or a cluster that was created by hand
+    else:  # a cluster that was created by hand
         output.sentence(
             "The old servers won't learn of this recovery. To take them back, start only one at "
             "a time, invite it, and run there",

@@ -128,9 +128,9 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
 
 async def _report_sharing(session: CommandContext, status: responses.BackupStatus) -> None:
     """Say which other members use a new off-site repository."""
-    missed = status.get("notShared")
-    if missed is None or status["sameMachine"]:
+    if status["sameMachine"]:
         return
+    missed = status["notShared"]
     sharing = [name for name in await _other_servers(session) if name not in missed]
     if sharing and not session.output.json:
         session.output.sentence(
