@@ -222,6 +222,25 @@ class MoveTests(MoveCase):
         self.moved(self.new, restarted)
         self.assertEqual(restarted.store.document.apps["shop"].type, "node")
 
+    def test_site_can_move_back_after_a_kill_right_after_the_switch(self) -> None:
+        release = self.old.sites.release
+
+        async def release_and_die(*arguments: Any) -> None:
+            await release(*arguments)
+            raise InterruptedError
+
+        endings = self.moved(self.old, self.new, last=EXPECTED)
+        self.patch(self.old.sites, "release", release_and_die)
+        switch = self.old.moves.take("shop", MoveStep(step=moves.LEAVE, upstream=UPSTREAM))
+        self.failureResultOf(switch, InterruptedError)
+        for ending in endings:
+            ending.addErrback(lambda _: None)
+            ending.cancel()
+        old, new = Mover(self.top / "old"), Mover(self.top / "new")
+        self.assertEqual(old.store.document.apps["shop"].type, "proxy")
+        self.moved(new, old)
+        self.assertEqual(old.store.document.apps["shop"].type, "node")
+
     def test_site_created_meanwhile_is_left_alone(self) -> None:
         endings = self.moved(self.old, self.new, last=4)
         self.new.make(release=NEW)

@@ -130,10 +130,11 @@ class MoveSource(MoveSide):
         if not self._held or self._last is None or self._first is None:
             raise ConflictError(f"{self.name} hasn't been paused yet")
         app = forwarding_settings(self.name, self._app, step.upstream)
+        # Record it first: a move back replaces only the forwarding that is on record.
+        self.file.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
         self._held = False
         await self.context.snapshots.release(self.name, app)
         # From here on nothing may fail: otherwise the other machine would remove the app.
-        self.file.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
         await self._forget(self._first)
         return self.complete(self._state(self._last))
 
