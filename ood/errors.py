@@ -268,7 +268,7 @@ class DataLossRiskError(ConflictError):
 
 
 class SnapshotFailedError(ConflictError):
-    """An update stopped before its migration, because the snapshot failed."""
+    """A command stopped before it could change any data, because its snapshot failed."""
 
     code = "snapshot_failed"
 
@@ -348,6 +348,22 @@ class QuestionError(OodError):
         self.option = option
         self.choices = choices
         self.site = site
+
+
+class LossError(QuestionError):
+    """A command would lose something that its caller hasn't accepted to lose; nothing was done.
+
+    :param accepted: the losses that the caller has accepted already.
+    """
+
+    OPTION = "losses"
+
+    def __init__(self, message: str, losses: tuple[Choice, ...], accepted: Sequence[str]) -> None:
+        super().__init__(message, self.OPTION, losses)
+        answer = ",".join((*accepted, *(loss.value for loss in losses)))
+        self.set_remedies(
+            LossyRemedy(f"to accept that, repeat the command with --accept-loss {answer}")
+        )
 
 
 RETRY_SECONDS = 5

@@ -15,8 +15,8 @@ from ood.api.responses import BadRequestError, WebRequest
 from ood.api.router import Handler
 from ood.api.status_changes import Plain
 from ood.api.types import TEXT_TYPE
-from ood.errors import Remedy, advice_lines
-from ood.model.remarks import LOSS, NOT_READY, trouble_with
+from ood.errors import LossError, Remedy, advice_lines
+from ood.model.remarks import LOSSES_HEADER, NOT_READY, trouble_with
 
 LINGER_SECONDS = 2.0
 """Time for the end of the log to arrive: the proxy then resets, which drops unsent data."""
@@ -68,16 +68,17 @@ class _Transcript:
         if error := event.get("error"):
             yield from (f"  | {line}" for line in error.get("log", ()))
             yield f"Failed: {error['message']}"
-            if "remedies" in error:
+            if error.get("option") == LossError.OPTION:
+                accepted = ",".join(loss["value"] for loss in error["choices"])
+                yield f"  - to accept that, add to the header {LOSSES_HEADER}: {accepted}"
+            elif "remedies" in error:
                 remedies = [Remedy(**remedy) for remedy in error["remedies"]]
                 yield from advice_lines(error["details"], remedies)
             else:  # from an older cluster member
                 yield error["hint"]
         elif app := event.get("app"):
-            losses = trouble_with(app, LOSS)
-            yield from (text for text in app["trouble"] if text not in losses)
+            yield from app["trouble"]
             yield f"Deployed: {app['name']} is {app['state']} with release {app['release']}"
-            yield from (f"Warning: {text}" for text in losses)
         else:
             if event["step"] != self._step:
                 self._step = event["step"]

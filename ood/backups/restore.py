@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
 from pathlib import Path
 from shlex import quote
 
@@ -24,8 +23,7 @@ from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
-from ood.errors import DataLossRiskError, Fault, InvalidError, LossyRemedy, OodError, QuestionError
-from ood.events.consent import on_request
+from ood.errors import DataLossRiskError, Fault, InvalidError, LossError, LossyRemedy, OodError
 from ood.model.data.backups import (
     AppToRestore,
     RestoreOrder,
@@ -288,11 +286,9 @@ class _Restore:
                 )
                 raise error
             missing += tuple(await context.files_elsewhere(name))
-            # Of several apps, one with a question counts as unsafe, which ``overwrite`` answers.
-            with on_request() if overwrite else nullcontext():
-                self._results[name] = await context.data.load(
-                    name, directory, spent=True, occasion=occasion, overwrite=overwrite
-                )
+            self._results[name] = await context.data.load(
+                name, directory, spent=True, occasion=occasion, overwrite=overwrite
+            )
             self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
             if is_remote_repository(self._repository) and not (missing or saved.is_partial):
                 context.inherit(name, saved.time)
@@ -407,11 +403,13 @@ class _Restore:
             other_parts=self._other_components(list(results)),
             down=dict(down),
             causes={name: error.message for name, error in errors.items()},
-            unsafe=tuple(
-                name
-                for name in errors
-                if isinstance(errors[name], DataLossRiskError | QuestionError)
-            ),
+            unsafe=tuple(name for name in errors if isinstance(errors[name], DataLossRiskError)),
+            losses={
+                loss.value: loss.text
+                for error in errors.values()
+                if isinstance(error, LossError)
+                for loss in error.choices
+            },
             packages=_packages(errors),
         )
 

@@ -38,6 +38,14 @@ def _set_json(ctx: click.Context, _: click.Parameter, value: bool) -> None:
         invocation_of(ctx).output.json = True
 
 
+def _accept_losses(ctx: click.Context, option: click.Parameter, values: tuple[str, ...]) -> None:
+    losses = tuple(loss for value in values for loss in value.split(","))
+    if not all(loss.isascii() and loss.isalnum() for loss in losses):
+        raise click.BadParameter("it needs the IDs that an error has printed", ctx, option)
+    if losses:
+        invocation_of(ctx).accepted_losses += losses
+
+
 def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
     if value and not ctx.resilient_parsing:
         from ood import __version__
@@ -47,7 +55,7 @@ def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
 
 
 def common_options(function: F) -> F:
-    """Decorate a command or group with the ``--home``, ``--host`` and ``--json`` options.
+    """Decorate a command or group with the options that all of them have.
 
     Their parameters have unique names, so that a command may have its own ``host``.
     """
@@ -75,7 +83,16 @@ def common_options(function: F) -> F:
         callback=_set_json,
         help="Print JSON.",
     )
-    return home(host(as_json(function)))
+    accept_loss = click.option(
+        "--accept-loss",
+        "common_losses",
+        metavar="ID",
+        multiple=True,
+        hidden=True,  # only an error knows the ID, and it names the option
+        expose_value=False,
+        callback=_accept_losses,
+    )
+    return home(host(as_json(accept_loss(function))))
 
 
 @click.group(

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import click
 
 from ood.api.types import URL_VARIABLE
-from ood.cli.connection.access import find_access, resolve_home
+from ood.cli.connection.access import ApiError, find_access, resolve_home
 from ood.cli.console.output import Output
 from ood.errors import OodError, Remedy
 
@@ -122,6 +122,7 @@ class Invocation:
     :ivar remote_home: the remote state directory, if specified.
     :ivar is_incomplete: whether the command succeeded only in part, and so exits with status 3.
     :ivar if_interrupted: a message to print if the user presses Ctrl-C now.
+    :ivar accepted_losses: the values of ``--accept-loss``.
     """
 
     output: Output
@@ -132,6 +133,7 @@ class Invocation:
     remote_home: str = ""
     is_incomplete: bool = False
     if_interrupted: str = ""
+    accepted_losses: tuple[str, ...] = ()
 
     @property
     def home_path(self) -> Path:
@@ -158,12 +160,20 @@ class Invocation:
 
 async def _with_effects(work: BoundCommand, session: CommandContext) -> None:
     """Run a command; then report the machines that its changes haven't reached."""
+    session.client.accepted_losses = session.invocation.accepted_losses
+    session.client.review = partial(_review_losses, session)
     try:
         await work(session)
     except (OodError, ExitStatus):  # it may have changed something before
         await _report_effects(session)
         raise
     await _report_effects(session)
+
+
+def _review_losses(session: CommandContext, error: ApiError) -> None:
+    from ood.cli.side_effects import review_losses
+
+    review_losses(session, error)
 
 
 async def _report_effects(session: CommandContext) -> None:

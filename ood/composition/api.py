@@ -162,7 +162,6 @@ def make_api(
         incidents=IncidentCommands(
             controller.machines,
             subsystems.state.intrusions,
-            subsystems.records.losses,
             controller.readiness.steps,
             SecretRotation(
                 store,

@@ -85,7 +85,7 @@ class AppStateSubsystem:
             facts=runtime.analyzer.of,
             alert=lambda name, text: base.events.publish("backup", text, name, outcome="failed"),
             merged=lambda name, app, release: configure_for_release(name, app, release)[0],
-            restored=records.losses.restored,
+            restored=lambda name: records.columns.record_missing(name, None),
             adopted=lambda *args: controller().machines.adopted(*args),  # noqa: PLW0108 - created later
             workers=runtime.monitor.pids,
             commands=runtime.commands,

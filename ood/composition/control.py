@@ -148,7 +148,6 @@ class ControlSubsystem:
                     base.home.apps, runtime.databases, base.clock, deferToThread
                 ).watch,
                 failures=records.failures,
-                losses=records.losses,
                 columns=records.columns,
                 interruptions=self.interruptions,
                 facts=runtime.analyzer.of,

@@ -135,7 +135,6 @@ class MonitoringSubsystem:
             "redirects": subsystems.network.loops,
             "local proxies": subsystems.network.local_proxies,
             "the automations": subsystems.records.failures,
-            "side effects": subsystems.records.losses,
             "deployments": subsystems.control.interruptions,
             "the apps' files": set_aside_probe(clock, home.apps, store, deferToThread),
             "the owners of files": owner_probe(clock, home.apps, store, deferToThread),

@@ -10,7 +10,6 @@ from ood.common.paths import (
     ACTIONS_FILE,
     FAILURES_FILE,
     HOME_PAGES_FILE,
-    LOSSES_FILE,
     PROBLEMS_FILE,
     RENAMES_FILE,
 )
@@ -21,7 +20,6 @@ from ood.control.controller import Controller
 from ood.control.deploying.rollback_advice import RollbackAdvice
 from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
-from ood.control.records.losses import LossRecords
 from ood.control.renames.journal import RenameJournal
 from ood.control.verification.history import HomePageHistory
 from ood.events.action_log import ActionLog
@@ -52,10 +50,8 @@ class RecordsSubsystem:
         self.routes = RouteStatistics(monitoring_clock(base.clock), secrets)
         self.traffic = Traffic(base.clock, self.access.of, self.routes.count)
         self.unfinished_clones = UnfinishedClones(base.home.path, deferToThread)
-        self.losses = LossRecords(base.home.path / LOSSES_FILE, store)
-        store.subscribe(self.losses.converge)
         self.columns = ColumnRecords(base.home.apps)
-        self.rollback_advice = RollbackAdvice(store, self.losses, self.columns)
+        self.rollback_advice = RollbackAdvice(store, self.columns)
         self.problems = ProblemService(
             base.home.path / PROBLEMS_FILE,
             base.clock,

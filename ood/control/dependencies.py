@@ -17,7 +17,6 @@ from ood.control.records.builds import BuildRecorder
 from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
 from ood.control.records.interruptions import InterruptedDeployments
-from ood.control.records.losses import LossRecords
 from ood.control.verification.auth_probe import AskAuthServer
 from ood.control.verification.first_start import FirstStartCheck
 from ood.detect.facts import Facts
@@ -141,7 +140,6 @@ class Dependencies:
     facts: Callable[[str, App], Awaitable[Facts]]
     watch_tables: Callable[[str, App, bool], Awaitable[LossWatch]]
     failures: FailureRecords
-    losses: LossRecords
     columns: ColumnRecords
     interruptions: InterruptedDeployments
     building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]]

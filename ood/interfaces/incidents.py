@@ -20,9 +20,6 @@ class IIncidentCommands(Interface):
         :param everywhere: whether other machines of the cluster do so too.
         """
 
-    def dismiss_losses(name: str) -> None:
-        """Accept what commands have taken from an app as a side effect."""
-
     def dismiss_step(name: str, step: str) -> Deferred[None]:
         """Hide a step or warning of an app's plan for good."""
 

@@ -17,11 +17,12 @@ class IServerFile(Interface):
     def export(*, with_secrets: bool) -> Deferred[ServerExport]:
         """Return the file that describes the server."""
 
-    def compare(file: Mapping[str, Any]) -> Deferred[ServerPlan]:
+    def compare(file: Mapping[str, Any], *, check: bool) -> Deferred[ServerPlan]:
         """Return the plan that makes the server match a file.
 
+        :param check: whether the plan is only shown, so that its losses need no consent.
         :raises InvalidError: with all errors, each with its full key path.
-        :raises QuestionError: the client has to ask its user about losses.
+        :raises LossError: the caller has yet to accept a loss.
         """
 
     def plan_undo(apply: str) -> Deferred[ServerPlan]:
@@ -29,9 +30,6 @@ class IServerFile(Interface):
 
     def record_applied(file: Mapping[str, Any], failed: Container[str]) -> Deferred[None]:
         """Remember a file's lines, so that the next apply knows which were changed or deleted."""
-
-    def record_losses(apply: str, overruled: Mapping[str, Container[str]]) -> None:
-        """List as problems what an apply has opened with its plan's ``overruled`` rules."""
 
     def record_undone(apply: str) -> None:
         """Remember the lines of the file before an apply again."""

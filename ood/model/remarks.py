@@ -48,12 +48,10 @@ UPSTREAM_DOWN = "upstream_down"
 """Code of an upstream server that gets no requests; its address is the subject."""
 UNREADY = "unready"
 """Kind of the problem of an app that is not ready."""
-LOSS = "loss"
-"""Kind of the problem that a command has taken something from an app as a side effect."""
-LOSSES = "losses"
-"""The ``option`` of the question that comes first if the client can ask its user."""
-LOSSES_HEADER, ASK = "Ood-Losses", "ask"
-"""Such a client sends this header: ``ask``, then the accepted choices, separated by commas."""
+LOSSES_HEADER = "Ood-Losses"
+"""A request's header with the IDs of the losses that its caller accepts, separated by commas."""
+ASK = "ask"
+"""In that header, it makes ood 1.1 stop before a loss too."""
 
 _LEGACY_PREFIXES = {
     "runs with older settings: a restart is pending": OLDER_SETTINGS,

@@ -83,7 +83,7 @@ class ServerPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar id: as the header ``Ood-Apply`` of the requests, it makes them one change with one undo.
     :ivar undoes: the ID of the apply that it undoes, if any.
     :ivar overruled: by app, the access rules that were tightened by hand or by another file, and
-        that it would loosen without the user's consent.
+        that it would loosen.
     """
 
     differences: list[ServerDifference] = []

@@ -29,7 +29,7 @@ from ood.model.monitoring.problems import (
     merge_faults,
     with_full_stop,
 )
-from ood.model.remarks import FAILED_SETTINGS, LOSS, UPSTREAM_DOWN
+from ood.model.remarks import FAILED_SETTINGS, UPSTREAM_DOWN
 from ood.model.remedies import upstream_remedies
 from ood.model.security.findings import VULNERABILITY, SecurityFinding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
@@ -261,10 +261,7 @@ def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:
     faults = [
         fault
         for fault in status.remarks
-        if fault.severity == PROBLEM
-        and fault.kind != LOSS
-        and str(fault) not in elsewhere
-        and fault.code != UPSTREAM_DOWN
+        if fault.severity == PROBLEM and str(fault) not in elsewhere and fault.code != UPSTREAM_DOWN
     ]
     for fault in merge_faults(faults):
         is_down = status.state == "errored" and not (status.workers or status.upstreams)

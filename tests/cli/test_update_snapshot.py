@@ -4,7 +4,6 @@ import sys
 
 from twisted.internet.defer import fail
 
-from ood.api.operations import releases
 from ood.errors import SnapshotFailedError
 from tests.cli.support import CliCase, Terminal
 
@@ -16,7 +15,7 @@ class SnapshotTests(CliCase):
 
         def without_room(name, order, report):
             self.orders.append(order)
-            if order.snapshot == "required":
+            if order.snapshot is None:
                 return fail(SnapshotFailedError("there is no room"))
             return deploy(name, order, report)
 
@@ -33,11 +32,7 @@ class SnapshotTests(CliCase):
             self.assertEqual((self.orders[-1].snapshot, self.orders[-1].if_new), ("none", if_new))
 
     def test_update_stops_by_default(self) -> None:
-        self.assertEqual(self.answering("\n"), (1, ["required"]))
+        self.assertEqual(self.answering("\n"), (1, [None]))
 
     def test_confirmed_update_still_saves_what_it_can(self) -> None:
-        self.assertEqual(self.answering("y\n"), (0, ["required", "optional"]))
-
-    def test_service_that_does_not_know_the_option_still_updates(self) -> None:
-        self.patch(releases, "SNAPSHOT_CHOICES", ())
-        self.assertEqual(self.answering(""), (0, [None]))
+        self.assertEqual(self.answering("y\n"), (0, [None, "optional"]))

@@ -1,7 +1,8 @@
-"""The comparison before a switch, who decides on its result, and how long that is a problem."""
+"""The comparison before a switch, and who decides on its result."""
 
 from __future__ import annotations
 
+from contextvars import copy_context
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -9,11 +10,10 @@ from twisted.internet.defer import maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.deploying.rollback_advice import RollbackAdvice
-from ood.control.records.columns import ColumnRecords
-from ood.control.records.losses import LossRecords
-from ood.errors import OodError, QuestionError, Remedy
-from ood.events.consent import on_request, require_consent
-from ood.model.deployment.side_effects import Holdings, find_losses, holdings_of
+from ood.control.records.columns import ColumnRecords, MissingColumns
+from ood.errors import LossError, OodError, Remedy
+from ood.events.consent import on_request, require_consent, with_nothing_to_lose
+from ood.model.deployment.side_effects import find_losses, holdings_of
 from ood.model.document import App, Document
 from ood.store.config_file import FileStore
 
@@ -27,7 +27,6 @@ FULL = replace(
     source="https://MARKER@git.example/shop.git",
 )
 LOSSES = find_losses("shop", holdings_of(FULL, node="20.1.0"), holdings_of(BARE, node="22.1.0"))
-COLUMN = find_losses("shop", Holdings(columns=frozenset({"orders.name"})), Holdings())
 
 
 class ComparisonTests(SynchronousTestCase):
@@ -44,40 +43,37 @@ class ComparisonTests(SynchronousTestCase):
 class ConsentTests(SynchronousTestCase):
     def test_automation_stops(self):
         self.assertIs(type(self.assertRaises(OodError, require_consent, LOSSES)), OodError)
-        self.assertEqual(require_consent([]), [])
+        require_consent([])
 
-    def test_answer_covers_only_what_was_asked(self):
+    def test_script_stops_and_is_told_the_option_for_all_its_losses(self):
         with on_request(f"ask, {LOSSES[0].id}"):
-            self.assertEqual(require_consent(LOSSES[:1]), [])
-            question = self.assertRaises(QuestionError, require_consent, LOSSES[:2])
-        self.assertEqual([choice.value for choice in question.choices], [LOSSES[1].id])
+            require_consent(LOSSES[:1])
+            error = self.assertRaises(LossError, require_consent, LOSSES[:2])
+        self.assertEqual([choice.value for choice in error.choices], [LOSSES[1].id])
+        self.assertIn(f"--accept-loss {LOSSES[0].id},{LOSSES[1].id}", error.hint)
+
+    def test_request_without_a_header_accepts_nothing(self):
+        with on_request():
+            self.assertRaises(LossError, require_consent, LOSSES[:1])
+
+    def test_consent_ends_with_its_request(self):
+        with on_request(LOSSES[0].id):
+            later = copy_context()
+        self.assertRaises(OodError, later.run, require_consent, LOSSES[:1])
+
+    def test_temporary_copy_may_lose_anything(self):
+        with with_nothing_to_lose():
+            require_consent(LOSSES)
+        self.assertRaises(OodError, require_consent, LOSSES)
 
 
-class RecordTests(SynchronousTestCase):
+class AdviceTests(SynchronousTestCase):
     def setUp(self):
         home = Path(self.mktemp())
-        home.mkdir()
-        self.store = FileStore(home, maybeDeferred)
-        self.change(shop=BARE)
-        self.records, self.columns = LossRecords(home / "losses", self.store), ColumnRecords(home)
-        self.store.subscribe(self.records.converge)
-        self.advice = RollbackAdvice(self.store, self.records, self.columns)
-
-    def change(self, **apps):
-        self.successResultOf(self.store.update(lambda _: Document(apps=apps)))
-
-    def test_problem_ends_for_good_once_the_app_has_the_rule_again(self):
-        self.records.add(LOSSES[:1], "a deployment", "ood rollback shop 1", "1")
-        self.change(shop=replace(BARE, deny=("192.0.2.9/32",)))
-        self.assertEqual(len([*self.records()]), 1)
-        self.change(shop=FULL)
-        self.change(shop=BARE)
-        self.assertEqual([*self.records()], [])
-
-    def test_remedy_follows_a_renamed_app(self):
-        self.records.add(COLUMN, "a rollback", "ood rollback shop 3", "3")
-        self.change(store=replace(BARE, former_names=("shop",)))
-        self.assertEqual([each.command for each in self.records()], ["ood rollback store 3"])
+        (home / "shop").mkdir(parents=True)
+        store, self.columns = FileStore(home, maybeDeferred), ColumnRecords(home)
+        self.successResultOf(store.update(lambda _: Document(apps={"shop": BARE})))
+        self.advice = RollbackAdvice(store, self.columns)
 
     def test_rollback_across_a_removed_column_comes_last_and_names_it(self):
         back = (Remedy("go back", "ood rollback shop 1"),)
@@ -87,8 +83,9 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual((first.command, last.command), ("ood update shop", back[0].command))
         self.assertIn("orders.name", last.text)
 
-    def test_accepted_rollback_is_no_problem_but_the_first_remedy_undoes_it(self):
-        self.records.add(COLUMN, "a rollback", "ood rollback shop 3", "3", accepted=True)
-        self.assertEqual([*self.records()], [])
-        first, _ = self.advice("shop", (Remedy("see its README"),))
-        self.assertEqual(first.command, "ood rollback shop 3")
+    def test_first_remedy_undoes_a_rollback_that_left_a_column_missing(self):
+        missing, other = frozenset({"orders.name"}), (Remedy("see its README"),)
+        self.columns.record_missing("shop", MissingColumns("2", missing, "a rollback", ("3",)))
+        self.assertEqual(self.advice("shop", other)[0].command, "ood rollback shop 3")
+        self.columns.record_missing("shop", MissingColumns("1", missing, "a rollback", ("3",)))
+        self.assertEqual(self.advice("shop", other), other)

@@ -141,11 +141,6 @@ class CopiesTests(ControllerCase):
             self.copies.take(app, self.copies.occasion("", kind=UPDATE))
         self.assertEqual([copy.apps for copy in self.listed()], [(SITE,), (SITE, PART)])
 
-    def test_full_disk_stops_the_copy_but_not_the_update(self) -> None:
-        self.copies.full = True
-        self.successResultOf(self.deploy())
-        self.assertIn(f"warning: the snapshot of {SITE} failed: there is no room", self.notes)
-
     def configure(self, **values) -> None:
         self.successResultOf(self.controller.configure(SITE, values))
 
@@ -159,28 +154,31 @@ class CopiesTests(ControllerCase):
             ("migrations", False, True, [True]),
             ("never", True, True, []),
         ):
-            self.configure(snapshots=policy, snapshotAtStart=at_start, snapshotRequired=True)
+            self.configure(snapshots=policy, snapshotAtStart=at_start)
             self.releases.migrates, self.copies.waits = migrates, []
             self.successResultOf(self.deploy())
             self.assertEqual(self.copies.waits, waits, (policy, migrates, at_start))
 
-    def test_required_snapshot_that_lacks_a_dump_stops_only_a_migration(self) -> None:
-        self.configure(snapshotRequired=True)
+    def test_snapshot_that_lacks_a_dump_stops_any_update(self) -> None:
         self.copies.gaps = (DataGap(app=SITE, text="no dump"),)
-        self.successResultOf(self.deploy())
-        self.releases.migrates = True
-        error = self.failureResultOf(self.deploy(), SnapshotFailedError).value
-        self.assertIn("no dump", error.message)
+        release = self.store.document.app(SITE).release
+        for self.releases.migrates in (False, True):
+            error = self.failureResultOf(self.deploy(), SnapshotFailedError).value
+            self.assertIn("no dump", error.message)
+            self.assertEqual(self.store.document.app(SITE).release, release)
         self.assertNotIn("rollback", " ".join(self.notes))
         self.successResultOf(self.deploy(snapshot="optional"))
 
-    def test_existing_app_migrates_without_a_snapshot_unless_the_order_requires_one(self) -> None:
-        self.copies.full = self.releases.migrates = True
-        self.failureResultOf(self.deploy(snapshot="required"), SnapshotFailedError)
+    def test_update_without_room_for_its_snapshot_needs_an_option_or_setting(self) -> None:
+        self.copies.full = True
+        self.failureResultOf(self.deploy(), SnapshotFailedError)
+        self.successResultOf(self.deploy(snapshot="none"))
+        self.configure(snapshotRequired=False)
         self.successResultOf(self.deploy())
-        self.assertIn("warning: the migration runs without a complete snapshot", self.notes)
+        self.failureResultOf(self.deploy(snapshot="required"), SnapshotFailedError)
 
     def test_failed_migration_says_that_no_copy_undoes_it(self) -> None:
+        self.configure(snapshotRequired=False)
         self.copies.full = self.releases.migrates = True
         self.fail_to_deploy()
         self.assertIn("no snapshot has the previous data", self.notes[-1])
@@ -190,6 +188,7 @@ class CopiesTests(ControllerCase):
         self.assertTrue(self.default().doubtful)
 
     def test_retry_names_the_first_copy_with_a_database_that_was_down(self) -> None:
+        self.configure(snapshotRequired=False)
         self.releases.migrates, self.copies.gaps = True, (DataGap(app=SITE, text="no dump"),)
         self.fail_to_deploy()
         self.copies.gaps = ()

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SkipTest
 
 from ood.errors import ConflictError, DataLossRiskError, PartlySavedError, UnavailableError
-from ood.events.consent import on_request
+from ood.events.consent import with_nothing_to_lose
 from ood.model.apps.types import STATIC
 from ood.snapshots.replaceable_directory import ReplaceableDirectory
 from ood.system.accounts import find_account
@@ -233,7 +233,7 @@ class DirectoryTests(SiteDataCase):
     def test_site_comes_back_as_what_it_was_and_keeps_its_guards(self) -> None:
         self.machine.make("blog", release=NEW, port=3002, allow=("10.0.0.0/8",))
         shutil.rmtree(self.cwd)
-        with on_request():  # it loses its source
+        with with_nothing_to_lose():  # it loses its source
             restored = self.done(self.sites.load("blog", self.saved))
         blog = self.machine.store.document.app("blog")
         self.assertEqual(

@@ -16,7 +16,6 @@ from ood.control.records.builds import BuildRecorder
 from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
 from ood.control.records.interruptions import InterruptedDeployments
-from ood.control.records.losses import LossRecords
 from ood.control.verification.first_start import FirstStartCheck
 from ood.control.verification.history import HomePageHistory
 from ood.databases.service import Databases
@@ -121,7 +120,6 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         facts=lambda *_: succeed(Facts()),
         watch_tables=lambda *_: succeed(LossWatch()),
         failures=FailureRecords(home / "failures.json", store, lambda _, text: text),
-        losses=LossRecords(home / "losses.json", store),
         columns=ColumnRecords(home / "apps"),
         interruptions=InterruptedDeployments(
             home / "deployments.json", store, snapshots.list_snapshots

@@ -62,16 +62,6 @@ class IncidentHandlers(OperationGroup):
         )
 
     @operation(
-        "DELETE /apps/{app}/losses",
-        status=204,
-        place=RunsOn.DATA,
-        action=ActionTemplate("Accept the side effects on {app}"),
-    )
-    async def dismiss_losses(self, _request: WebRequest, app: str) -> None:
-        """Accept what commands have taken from an app as a side effect, which ends its problem."""
-        self._of(app).dismiss_losses(app)
-
-    @operation(
         "DELETE /apps/{app}/steps/{step}",
         status=204,
         place=RunsOn.DATA,

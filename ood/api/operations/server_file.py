@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from ood.api.browser import apply_of
 from ood.api.operation import OperationGroup, RunsOn, operation, require_subsystem
-from ood.api.requests import RequestBody, json_type
+from ood.api.requests import FLAG, QueryParameter, RequestBody, json_type, read_query
 from ood.api.responses import WebRequest
 from ood.interfaces.server_file import IServerFile
 from ood.model.server_file import APPS, FILE_HEADER, FILE_NAME, SERVICES, SETTINGS
@@ -22,12 +21,11 @@ APPLIED_FILE = RequestBody(
     {
         **SERVER_FILE.keys,
         "failed": json_type({"type": "array"}, "names of apps"),
-        "overruled": json_type(
-            {"type": "object"},
-            "lists of keys by app, as in the plan",
-            valid=lambda apps: all(isinstance(keys, list) for keys in apps.values()),
-        ),
+        "overruled": json_type({"type": "object"}, "an object, which is ignored"),
     },
+)
+CHECK_QUERY = (
+    QueryParameter("check", FLAG, "If true, return the plan even if it has side effects.", False),
 )
 
 
@@ -59,6 +57,7 @@ class ServerFileHandlers(OperationGroup):
         "POST /server-file/plan",
         "ServerPlan",
         body=SERVER_FILE,
+        query=CHECK_QUERY,
         errors=(409,),
         place=RunsOn.ANY,
         action=None,
@@ -66,7 +65,8 @@ class ServerFileHandlers(OperationGroup):
     async def compare_server(self, request: WebRequest) -> object:
         """Validate a file, and list the requests that would make the server match it."""
         file = _named(SERVER_FILE.read(request), request)
-        return await self._run(lambda: self._server().compare(file))
+        query = read_query(request, CHECK_QUERY)
+        return await self._run(lambda: self._server().compare(file, **query))
 
     @operation(
         "POST /server-file/applied", status=204, body=APPLIED_FILE, place=RunsOn.ANY, action=None
@@ -74,7 +74,6 @@ class ServerFileHandlers(OperationGroup):
     async def record_apply(self, request: WebRequest) -> None:
         """Remember an applied file, whose deleted lines later plans reset."""
         file = _named(APPLIED_FILE.read(request), request)
-        self._server().record_losses(apply_of(request), file.get("overruled", {}))
         await self._run(lambda: self._server().record_applied(file, file.get("failed", ())))
 
     @operation(

@@ -49,7 +49,7 @@ from ood.cli.connection.access import (
 from ood.cli.connection.requests import ProgressRequest, Request
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, Remedy, UnavailableError
-from ood.model.remarks import LOSSES_HEADER
+from ood.model.remarks import ASK, LOSSES_HEADER
 from ood.net.responses import receive_body, unwrap_errors
 
 if TYPE_CHECKING:
@@ -150,7 +150,8 @@ class ApiClient:
     :ivar clock: the clock of its connections.
     :ivar effects: in a cluster, API paths that report which members haven't applied this client's
         changes.
-    :ivar accepted_losses: see :mod:`ood.cli.side_effects`.
+    :ivar accepted_losses: the IDs of the losses that the user has accepted.
+    :ivar review: gets the API's refusal of :meth:`ask`, and returns only to have it repeated.
     :ivar headers: further headers for each request.
     """
 
@@ -163,6 +164,7 @@ class ApiClient:
         self.clock = clock
         self.effects: set[str] = set()
         self.accepted_losses: tuple[str, ...] = ()
+        self.review: Callable[[ApiError], None] | None = None
         self.headers: dict[str, str] = {}
 
     async def ask(
@@ -173,11 +175,18 @@ class ApiClient:
         :raises OodError: the request was refused, or the service isn't running.
         """
         path = request.prefix + request.path
-        response = await self._send(request.method, path, body, timeout=timeout)
-        content = await self._translating_errors(response.content())
-        value = self._read(response.code, content)
-        self._note_effect(response)
-        return cast(T, value)
+        while True:
+            response = await self._send(request.method, path, body, timeout=timeout)
+            content = await self._translating_errors(response.content())
+            try:
+                value = self._read(response.code, content)
+            except ApiError as error:
+                if self.review is None:
+                    raise
+                self.review(error)
+            else:
+                self._note_effect(response)
+                return cast(T, value)
 
     async def follow(
         self, request: ProgressRequest[T], body: object, listener: ProgressListener[T]
@@ -267,8 +276,7 @@ class ApiClient:
         headers |= self.headers
         if self._user:
             headers[USER_HEADER] = self._user
-        if self.accepted_losses:
-            headers[LOSSES_HEADER] = ",".join(self.accepted_losses)
+        headers[LOSSES_HEADER] = ",".join((ASK, *self.accepted_losses))
         if isinstance(body, bytes):
             options["data"] = body
         elif body is not None:

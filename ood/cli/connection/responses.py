@@ -1395,6 +1395,7 @@ if TYPE_CHECKING:
         down: dict[str, str]
         causes: dict[str, str]
         unsafe: list[str]
+        losses: NotRequired[dict[str, str]]
         packages: list[list[str]]
 
     class CertificateList(TypedDict):

@@ -551,10 +551,6 @@ def dismiss_signs(app: str) -> Request[responses.Dismissed]:
     return Request("POST", app_path(app, "dismiss"))
 
 
-def dismiss_losses(app: str) -> Request[None]:
-    return Request("DELETE", app_path(app, "losses"))
-
-
 def dismiss_step(app: str, step: str) -> Request[None]:
     return Request("DELETE", app_path(app, f"steps/{segment(step)}"))
 

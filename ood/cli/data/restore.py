@@ -18,7 +18,7 @@ from ood.cli.data.rollback import show_replacement_notes
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.packages import install_first_available
 from ood.cli.session import CommandContext
-from ood.cli.side_effects import asking_about_losses, show_losses
+from ood.cli.side_effects import accept_losses, asking_about_losses
 from ood.cli.status.problems import ask_findings
 from ood.common.clock import wall_time
 from ood.errors import DataLossRiskError, OodError
@@ -64,8 +64,7 @@ class RestoreRunner:
         what = f"the {part} of {app['name']} {_as_of(app['time'])}"
         self._confirm_part(what, "The app restarts, and ood keeps the replaced data.", yes=yes)
         self._order["overwrite"] = [app["name"]] if overwrite else []
-        self._show_part(what, await self._attempt(yes=yes))
-        show_losses(self._session, await self._session.client.ask(routes.get_app(app["name"])))
+        self._show_part(what, await self._attempt())
 
     def _confirm_part(self, what: str, effect: str, *, yes: bool) -> None:
         if not yes and not is_interactive(self._output):
@@ -93,12 +92,10 @@ class RestoreRunner:
         self._order["overwrite"] = [app["name"] for app in plan["sites"] if overwrite]
         while await self._install(plan["packages"]):
             plan = await self._plan()
-        result = await self._attempt(yes=yes)
+        result = await self._attempt()
         try:
-            while await self._install(result["packages"]) or self._ask_to_overwrite(
-                {name: result["failed"][name] for name in result["unsafe"]}
-            ):
-                result = _merged(result, await self._attempt(yes=yes))
+            while await self._install(result["packages"]) or self._ask_about(result):
+                result = _merged(result, await self._attempt())
         finally:
             await self._show(result)
         _raise_problems(result)
@@ -127,12 +124,12 @@ class RestoreRunner:
         if not confirm(f"Restore now?{kept}", default=True):
             raise click.Abort
 
-    async def _attempt(self, *, yes: bool) -> responses.Restored:
+    async def _attempt(self) -> responses.Restored:
         """Run the restore, retrying after installing a package or confirming an overwrite."""
         restore = partial(run_with_progress, self._session, routes.restore_backup(), self._order)
         while True:
             try:
-                return await asking_about_losses(self._session, restore, yes=yes)
+                return await asking_about_losses(self._session, restore)
             except ApiError as error:
                 packages = error.error.get("packages")
                 unsafe = self._order["sites"] if error.code == DataLossRiskError.code else ()
@@ -159,6 +156,13 @@ class RestoreRunner:
             except OodError as error:
                 self._output.error(error)
         return installed
+
+    def _ask_about(self, result: responses.Restored) -> bool:
+        """Ask about the apps that were left out to avoid a loss; return whether to try again."""
+        if self._ask_to_overwrite({name: result["failed"][name] for name in result["unsafe"]}):
+            return True
+        losses = result.get("losses", {}) if is_interactive(self._output) else {}
+        return bool(losses) and accept_losses(self._session, losses)
 
     def _ask_to_overwrite(self, reasons: Mapping[str, str]) -> bool:
         """Ask about each app that may lose data; return whether the user accepts that for any."""

@@ -20,7 +20,7 @@ from ood.cli.names import APP
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.side_effects import asking_about_losses, show_losses
+from ood.cli.side_effects import asking_about_losses
 from ood.common.clock import wall_time
 from ood.errors import DataLossRiskError, NotFoundError, Remedy
 from ood.model.data.snapshots import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
@@ -79,7 +79,7 @@ async def rollback_command(
             )
 
         await asking_about_losses(
-            session, lambda: retry_with_overwrite(session, overwrite, go_back), yes=yes
+            session, lambda: retry_with_overwrite(session, overwrite, go_back)
         )
         return
     snapshots = await ask_snapshots(session, app)
@@ -92,7 +92,7 @@ async def rollback_command(
                 await _rollback(session, app, {**body, "overwrite": True} if anyway else body)
 
         await asking_about_losses(
-            session, lambda: retry_with_overwrite(session, overwrite, attempt), yes=yes
+            session, lambda: retry_with_overwrite(session, overwrite, attempt)
         )
 
 
@@ -112,7 +112,6 @@ async def _rollback(session: CommandContext, app: str, body: Mapping[str, object
     show_release(session, status)
     if replaced := status.get("replaced"):
         show_replacement_notes(session, replaced)
-    show_losses(session, status)
 
 
 async def retry_with_overwrite(

@@ -27,21 +27,19 @@ from ood.cli.packages import install_missing
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.settings.config import degrade_if_unready, show_app_trouble
-from ood.cli.side_effects import asking_about_losses, show_losses
+from ood.cli.side_effects import asking_about_losses
 from ood.cli.status.describe import one_line_status
 from ood.cli.status.steps import show_steps, steps_of
-from ood.errors import OodError, Remedy, SnapshotFailedError, UnavailableError
+from ood.errors import LossError, Remedy, SnapshotFailedError, UnavailableError
 from ood.model.deployment.clones import RehearsalResult, UnisolatedError
 from ood.model.deployment.release import (
     MIGRATING,
     NO_SNAPSHOT_WANTED,
     SNAPSHOT_OPTIONAL,
-    SNAPSHOT_REQUIRED,
     UNCANCELLABLE_STEPS,
 )
 from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.plan import PlanChanges, PlanEntry
-from ood.model.remarks import LOSSES
 
 T = TypeVar("T")
 
@@ -125,7 +123,6 @@ async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) ->
             )
         steps = await run_deployment(session, request, body)
     show_release(session, steps.finished()["app"], steps.json_fields())
-    show_losses(session, steps.finished()["app"])
 
 
 def with_resolved_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
@@ -159,17 +156,15 @@ async def run_deployment(
     """
     path = request.path
     installed: list[list[str]] = []
-    asks = path.endswith("/deploy") and "snapshot" not in body and is_interactive(session.output)
-    clones = path.endswith(("/clones", "/rehearsal")) and is_interactive(session.output)
-    if asks:
-        body = {**body, "snapshot": SNAPSHOT_REQUIRED}
+    is_asked = is_interactive(session.output)
+    clones = is_asked and path.endswith(("/clones", "/rehearsal"))
     while True:
         try:
             steps = await asking_about_losses(
                 session, partial(_attempt, session, request, body, seen)
             )
         except ApiError as error:  # it came before the first step
-            if not (asks or clones or _refuses(error, "prebuilt")):
+            if not is_asked:
                 raise
             steps = DeployProgress(session, path, body, seen)
             steps.error = error
@@ -179,12 +174,9 @@ async def run_deployment(
         if installs and packages and packages not in installed:
             installed.append(packages)
             await install_missing(session.invocation, steps.error)
-        elif _refuses(steps.error, "prebuilt"):
-            raise OodError("the ood service is too old for --prebuilt", "upgrade it on the server")
-        elif asks and _refuses(steps.error, "snapshot"):
-            asks, body = False, {key: body[key] for key in body if key != "snapshot"}
-        elif asks and steps.error.code == SnapshotFailedError.code:
-            if not confirm("The snapshot failed, so the migration can't be undone. Run it anyway?"):
+        elif is_asked and steps.error.code == SnapshotFailedError.code:
+            session.output.remark(steps.error.message)
+            if not confirm("Continue without a way to get the data back?"):
                 raise steps.error
             body = {**body, "snapshot": SNAPSHOT_OPTIONAL}
         elif steps.error.code == UnisolatedError.code and clones:
@@ -194,10 +186,6 @@ async def run_deployment(
         else:
             answers = {**body.get("answers", {}), **ask_question(session.output, steps.error)}
             body = {**body, "answers": answers}
-
-
-def _refuses(error: ApiError, key: str) -> bool:
-    return any(fault["key"] == key for fault in error.error.get("faults", ()))
 
 
 async def _attempt(
@@ -228,7 +216,7 @@ async def _attempt(
         raise UnavailableError(
             "ood exited before the deployment was complete", Remedy("to check", "ood status")
         )
-    if steps.error and steps.error.error.get("option") == LOSSES:
+    if steps.error and steps.error.error.get("option") == LossError.OPTION:
         raise steps.error
     return steps
 

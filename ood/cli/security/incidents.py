@@ -24,26 +24,21 @@ class NotRotatedError(OodError):
 @command("dismiss", "ood dismiss example.com", "ood dismiss example.com --expected")
 @click.argument("app", type=APP)
 @click.option("--expected", is_flag=True, help="Never report these programs again for this app.")
-@click.option("--losses", is_flag=True, help="Accept the side effects of commands instead.")
 @click.option("--step", metavar="ID", help="Hide this step or warning of its plan instead.")
 async def dismiss_command(
-    session: CommandContext, app: str, *, expected: bool, losses: bool, step: str | None
+    session: CommandContext, app: str, *, expected: bool, step: str | None
 ) -> None:
     """Dismiss an app's intrusion alerts after you have investigated them.
 
     A program that reappears is reported again, unless you use --expected.
     """
-    if expected + losses + (step is not None) > 1:
-        raise click.UsageError("--expected, --losses and --step can't be combined")
+    if expected and step is not None:
+        raise click.UsageError("--expected and --step can't be combined")
     if step is not None:
         if not step.isalnum():
             raise click.UsageError("--step needs the ID of a step")
         await session.client.ask(routes.dismiss_step(app, step))
         session.output.result({"app": app}, f"Dismissed the step {step} of {app}.")
-        return
-    if losses:
-        await session.client.ask(routes.dismiss_losses(app))
-        session.output.result({"app": app}, f"Accepted the side effects on {app}.")
         return
     answer = await session.client.ask(routes.dismiss_signs(app), {"expected": expected})
     lines = [f"Dismissed: {app} {alert['cause']}" for alert in answer["signs"]]

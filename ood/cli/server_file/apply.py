@@ -8,7 +8,7 @@ from itertools import groupby
 import click
 import msgspec
 
-from ood.cli.connection import responses, routes
+from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
 from ood.cli.console.input import STDIN, read_text
 from ood.cli.console.output import Output
@@ -18,11 +18,10 @@ from ood.cli.server_file.lifecycle import pending_action
 from ood.cli.server_file.yaml_file import YamlFile
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.settings.env_file import parse_env_file
-from ood.cli.side_effects import asking_about_losses, show_losses
 from ood.errors import NotFoundError, OodError, Remedy
 from ood.model.data.tables import abbreviate_names
 from ood.model.monitoring.actions import APPLY_HEADER
-from ood.model.remarks import LOSS, NOT_READY, NOT_SERVING, about_app, trouble_with
+from ood.model.remarks import NOT_READY, NOT_SERVING, about_app, trouble_with
 from ood.model.server_file import ServerDifference, ServerPlan, undo_command
 
 
@@ -76,18 +75,16 @@ def _read_secrets(path: str | None) -> dict[str, str]:
 
 
 async def _apply(session: CommandContext, goal: Goal, *, check: bool) -> None:
-    output, plan = session.output, await _compare(session, goal)
+    output, plan = session.output, await _compare(session, goal, check=True)
     _show(output, plan)
     remaining, errors, undo = plan, dict[str, OodError](), ""
-    changed: list[responses.AppStatus] = []
     if is_changed := bool(plan.differences) and not check:
         if plan.overruled:
-            plan = await asking_about_losses(session, lambda: _compare(session, goal))
+            plan = await _compare(session, goal)
         remaining, errors = await _carry_out(session, goal, plan)
         undo = await _undo_command(session, plan)
-        changed = await _statuses(session, plan)
     elif plan.id and not check:
-        await goal.record(session, plan, ())
+        await goal.record(session, ())
     if output.json:
         output.value(
             {
@@ -98,11 +95,10 @@ async def _apply(session: CommandContext, goal: Goal, *, check: bool) -> None:
                 "atNextStart": remaining.at_next_start,
                 "errors": {app: error.json_fields() for app, error in errors.items()},
                 "undo": undo,
-                "losses": _losses(changed),
             }
         )
     if errors or (is_changed and remaining.differences):
-        raise _failure(output, goal, errors, remaining, undo, losses=_losses(changed))
+        raise _failure(output, goal, errors, remaining, undo)
     if remaining.at_next_start:
         keys = ", ".join(remaining.at_next_start)
         output.remark(
@@ -113,19 +109,6 @@ async def _apply(session: CommandContext, goal: Goal, *, check: bool) -> None:
     if undo and not output.json:
         output.flush()
         output.remark("To undo this", undo)
-    for status in changed:
-        show_losses(session, status)
-
-
-async def _statuses(session: CommandContext, plan: ServerPlan) -> list[responses.AppStatus]:
-    """Return the statuses of the apps that a plan changes."""
-    names = {difference.app for difference in plan.differences}
-    listed = await session.client.ask(routes.list_apps())
-    return [status for status in listed["apps"] if status["name"] in names]
-
-
-def _losses(statuses: list[responses.AppStatus]) -> list[str]:
-    return [about_app(status, text) for status in statuses for text in trouble_with(status, LOSS)]
 
 
 async def _carry_out(
@@ -138,7 +121,7 @@ async def _carry_out(
     runner = StepRunner(session)
     await runner.run(plan)
     if plan.id:  # an older service remembers nothing
-        await goal.record(session, plan, runner.errors)
+        await goal.record(session, runner.errors)
     if not runner.errors:
         plan = await _compare(session, goal)
         if plan.steps:  # a new release or a reset may have brought other values
@@ -159,9 +142,12 @@ async def _undo_command(session: CommandContext, plan: ServerPlan) -> str:
     return undo_command(plan.id)
 
 
-async def _compare(session: CommandContext, goal: Goal) -> ServerPlan:
-    """Return what is left to do. The last comparison decides the exit status."""
-    plan = await goal.plan(session)
+async def _compare(session: CommandContext, goal: Goal, *, check: bool = False) -> ServerPlan:
+    """Return what is left to do. The last comparison decides the exit status.
+
+    :param check: whether the plan is only shown, so that its losses need no consent.
+    """
+    plan = await goal.plan(session, check=check)
     is_unready = False
     for status in (await session.client.ask(routes.list_apps()))["apps"]:
         name = status["name"]
@@ -198,13 +184,7 @@ def _show(output: Output, plan: ServerPlan) -> None:
 
 
 def _failure(
-    output: Output,
-    goal: Goal,
-    errors: dict[str, OodError],
-    remaining: ServerPlan,
-    undo: str,
-    *,
-    losses: list[str],
+    output: Output, goal: Goal, errors: dict[str, OodError], remaining: ServerPlan, undo: str
 ) -> OodError:
     """Print each app's error, and return the error that sums them up."""
     for app, error in () if output.json else errors.items():
@@ -218,4 +198,4 @@ def _failure(
     ]
     remedies = [Remedy("fix the cause and repeat the command")]
     summary = OodError(goal.failure, remedies + [Remedy("or undo it", undo)] * bool(undo))
-    return summary.with_details(*failed or left, *losses)
+    return summary.with_details(*failed or left)

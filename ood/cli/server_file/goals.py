@@ -27,11 +27,12 @@ class FileGoal:
         self._file, self._is_strict = file, is_strict
         self.success, self.failure = f"Applied {file.name}.", f"{file.name} is not fully applied"
 
-    async def plan(self, session: CommandContext) -> ServerPlan:
+    async def plan(self, session: CommandContext, *, check: bool) -> ServerPlan:
         file = self._file
         session.client.headers[FILE_HEADER] = quote(os.fsencode(os.path.basename(file.name)))
+        request = routes.compare_server().with_query({"check": "true"} if check else {})
         try:
-            answer = await session.client.ask(routes.compare_server(), file.content)
+            answer = await session.client.ask(request, file.content)
         except ApiError as error:
             if not (faults := msgspec.convert(error.error.get("faults", ()), list[Fault])):
                 raise
@@ -47,11 +48,8 @@ class FileGoal:
                     raise file.error([Fault(f"{APPS}.{step.app}.source", error.message)]) from None
         return plan
 
-    async def record(
-        self, session: CommandContext, plan: ServerPlan, failed: Collection[str]
-    ) -> None:
-        outcome = {"failed": [*failed], "overruled": plan.overruled}
-        await session.client.ask(routes.record_apply(), self._file.content | outcome)
+    async def record(self, session: CommandContext, failed: Collection[str]) -> None:
+        await session.client.ask(routes.record_apply(), self._file.content | {"failed": [*failed]})
 
 
 class UndoGoal:
@@ -62,17 +60,16 @@ class UndoGoal:
     def __init__(self, apply: str) -> None:
         self._apply = apply
 
-    async def plan(self, session: CommandContext) -> ServerPlan:
+    async def plan(self, session: CommandContext, *, check: bool) -> ServerPlan:
+        del check  # an undo returns to a state that its caller names, so nothing is a side effect
         answer = await session.client.ask(routes.plan_apply_undo(self._apply))
         plan = msgspec.convert(answer, ServerPlan)
         self._apply = plan.undoes  # from now on, the last apply is this undo
         return plan
 
-    async def record(
-        self, session: CommandContext, plan: ServerPlan, failed: Collection[str]
-    ) -> None:
+    async def record(self, session: CommandContext, failed: Collection[str]) -> None:
         if not failed:
-            await session.client.ask(routes.record_apply_undo(plan.undoes))
+            await session.client.ask(routes.record_apply_undo(self._apply))
 
 
 Goal = FileGoal | UndoGoal

@@ -17,7 +17,7 @@ from ood.cli.side_effects import asking_about_losses
 from ood.errors import ConflictError, OodError
 from ood.model.deployment.prebuilt import new_artifact_remedy
 from ood.model.deployment.release import OWN_DIRECTORY
-from ood.model.remarks import LOSS, about_app, trouble_with
+from ood.model.remarks import about_app
 from ood.model.server_file import (
     ADD_DATABASE,
     CONFIGURE,
@@ -146,5 +146,4 @@ class StepRunner:
 
     def _report(self, status: responses.AppStatus) -> None:
         for text in status["trouble"]:
-            if text not in trouble_with(status, LOSS):  # those are printed last
-                self._session.output.remark(about_app(status, text))
+            self._session.output.remark(about_app(status, text))

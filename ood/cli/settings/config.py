@@ -32,7 +32,6 @@ from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apps.types import STATIC
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.remarks import (
-    LOSS,
     MISSED,
     NOT_READY,
     PENDING_REBUILD,
@@ -540,7 +539,7 @@ def degrade_if_unready(session: CommandContext, status: responses.AppStatus) -> 
 def show_app_trouble(session: CommandContext, status: responses.AppStatus) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
-        if text not in trouble_with(status, MISSED, LOSS):  # commands end with these
+        if text not in trouble_with(status, MISSED):  # commands end with this
             session.output.sentence(about_app(status, text))
 
 

@@ -237,8 +237,6 @@ class AppCreator:
                     app = msgspec.structs.replace(app, user=user)
                     if "confine" not in values:
                         app = self._sandboxed(name, app, progress)
-                if "snapshotRequired" not in values and not self._machines.outdated():
-                    app = msgspec.structs.replace(app, snapshot_required=True)
                 if "autoRollback" not in values and self._machines.has_one_version():
                     app = msgspec.structs.replace(app, auto_rollback=True)
                 ages = "minimumReleaseAge" not in values and (app.source or "").startswith("npm:")

@@ -27,7 +27,7 @@ from ood.control.pushes import webhook_config
 from ood.deploy.planning.recorded_plan import recorded_plan
 from ood.events.progress import reporting_tasks
 from ood.model.apps.site_port import with_port_entry
-from ood.model.data.snapshots import ReplacementResult, rollback_command
+from ood.model.data.snapshots import ReplacementResult
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import DeployOrder, OnStep, Release
 from ood.model.plan import Plan
@@ -144,5 +144,4 @@ class ReleaseCommands:
             yield
             for undo in snapshots(name):
                 if undo.partial and undo.name not in earlier:
-                    command = rollback_command(name, undo.name)
-                    await SwitchGate(self._deps, name).conclude_partial_restore(command)
+                    await SwitchGate(self._deps, name).conclude_partial_restore(undo.name)

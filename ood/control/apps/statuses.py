@@ -23,7 +23,7 @@ from ood.model.deployment.previews import preview_expiry
 from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
-from ood.model.remarks import NOT_READY, about_component
+from ood.model.remarks import NOT_READY
 from ood.model.schema import changed_settings
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
@@ -110,14 +110,7 @@ class AppStatuses:
             *mail_steps(name, with_mail(app, self._store.document.settings)),
             *new_recipe_advice(name, app),
             *nextjs_cache_advice(name, placed),
-            *self._losses(name),
         )
-
-    def _losses(self, name: str) -> Iterator[Finding]:
-        for component in self._store.document.components(name):
-            for loss in self._deps.losses.findings(component):
-                yield msgspec.structs.replace(loss, cause=about_component(component, loss.cause))
-        yield from self._deps.losses.findings(name)
 
     def _unisolated(self, name: str) -> Iterator[Finding]:
         if self._deps.databases.misplaced(name):

@@ -17,7 +17,7 @@ from ood.control.clones.rehearsal_coverage import (
 )
 from ood.control.deploying.progress import DeploymentProgress
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
-from ood.events.consent import on_request
+from ood.events.consent import with_nothing_to_lose
 from ood.interfaces import IController
 from ood.model.apps.types import NODE
 from ood.model.deployment.clones import CloneOrder, RehearsalError, RehearsalResult, new_password
@@ -107,7 +107,7 @@ class RehearsalRunner:
         watches = [await deps.watch_tables(clone, before[clone], True) for clone in names.values()]
         idle = await database_activity(self.cloner.databases, names)
         forced = replace(order, if_new=order.if_new and order.security)
-        with on_request():  # a temporary clone has nothing to lose
+        with with_nothing_to_lose():
             seconds = await deployments.deploy(main_clone, forced, progress.forward_step)
         for original in digests.keys() & names.keys():
             if deployments.listed(names[original])[0].digest != digests[original]:
@@ -130,7 +130,7 @@ class RehearsalRunner:
                 progress.step("starting the old release")
                 for clone in names.values():
                     if deps.store.document.app(clone).release != before[clone].release:
-                        with on_request():
+                        with with_nothing_to_lose():
                             await deployments.rollback(clone, before[clone].release, overwrite=True)
                 await self._responses(names)
         except OodError as error:

@@ -168,7 +168,7 @@ class CheckoutTarget(ExistingAppTarget):
             await self.source.switcher.switch(
                 release, self.source.build, verification, self.progress.note
             )
-        await self.gate.conclude("a deployment", release)
+        await self.gate.conclude("a deployment")
 
 
 async def update_checkout(usual: ExistingAppTarget, switcher: CheckoutSwitcher) -> None:

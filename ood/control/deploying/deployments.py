@@ -28,7 +28,7 @@ from ood.control.deploying.rollback_target import (
     matching_component_release,
     release_hint,
 )
-from ood.control.deploying.side_effects import SwitchGate, current_holdings
+from ood.control.deploying.side_effects import SwitchGate
 from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
@@ -105,7 +105,6 @@ class Deployments:
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
         self.access_rules = ReleaseAccessRules(deps, machines, self.release_record)
-        deps.losses.holdings = partial(current_holdings, deps)
         self._switcher = ReleaseSwitcher(deps, machines, self.access_rules)
 
     @property
@@ -119,7 +118,7 @@ class Deployments:
 
     def releases_in_use(self, name: str) -> set[str]:
         """Return the releases that must stay, although they may not be current."""
-        unsaved = {*self._deps.snapshots.releases_in_use(name), *self._deps.losses.releases(name)}
+        unsaved = {*self._deps.snapshots.releases_in_use(name)}
         app = self._store.document.apps.get(name)
         unsaved.update([app.installed] if app and app.installed else ())
         return {*self._data.ungathered(name), *self.command_releases(name), *unsaved}
@@ -316,11 +315,10 @@ class Deployments:
             yield record
 
     def _opened(self, before: Document, *names: str) -> list[str]:
-        """Describe the access rules that a switch has loosened, unless they are listed as lost."""
+        """Describe the access rules that a switch has loosened, as its caller has asked."""
         after = before  # without what other commands have changed meanwhile
         for name in names:
-            if not self._deps.losses.has(name, "access"):
-                after = after.with_app(name, self._app(name))
+            after = after.with_app(name, self._app(name))
         return opened_access_warnings(before, after)
 
     async def _after_failure(
@@ -355,6 +353,7 @@ class Deployments:
         neighbours = self._store.document.in_checkout_of(name)
         async with self.locked(name, *components, *neighbours):
             old_document = self._store.document
+            await self._check_component_rollbacks(name, release, components)
             notes = await self.roll_back_locked(name, release, overwrite=overwrite)
             for component in components:
                 wanted = matching_component_release(self.listed(name), self.listed(component))
@@ -374,6 +373,18 @@ class Deployments:
                             LossyRemedy("to do it anyway, and risk losing that data", again),
                         ) from None
             return [*notes, *self._opened(old_document, name, *components)]
+
+    async def _check_component_rollbacks(
+        self, name: str, release: str | None, components: Sequence[str]
+    ) -> None:
+        """Ask for consent to the components' losses before their app switches."""
+        for component in components:
+            earlier = choose_rollback_release(name, self._app(name), self.listed(name), release)
+            listed = self._releases.listed(name, earlier)
+            wanted = matching_component_release(listed, self.listed(component))
+            if wanted is not None and wanted != self._app(component).release:
+                gate = SwitchGate(self._deps, component)
+                await gate.check_rollback(self.release_record(component, wanted))
 
     async def restore_snapshot(
         self, name: str, snapshot: str, *, overwrite: bool
@@ -528,12 +539,7 @@ class Deployments:
                     notes = await self._checkout(name, retry).roll_back(record)
                 else:
                     notes = await self._switcher.activate_earlier(name, record)
-                if rules := self._deps.losses.rules_before(name, wanted):
-                    await self._store.update(
-                        partial(self.access_rules.as_before, name=name, before=rules)
-                    )
-                    await self._machines.settled(name)
-                await gate.conclude("a rollback", record)
+                await gate.conclude("a rollback")
                 if skips:
                     await skip_later_releases(self._deps, self._machines, name, regressed=regressed)
                 return [*notes, *kept_rules_notes(name, self._app(name))]

@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from ood.control.dependencies import Dependencies
-from ood.errors import OodError, QuestionError
+from ood.errors import LossError, OodError
 from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder
-from ood.model.remarks import LOSSES
 
 
 @contextmanager
@@ -42,9 +41,9 @@ def publishing_outcome(
 
     try:
         yield
+    except LossError:  # its caller is watching
+        raise
     except OodError as error:
-        if isinstance(error, QuestionError) and error.option == LOSSES:  # its user is watching
-            raise
         text = f"the {noun} of {name} failed; {release()} stays in use: {error.message}"
         error.name_app(name)
         automatic |= order is not None and deps.failures.will_announce(name, order, error)

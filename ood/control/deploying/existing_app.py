@@ -214,7 +214,7 @@ class ExistingAppTarget:
             self.progress.step(step)
             with self._restart_progress(step):
                 await self._start(release, verification)
-            await self.gate.conclude("a deployment", release)
+            await self.gate.conclude("a deployment")
 
     async def _verify_site(self, new: App) -> None:
         name, deps, checks = self.name, self.deps, self.deps.first_start

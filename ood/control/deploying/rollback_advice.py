@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from shlex import join
 
 from ood.control.records.columns import ColumnRecords
-from ood.control.records.losses import LossRecords
 from ood.errors import LossyRemedy, Remedy, remedies_of
 from ood.interfaces import IStore
 from ood.model.data.tables import abbreviate_names
@@ -18,7 +18,6 @@ class RollbackAdvice:
     """Advises no rollback across a removed column, and first undoes one that has happened."""
 
     store: IStore
-    losses: LossRecords
     columns: ColumnRecords
 
     def __call__(self, name: str, remedies: tuple[Remedy, ...]) -> tuple[Remedy, ...]:
@@ -33,7 +32,12 @@ class RollbackAdvice:
             risky = [*risky_rollback_remedies(name, back[0].command, risk)]
         if risky:
             remedies = remedies_of([*(each for each in remedies if each not in back), *risky])
-        if undo := self.losses.undo_of_columns(name):
+        if missing := self.columns.missing(name, release):
+            undo = Remedy(
+                f"since {missing.cause}, it runs without "
+                f"{abbreviate_names(sorted(missing.columns))}; to undo that",
+                join(("ood", "rollback", name, *missing.undo)),
+            )
             return (undo, *(each for each in remedies if each.command != undo.command))
         return remedies
 

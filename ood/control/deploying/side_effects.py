@@ -1,18 +1,14 @@
-"""Compares an app with what a deployment or rollback would make of it, before anything changes.
-
-Other switches call the same three steps themselves: ``find_losses``, ``require_consent`` and, once
-they have switched, ``LossRecords.add``.
-"""
+"""Compares an app with what a deployment or rollback would make of it, before anything changes."""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from shlex import join
 
 from msgspec.structs import replace
 
 from ood.control.dependencies import Dependencies
-from ood.control.records.columns import columns_in
+from ood.control.records.columns import MissingColumns, columns_in
 from ood.control.settings.provenance import configure_for_release
 from ood.detect.schema.facts import ADAPTS, MIGRATES
 from ood.events.consent import require_consent
@@ -21,7 +17,6 @@ from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder, Release
 from ood.model.deployment.side_effects import (
     RELEASE_COMMAND,
     Holdings,
-    Loss,
     Subject,
     asked_by_rollback,
     find_losses,
@@ -35,11 +30,6 @@ from ood.snapshots.loss_detection.detector import LossWatch
 
 UNKNOWN_COLUMNS = "what later migrations have removed"
 """Stands for the columns of a release that an earlier ood, or another server, has replaced."""
-
-
-def current_holdings(deps: Dependencies, name: str, app: App) -> Holdings:
-    releases = deps.releases.listed(name, app.release)
-    return _holdings(deps, app, next((each for each in releases if each.current), None))
 
 
 def _holdings(deps: Dependencies, app: App, release: Release | None) -> Holdings:
@@ -72,8 +62,7 @@ class SwitchGate:
         self._previous = self._app.deployed or ""
         self._releases = deps.releases.listed(name, self._app.deployed)
         self._current = next((release for release in self._releases if release.current), None)
-        self._losses: Sequence[Loss] = ()
-        self._unaccepted: Sequence[Loss] = ()
+        self._missing_columns: frozenset[str] = frozenset()
 
     @property
     def _app(self) -> App:
@@ -148,9 +137,7 @@ class SwitchGate:
         files = await self._dropped_files(earlier, release, is_built=True)
         has, gets = replace(holdings_of(self._app), files=files), holdings_of(earlier)
         has, gets = await self._with_columns(has, gets, release)
-        is_undo = (earlier.release or "") in self._deps.losses.releases(self._name)
-        is_undo = is_undo or self._is_later_version(release)
-        self._decide(has, gets, asked_by_rollback(is_undo=is_undo))
+        self._decide(has, gets, asked_by_rollback(is_undo=self._is_later_version(release)))
 
     def _is_later_version(self, release: Release | None) -> bool:
         if release is None or self._current is None:
@@ -158,8 +145,9 @@ class SwitchGate:
         return release.name > self._previous and origin_of(release) == origin_of(self._current)
 
     def _decide(self, has: Holdings, gets: Holdings, asked: Collection[Subject]) -> None:
-        self._losses = find_losses(self._name, has, gets, asked)
-        self._unaccepted = require_consent(self._losses, join(("ood", "update", self._name)))
+        losses = find_losses(self._name, has, gets, asked)
+        require_consent(losses, join(("ood", "update", self._name)))
+        self._missing_columns = has.columns - gets.columns
 
     def record_columns(self, watch: LossWatch) -> None:
         """Remember the columns of the release that the app is about to leave."""
@@ -187,22 +175,21 @@ class SwitchGate:
         needed = frozenset(column for column in needed if column.rpartition(".")[0] in tables)
         return replace(has, columns=needed), replace(gets, columns=present)
 
-    async def conclude_partial_restore(self, undo: str) -> None:
-        """List the columns that are missing now that only code or only data was restored."""
-        has, gets = await self._with_columns(Holdings(), Holdings(), self._current)
-        self._deps.losses.add(find_losses(self._name, has, gets), "a restore", undo)
+    async def conclude_partial_restore(self, snapshot: str) -> None:
+        """Note the columns that are missing now that only code or only data was restored.
 
-    async def conclude(self, cause: str, release: Release | None) -> None:
-        """List the losses that nobody has accepted as problems, now that the app has switched."""
-        deps, name = self._deps, self._name
-        undo = join(("ood", "rollback", name, self._previous or OWN_DIRECTORY))
-        if release is None or not self._runs(release):
-            deps.losses.dismiss(name, "columns")
-        for loss in self._losses:
-            lasting = [loss]
-            if loss.subject == "columns":  # its server may have created them again
-                present = columns_in(await deps.watch_tables(name, self._app, False))
-                lasting = find_losses(name, loss.lost, Holdings(columns=present or frozenset()))
-            deps.losses.add(
-                lasting, cause, undo, self._previous, accepted=loss not in self._unaccepted
-            )
+        :param snapshot: undoes that.
+        """
+        has, gets = await self._with_columns(Holdings(), Holdings(), self._current)
+        self._record_missing(has.columns - gets.columns, "a restore", "--snapshot", snapshot)
+
+    async def conclude(self, cause: str) -> None:
+        """Note the columns that the app lacks now that it has switched."""
+        if missing := self._missing_columns:  # its server may have created them again
+            watch = await self._deps.watch_tables(self._name, self._app, False)
+            missing -= columns_in(watch) or frozenset()
+        self._record_missing(missing, cause, self._previous or OWN_DIRECTORY)
+
+    def _record_missing(self, columns: frozenset[str], cause: str, *undo: str) -> None:
+        missing = MissingColumns(self._app.deployed or "", columns, cause, undo)
+        self._deps.columns.record_missing(self._name, missing if columns else None)

@@ -59,7 +59,7 @@ async def take_snapshot(
     note: Callable[[str], None],
     *,
     wait: bool = True,
-) -> None:
+) -> Snapshot:
     """Take a snapshot of an app's data; the caller must then call :func:`conclude_snapshot`.
 
     :param occasion: the snapshot's name, kind and reason.
@@ -71,6 +71,7 @@ async def take_snapshot(
     for gap in snapshot.gaps:
         hint = f" ({gap.hint})" if gap.hint else ""
         note(f"not in the snapshot of {app}: {gap.text}{hint}")
+    return snapshot
 
 
 async def conclude_snapshot(

@@ -22,16 +22,20 @@ from ood.control.deploying.snapshot_groups import (
 from ood.control.records.interruptions import BEFORE_START
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
-from ood.errors import DataLossRiskError, OodError, WorkerError
+from ood.errors import DataLossRiskError, OodError, SnapshotFailedError, WorkerError
 from ood.events.action_log import on_own_initiative
+from ood.events.consent import require_consent
 from ood.model.data.snapshots import SnapshotOccasion, rollback_command
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.release import OWN_DIRECTORY
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import App
 from ood.model.settings.snapshots import NEVER
 from ood.snapshots.core.losses import A_TENTH, HALF
 from ood.snapshots.loss_detection.detector import LossWatch
 from ood.snapshots.loss_detection.startup import may_erase_at_start, recovery_remedies
+
+UNPROTECTED_START = "it may delete rows as it starts, and no snapshot has them"
 
 
 class StartupSnapshotPolicy:
@@ -147,9 +151,11 @@ class StartupSnapshotPolicy:
         is_unseen = app.running and not watch.before and facts.databases.uses_sqlite
         snapshot, gaps = None, list[str]()
         if expected and app.snapshots != NEVER:
-            # A failed snapshot must not keep the app down.
-            with warn_on_error("can't take a snapshot before starting the app", warn):
+            try:
                 snapshot = await self._snapshot(BEFORE_START, name, gaps.append)
+            except OodError as error:
+                warn(f"can't take a snapshot before starting the app: {error.message}")
+                require_consent([Loss(name, "snapshot", UNPROTECTED_START)])
             watch = await self._watch(name, app, snapshot is not None)  # the snapshot took time
         try:
             async with watch.during(START, warn, A_TENTH if expected else HALF):
@@ -186,7 +192,9 @@ class StartupSnapshotPolicy:
         self, reason: str, name: str, note: Callable[[str], None]
     ) -> SnapshotOccasion:
         occasion = self._deps.snapshots.occasion(reason, apps=(name,))
-        await take_snapshot(self._deps, name, occasion, note)
+        for gap in (await take_snapshot(self._deps, name, occasion, note)).failures:
+            await conclude_snapshot(self._deps, name, occasion, note, is_needed=False)
+            raise SnapshotFailedError(f"it lacks {gap.text}", gap.remedies)
         return occasion
 
 

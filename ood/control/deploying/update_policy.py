@@ -113,7 +113,7 @@ class UpdateSnapshotPolicy:
     async def take_snapshot(self, risk: DataRisk, announce: Callable[[], None]) -> None:
         """Take the snapshot if it is due; before a risk, wait until it is complete.
 
-        :raises SnapshotFailedError: a migration must not run without it.
+        :raises SnapshotFailedError: the update must not go on without it.
         """
         if self._is_due(risk):
             announce()
@@ -127,7 +127,7 @@ class UpdateSnapshotPolicy:
             await self._snapshots.wait_for_dumps(
                 app
             )  # even an earlier dump's locks would block the migration
-        if risk is DataRisk.MIGRATION and self._wanted:
+        if self._occasion is not None:
             self._check_complete()
 
     async def _keep(self, app: str, occasion: SnapshotOccasion, *, wait: bool) -> None:
@@ -147,15 +147,12 @@ class UpdateSnapshotPolicy:
             reasons.append("it was removed")
         if reasons and self._is_required:
             raise SnapshotFailedError(
-                f"the update of {self._parent} stopped before its migration, because its snapshot "
-                f"failed: {reasons[0]}",
+                f"the update of {self._parent} stopped, because its snapshot failed: {reasons[0]}",
                 (
                     "fix that and repeat the command",
-                    LossyRemedy("or add --no-snapshot to migrate without a way to undo it"),
+                    LossyRemedy("or add --no-snapshot to update without a way back for its data"),
                 ),
             )
-        if reasons and not self._has_migrated:
-            self._note("warning: the migration runs without a complete snapshot")
 
     def _own(self, app: str) -> Snapshot | None:
         name = self._occasion.name if self._occasion else None

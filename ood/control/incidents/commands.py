@@ -12,7 +12,6 @@ from ood.control.cluster import RemoteRequest
 from ood.control.databases.open_steps import OpenSteps
 from ood.control.incidents.secret_rotation import SecretRotation
 from ood.control.machines import Machines
-from ood.control.records.losses import LossRecords
 from ood.interfaces.incidents import IIncidentCommands
 from ood.intrusions.service import IntrusionMonitor
 from ood.model.security.incidents import DismissedAlerts, RotationResult
@@ -26,18 +25,13 @@ class IncidentCommands:
         self,
         machines: Machines,
         intrusions: IntrusionMonitor,
-        losses: LossRecords,
         steps: OpenSteps,
         rotation: SecretRotation,
     ) -> None:
         self._machines = machines
         self._intrusions = intrusions
-        self._losses = losses
         self._steps = steps
         self._rotation = rotation
-
-    def dismiss_losses(self, name: str) -> None:
-        self._losses.dismiss(name)
 
     @deferred
     async def dismiss_step(self, name: str, step: str) -> None:

@@ -15,6 +15,19 @@ FILE = "columns.json"
 """In the app's directory, with which it is renamed and purged."""
 
 
+class MissingColumns(msgspec.Struct, frozen=True):
+    """Columns that a release needs, and that its user has agreed to run it without.
+
+    :ivar cause: the command, such as ``a rollback``.
+    :ivar undo: the arguments of ``ood rollback APP`` that undo it.
+    """
+
+    release: str
+    columns: frozenset[str]
+    cause: str
+    undo: tuple[str, ...]
+
+
 class _Record(msgspec.Struct, frozen=True):
     """The columns by release; an empty name stands for the app's own directory.
 
@@ -23,6 +36,7 @@ class _Record(msgspec.Struct, frozen=True):
 
     releases: Mapping[str, frozenset[str]] = {}
     removed: Mapping[str, tuple[str, ...]] = {}
+    missing: MissingColumns | None = None
 
 
 def columns_in(watch: LossWatch) -> frozenset[str] | None:
@@ -67,3 +81,11 @@ class ColumnRecords:
         if names:
             file = self._file(name)
             file.change(removed={**file.record.removed, release: tuple(names)})
+
+    def missing(self, name: str, release: str) -> MissingColumns | None:
+        missing = self._file(name).record.missing
+        return missing if missing and missing.release == release else None
+
+    def record_missing(self, name: str, missing: MissingColumns | None) -> None:
+        if (file := self._file(name)).record.missing != missing:
+            file.change(missing=missing)

@@ -18,7 +18,6 @@ from ood.control.apps.settings_history import check_machine
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
 from ood.control.server_file.export import export_server
-from ood.control.server_file.losses import overruled_losses
 from ood.control.server_file.origin import with_export
 from ood.control.server_file.planner import Planner
 from ood.control.server_file.state import AppState, ServerState
@@ -30,7 +29,7 @@ from ood.interfaces.server_file import IServerFile
 from ood.model.document import App, Settings
 from ood.model.schema import AT_START
 from ood.model.schema.settings import effective_settings
-from ood.model.server_file import ServerExport, ServerPlan, undo_command
+from ood.model.server_file import ServerExport, ServerPlan
 from ood.model.settings_history import NEWEST, RecordedChange
 from ood.persistent_files.records import WrittenPathsFile
 from ood.snapshots.saved_app import FOUND
@@ -62,10 +61,12 @@ class ServerFileCommands:
         return self.deps.in_thread(partial(export_server, server, with_secrets=with_secrets))
 
     @deferred
-    async def compare(self, file: Mapping[str, Any]) -> ServerPlan:
+    async def compare(self, file: Mapping[str, Any], *, check: bool) -> ServerPlan:
         planner = Planner(self._state())
         plan: ServerPlan = await self.deps.in_thread(planner.plan, file)
-        return plan if require_consent(planner.losses) else replace(plan, overruled={})
+        if not check:
+            require_consent(planner.losses)
+        return plan
 
     def plan_undo(self, apply: str) -> Deferred[ServerPlan]:
         return self.deps.in_thread(UndoPlanner(self._state()).plan, *self._find(apply))
@@ -75,16 +76,6 @@ class ServerFileCommands:
         declared = await self.deps.in_thread(Planner(self._state()).declarations, file, failed)
         for name in declared.keys() & {SERVER, *self.deps.store.document.apps}:
             self.records.update(name, partial(replace, declared=declared[name]))
-
-    def record_losses(self, apply: str, overruled: Mapping[str, Container[str]]) -> None:
-        apps, changes = self.deps.store.document.apps, self.records.applies().get(apply, {})
-        for name in overruled.keys() & changes.keys() & apps.keys():
-            change = changes[name]
-            before = {
-                key: change.before.values.get(key) for key in change.keys if key in overruled[name]
-            }
-            losses = overruled_losses(name, apps[name], before)
-            self.deps.losses.add(losses, "an apply", undo_command(apply))
 
     def record_undone(self, apply: str) -> None:
         for name, change in self._find(apply)[1].items():

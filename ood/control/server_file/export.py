@@ -128,7 +128,6 @@ def _settings(name: str, state: AppState, assigned_ports: set[int]) -> Values:
     if app.source and app.release:
         initial = {
             "confine": state.has_own_user,
-            "snapshotRequired": True,
             "autoRollback": True,
             "minimumReleaseAge": NEW_PACKAGE_AGE_MS if app.source.startswith("npm:") else 0,
         }

@@ -237,6 +237,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar down: restored apps that should run but don't answer, with their state.
     :ivar causes: the errors in ``failed`` without their details and remedies.
     :ivar unsafe: failed apps that need ``overwrite``.
+    :ivar losses: what failed apps would have lost, by the ID that accepts it.
     :ivar packages: for each server that failed apps need, Debian packages as in the plan.
     """
 
@@ -254,6 +255,7 @@ class RestoreResult(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     down: dict[str, str] = {}
     causes: dict[str, str] = {}
     unsafe: tuple[str, ...] = ()
+    losses: dict[str, str] = {}
     packages: tuple[tuple[str, ...], ...] = ()
 
 

@@ -81,8 +81,8 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         patch known vulnerabilities in its packages.
     :ivar fresh: install and build without packages and caches of earlier builds.
     :ivar repeat: build the sources of the active release again, as for a new database.
-    :ivar snapshot: ``none`` takes no snapshot. If one fails, ``required`` stops before a migration
-        with the error ``snapshot_failed``, and ``optional`` goes on; by default, the app's setting
+    :ivar snapshot: ``none`` takes no snapshot. If one fails, ``required`` stops with the error
+        ``snapshot_failed``, and ``optional`` goes on; by default, the app's setting
         ``snapshotRequired`` decides.
     :ivar verify: false switches to the new release even if its home page fails.
     :ivar wait: wait for the release's verdict, and fail with the error ``regression`` if it is

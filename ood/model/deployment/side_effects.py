@@ -59,16 +59,15 @@ class Holdings(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Loss(NamedTuple):
-    """Something that a switch takes from an app.
+    """Something that a command would take from an app.
 
-    :ivar text: the state afterwards, as a clause to follow the app's name.
-    :ivar lost: only the holdings that are missing.
+    :ivar subject: its kind; for a switch, a :data:`Subject`.
+    :ivar text: the state afterwards, without secrets, as a clause to follow the app's name.
     """
 
     app: str
-    subject: Subject
+    subject: str
     text: str
-    lost: Holdings
 
     @property
     def id(self) -> str:
@@ -122,11 +121,11 @@ def find_losses(
     """Return what an app would lose, except in the subjects whose change the user ``asked`` for."""
     found = []
     if opened := " ".join(_opened(has.access, gets.access)):
-        found.append(Loss(name, "access", opened.removesuffix("."), Holdings(access=has.access)))
+        found.append(Loss(name, "access", opened.removesuffix(".")))
     for subject, text in _TEXTS.items():
         if missing := getattr(has, subject) - getattr(gets, subject):
             shown = text.format(abbreviate_names(sorted(missing)))
-            found.append(Loss(name, subject, shown, Holdings(**{subject: missing})))
+            found.append(Loss(name, subject, shown))
     return [loss for loss in found if loss.subject not in asked]
 
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import msgspec
 
 from ood.model.monitoring.findings import ADVICE, Finding
-from ood.model.remarks import DOUBT, EXPOSED, LOSS, MISSED, NOT_SERVING, SEVERAL_PORTS
+from ood.model.remarks import DOUBT, EXPOSED, MISSED, NOT_SERVING, SEVERAL_PORTS
 
 
 class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -44,7 +44,7 @@ def released_fields(findings: Sequence[Finding]) -> dict[str, tuple[object, ...]
     """Return the entries that findings add to ``trouble``, ``coded_trouble`` and ``advice``."""
     advice = [each for each in findings if each.severity == ADVICE and each.kind != DOUBT]
     faults = [finding for finding in findings if finding not in advice]
-    coded = (fault for fault in faults if fault.kind in (*NOT_SERVING, MISSED, LOSS))
+    coded = (fault for fault in faults if fault.kind in (*NOT_SERVING, MISSED))
     return {
         "trouble": tuple(map(str, faults)),
         "coded_trouble": tuple(Remark(fault.kind, str(fault)) for fault in coded),

@@ -69,13 +69,12 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether an update is aborted if the snapshot before a migration fails. ood init "
-            "turns this on for apps with a source. In a terminal, ood asks either way.",
+            "Whether an update stops if its snapshot fails.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
             stays=True,
         ),
-    ] = False
+    ] = True
     snapshot_at_start: Annotated[
         bool | None,
         Key(

@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
 from ood.model.data.snapshots import DataGap
-from ood.model.deployment.side_effects import Loss
 from ood.model.document import App
 from ood.snapshots.interruption import Interruption
 from ood.snapshots.loss_detection.startup import StartupLossWatch
@@ -22,8 +21,8 @@ from ood.snapshots.saved_app import SavedAppDirectory
 from ood.snapshots.saving.app_saver import AppSaver
 from ood.snapshots.store import SnapshotStore
 
-OnRestored = Callable[[str, Sequence[Loss], str], None]
-"""Called with an app whose data was replaced, its unaccepted losses, and the undo command."""
+OnRestored = Callable[[str], None]
+"""Called with an app whose data was replaced."""
 
 
 @dataclass(frozen=True)
@@ -69,7 +68,6 @@ class RestoreTarget:
     work: RestoreJournal | None = None
     counted: Mapping[str, Mapping[str, int]] = field(default_factory=dict)
     watch: StartupLossWatch | None = None
-    losses: Sequence[Loss] = ()
     is_paused: bool = False
     notes: list[str] = field(default_factory=list)
     gaps: list[DataGap] = field(default_factory=list)

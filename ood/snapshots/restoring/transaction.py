@@ -260,7 +260,7 @@ class RestoreTransaction:
         finally:
             for target in self._targets:
                 target.notes += await self._deps.recovery.complete(target.name)
-                self._deps.restored(target.name, target.losses, self._result().undo)
+                self._deps.restored(target.name)
         return self._result()
 
     async def _inspect(self) -> None:
@@ -295,7 +295,7 @@ class RestoreTransaction:
         if before is not None and not (is_new_here(before) or before.clone_of):
             asked = asked_by_rollback(is_undo=(plan.app.release or "") > (before.release or ""))
             has, gets = holdings_of(before), holdings_of(plan.app)
-            target.losses = require_consent(find_losses(name, has, gets, asked))
+            require_consent(find_losses(name, has, gets, asked))
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
         spared = (

@@ -11,7 +11,7 @@ from urllib.request import urlopen
 from ood.model.http.passwords import make_hash
 from tests.integration.commands.test_server_file import ServerFileCase
 from tests.support.http import get
-from tests.support.ood import free_ports, wait_until
+from tests.support.ood import free_ports
 from tests.support.sources import write_sources
 from tests.support.terminal import Terminal
 
@@ -187,25 +187,18 @@ class SettingsTests(InUseCase):
 
 
 class LossTests(InUseCase):
-    def problems(self) -> str:
-        return self.service.run("problems").stdout
-
-    def test_script_that_lifts_an_emergency_rule_leaves_a_problem_with_its_undo(self) -> None:
+    def test_script_lifts_an_emergency_rule_only_with_the_option_for_that(self) -> None:
         self.create("-s", "allow", "127.0.0.0/8")
         self.file.write_text(self.ood("export"))
         self.set("allow", "192.0.2.1")
-        output = self.ood("apply", str(self.file))
-        self.assertRegex(output, r"(?s)Applied.*Warning: .*open to 127")
-        (undo,) = re.findall(r"apply --undo \w+", output)
-        wait_until(lambda: undo in self.problems(), "the problem is listed")
-        self.ood(*undo.split())
-        self.assertEqual(self.visit(), 403)
-        wait_until(lambda: undo not in self.problems(), "the problem is over")
-        self.assertNotIn("Warning", self.apply(self.text(allow="127.0.0.1")))
-        self.set("allow", "192.0.2.1")
-        self.assertIn(
-            "open to 127", json.loads(self.ood("apply", "--json", str(self.file)))["losses"][0]
+        self.assertEqual(self.service.run("apply", "--check", str(self.file)).returncode, 3)
+        refused = self.service.run("apply", str(self.file))
+        self.assertIn("open to 127", refused.stderr)
+        self.assertEqual((refused.returncode, self.visit()), (1, 403))
+        self.ood(
+            "apply", str(self.file), *re.search(r"--accept-loss \S+", refused.stderr)[0].split()
         )
+        self.assertEqual(self.visit(), 200)
 
     def test_terminal_is_asked_before_an_emergency_rule_is_lifted(self) -> None:
         self.apply(self.text(allow=["127.0.0.1", "::1"]))
@@ -216,15 +209,15 @@ class LossTests(InUseCase):
             ) as terminal:
                 status = terminal.ended({r"anyway\? \[y/N\]: ": answer})
             self.assertEqual((status, self.visit()), expected)
-            self.assertNotIn("Warning", terminal.seen)
-        self.assertNotIn("Warning", self.apply(self.text()))
+        self.apply(self.text())
 
     def test_rule_from_another_file_is_not_lifted_silently(self) -> None:
         self.apply(self.text())
         other = self.file.with_name("lock.yaml")
         other.write_text(self.text(allow="192.0.2.1"))
         self.ood("apply", str(other))
-        self.assertRegex(self.apply(self.text()), "Warning: .*open")
+        self.assertIn("is now open", self.apply(self.text(), status=1))
+        self.assertEqual(self.visit(), 403)
 
     def test_password_that_was_replaced_by_hand_stays_until_its_line_changes(self) -> None:
         self.apply(text := self.text(basicAuth={"ann": {"fromEnv": "A"}}), A="leaked")

@@ -1,7 +1,8 @@
-"""A switch carries along what an app has, asks about the rest, or leaves a problem."""
+"""A switch carries along what an app has, and stops before it would lose the rest."""
 
 from __future__ import annotations
 
+import re
 import shlex
 import shutil
 import subprocess
@@ -67,7 +68,6 @@ class SideEffectCase(SynchronousTestCase):
     def quietly(self, *arguments):
         output = self.ood(*arguments)
         self.assertNotIn("warning", output.lower())
-        self.assertEqual(self.losses(), [])
         return output
 
     def answering(self, answer, *arguments):
@@ -76,9 +76,11 @@ class SideEffectCase(SynchronousTestCase):
             terminal.press(f"{answer}\n")
             return terminal.ended(), terminal.seen
 
-    def losses(self):
-        problems = self.service.json("problems")["problems"]
-        return [problem for problem in problems if problem["kind"] == "loss"]
+    def refused(self, *arguments):
+        """Return the error of a command that stops, and the option that accepts its loss."""
+        done = self.service.run(*arguments)
+        self.assertEqual(done.returncode, 1, done.stdout)
+        return done.stderr, re.search(r"--accept-loss \S+", done.stderr)[0].split()
 
     def follow(self, command):
         self.quietly(*shlex.split(command)[1:])
@@ -138,14 +140,12 @@ class CarriedTests(SideEffectCase):
         self.update(version("3"))
         self.assertEqual(self.served(), ("3", 200))
 
-    def test_undo_brings_back_a_kept_rule_that_another_source_has_ended(self):
+    def test_other_source_ends_a_kept_rule_only_with_consent(self):
         self.start(version("1"))
         self.update(configured("2", CLOSED))
         self.quietly("rollback", HOST)
-        for _ in range(2):
-            self.ood("deploy", HOST, self.pack(configured("3", {})))
-            self.follow(self.losses()[0]["command"])
-            self.assertEqual(self.served(), ("1", 403))
+        self.refused("deploy", HOST, self.pack(configured("3", {})))
+        self.assertEqual(self.served(), ("1", 403))
 
     def test_artifact_of_a_site_keeps_its_fallback(self):
         files = {"dist/index.html": "home", "dist/about.html": "about"}
@@ -187,22 +187,31 @@ class LossTests(SideEffectCase):
         self.assertIn("/admin is now open", output)
         self.assertEqual((status, self.served(), self.migrations()), (1, ("1", 403), 1))
         self.assertEqual(self.answering("y", *self.opening)[0], 0)
-        self.assertEqual((self.served(), self.losses()), (("2", 200), []))
-
-    def test_script_goes_on_and_leaves_a_problem_whose_remedy_undoes_it(self):
-        self.assertIn("/admin is now open", self.ood(*self.opening).splitlines()[-3])
         self.assertEqual(self.served(), ("2", 200))
-        [problem] = self.losses()
-        self.follow(problem["command"])
-        self.assertEqual(self.served(), ("1", 403))
 
-    def test_problem_outlasts_deployments_and_restarts_until_it_is_accepted(self):
-        self.ood(*self.opening)
-        self.ood("deploy", HOST)
-        self.service.stop()
-        self.service.start()
-        [problem] = self.losses()
-        self.follow(problem["remedies"][-1]["command"])
+    def test_script_stops_until_it_accepts_exactly_that_loss(self):
+        error, option = self.refused(*self.opening)
+        self.assertIn("/admin is now open", error)
+        self.refused(*self.opening, "--accept-loss", "0123456789ab")
+        self.assertEqual((self.served(), self.migrations()), (("1", 403), 1))
+        self.assertEqual(self.service.json("problems")["problems"], [])
+        self.ood(*self.opening, *option)
+        self.assertEqual(self.served(), ("2", 200))
+
+    def test_api_stops_until_a_header_accepts_the_loss(self):
+        token = self.service.json("token", "add", "ci", "--app", HOST)["token"]
+        self.addCleanup(self.ood, "token", "remove", "ci")
+        url = f"http://127.0.0.1:{self.service.api_port}/api/v1/apps/{HOST}/deploy"
+        curl = ("curl", "-sS", "--noproxy", "*", "-H", f"Authorization: Bearer {token}", url)
+        self.repository = self.service.directory / "fork"
+        self.commit(configured("2", {"releaseCommand": COUNTED}))
+        self.ood("config", "-a", HOST, "-s", "source", f"file://{self.repository}")
+        curl += ("-H", "Accept: text/plain", "-H", "Content-Type: application/json", "-d", "{}")
+        done = subprocess.run(curl, capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode != 0, self.served()), (True, ("1", 403)))
+        header = re.search(r"Ood-Losses: \S+", done.stdout)[0]
+        subprocess.run((*curl, "-H", header), capture_output=True, check=True)
+        self.assertEqual(self.served(), ("2", 200))
 
     def test_push_stops_once_and_leaves_the_decision_to_a_terminal(self):
         self.repository = self.service.directory / "fork"
@@ -224,9 +233,11 @@ class LossTests(SideEffectCase):
         with Terminal(*restore, environment=self.service.environment) as terminal:
             status = terminal.ended({r"Roll back\? \S+ ": "y", r"anyway\? \S+ ": "n"})
         self.assertEqual((status, self.served()[0]), (1, "2"))
-        self.assertIn("open to 192.0.2.1", self.ood(*restore, "--yes").splitlines()[-3])
-        self.follow(f"{self.losses()[0]['command']} --yes")
+        error, option = self.refused(*restore, "--yes", "--overwrite")
+        self.assertIn("open to 192.0.2.1", error)
         self.assertEqual(self.served()[0], "2")
+        self.ood(*restore, "--yes", *option)
+        self.assertEqual(self.served()[0], "1")
 
 
 class ColumnTests(SideEffectCase):
@@ -241,17 +252,15 @@ class ColumnTests(SideEffectCase):
         status, output = self.answering("n", "rollback", HOST)
         self.assertIn("lacks orders.name, so", output)
         self.assertEqual((status, self.served()[0]), (1, "3"))
-        self.ood("rollback", HOST)
-        [problem] = self.losses()
-        self.follow(problem["command"])
-        self.assertEqual(self.served()[0], "3")
+        self.ood("rollback", HOST, *self.refused("rollback", HOST, "--yes")[1])
+        self.assertEqual(self.served()[0], "2")
 
-    def test_restore_of_an_older_database_names_the_missing_column(self):
+    def test_restore_of_an_older_database_stops_first(self):
         self.start(self.migrating("1", "CREATE TABLE orders (name text)"), "--database", "postgres")
         place = self.service.directory / "backups"
         place.with_suffix(".key").write_text("a recovery key that is long enough")
         self.ood("backup", "--to", str(place), "--key-file", f"{place}.key")
         self.update(self.migrating("2", "ALTER TABLE orders ADD note text"))
-        output = self.ood("restore", HOST, "--only", "database", "--yes", "--overwrite")
-        self.assertIn("lacks orders.note", output.splitlines()[-3])
-        self.follow(f"{self.losses()[0]['command']} --yes")
+        done = self.service.run("restore", HOST, "--only", "database", "--yes")
+        self.assertIn("may not match its database", done.stderr)
+        self.ood("run", HOST, "--", "sh", "-c", 'psql "$DATABASE_URL" -c "SELECT note FROM orders"')

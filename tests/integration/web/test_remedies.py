@@ -30,7 +30,6 @@ OFFERS = {
     "ood restart blog && ood config -a blog -s confine false": ("Restart blog", ASK, ASK),
     "ood deploy blog /srv/blog --ref v2 --build": ("Deploy blog", ASK, ASK),
     "ood dismiss blog --step 3fa9c1d2": ("Dismiss", ASK, ASK),
-    "ood dismiss blog --losses": ("Accept the side effects", ASK, ASK),
     "ood start blog": ("Start blog", ASK, ASK),
     "ood cert renew blog.example": ("Renew blog.example", ASK, ASK),
     "sudo ood backup": ("Back up now", ASK, ASK),

@@ -5,7 +5,6 @@ import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { tryAction } from "./failures.js";
 import { apps, isSite, redraw } from "./live.js";
-import { askingAboutLosses } from "./losses.js";
 import { findingView } from "./remedies.js";
 import { field, textInput, toast } from "./ui.js";
 
@@ -67,7 +66,7 @@ export async function unlessUnsafe(verb, attempt, code = "unsafe") {
 const switchedTo = (release) => (app) => (app.running ? `now runs ${release}` : `is stopped; its next start runs ${release}`);
 const post = (name, verb, body) => () => request("POST", appPath(name, verb), body);
 export const postWithSteps = (name, doing, verb, body) =>
-  askingAboutLosses((losses) => followSteps(`${appPath(name, verb)}?steps=true`, body, (step) => describeWork(name, `${doing} – ${step}`), losses));
+  followSteps(`${appPath(name, verb)}?steps=true`, body, (step) => describeWork(name, `${doing} – ${step}`));
 
 export const start = (name) => runAction(name, "Starting", "started", post(name, "start"));
 export const stop = (name) => runAction(name, "Stopping", "stopped", post(name, "stop"));

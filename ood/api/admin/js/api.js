@@ -1,6 +1,7 @@
 // The API client. Every request carries the session key.
 
 import { stepText } from "./format.js";
+import { askingAboutLosses } from "./losses.js";
 
 export const KEY = "ood-key";
 const PREFIX = "/api/v1";
@@ -59,7 +60,7 @@ export const lazy = (file, name) => async (...args) => (await orUnreachable(impo
 
 async function send(method, path, body, signal, losses) {
   const headers = { "X-Requested-With": "ood", "Ood-Key": sessionKey() };
-  if (losses) headers["Ood-Losses"] = losses.join(",");
+  headers["Ood-Losses"] = ["ask", ...(losses ?? [])].join(",");
   const bytes = body instanceof Blob;
   if (body !== undefined) headers["Content-Type"] = bytes ? "application/octet-stream" : "application/json";
   const url = ROOT.test(path) ? path : PREFIX + path;
@@ -81,9 +82,9 @@ async function reportEffect(response) {
   for (const detail of notInEffect) session.dispatchEvent(new CustomEvent("missed", { detail }));
 }
 
-/** Send a request and return its JSON response. */
+/** Send a request and return its JSON response. If it would lose something, ask the user first. */
 export async function request(method, path, body, signal) {
-  const response = await send(method, path, body, signal);
+  const response = await askingAboutLosses((losses) => send(method, path, body, signal, losses));
   reportEffect(response);
   return response.status === 204 ? null : response.json();
 }
@@ -109,7 +110,9 @@ export async function streamJson(method, path, body, signal, onValues, losses) {
 }
 
 /** Run an operation that streams its steps, and return its last object; `onProgress` gets a text for each. */
-export async function followSteps(path, body, onProgress, losses) {
+export const followSteps = (path, body, onProgress) => askingAboutLosses((losses) => lastOfSteps(path, body, onProgress, losses));
+
+async function lastOfSteps(path, body, onProgress, losses) {
   let last = { step: "" };
   let tasks = [];
   await streamJson("POST", path, body, undefined, (events) => {

@@ -7,7 +7,6 @@ import { h, show, text } from "./dom.js";
 import { showLoadError, tryAction } from "./failures.js";
 import { bytes, dateTime } from "./format.js";
 import { reloadOn } from "./live.js";
-import { askingAboutLosses } from "./losses.js";
 import { forRole } from "./role-text.js";
 import { serverLoss } from "./storage.js";
 import { badge, button, customCell, empty, field, grid, heading, textInput, toast } from "./ui.js";
@@ -69,7 +68,7 @@ export async function backupsView(root) {
     })],
   ], (item) => item.name + item.machine);
 
-  const follow = async (path, body) => (await askingAboutLosses((losses) => followSteps(path, body, (step) => text(running, `${step} …`), losses))).result;
+  const follow = async (path, body) => (await followSteps(path, body, (step) => text(running, `${step} …`))).result;
   const run = async (action, path, body, done, attempt = follow) => {
     for (const item of [backUp, test]) item.disabled = true;
     await tryAction(action, async () => done(await attempt(path, body)));

@@ -66,12 +66,18 @@ export const deployNow = (name, order) => tryAction("Deployment", () => deploy(n
 
 /** Follow a build to its end, starting over whenever it asks a question. Throws if the request is refused. */
 async function build(name, path, params, onStart = () => {}) {
-  const losses = ["ask"];
+  const losses = [];
   for (;;) {
     const job = await begin(name, path, params, onStart, losses);
     if (isAboutLosses(job.failure)) {
       if (await confirmLosses(job.failure, losses)) continue;
       return Object.assign(job, { ended: "cancelled", failure: null });
+    }
+    if (job.failure?.code === "snapshot_failed" && rights.isAdmin) {
+      const choices = [{ value: "", text: `${name}: there is no snapshot to get its data back from; ${job.failure.message}` }];
+      if (!(await confirmLosses({ choices }, []))) return job;
+      params = { ...params, snapshot: "optional" };
+      continue;
     }
     if (job.ended !== "question" || !rights.isAdmin) return job;
     const answer = await askQuestion(job.failure);

@@ -1,6 +1,5 @@
 // Asks before a command takes something from an app.
 
-import { dialog } from './dialog.js';
 import { h } from './dom.js';
 
 /** @typedef {{ option?: string, choices: { value: string, text: string }[] }} Question */
@@ -14,7 +13,8 @@ export const isAboutLosses = (problem) => problem?.option === 'losses';
  * @param {string[]} accepted those of the command so far; gets the new ones
  * @returns {Promise<boolean>}
  */
-export function confirmLosses({ choices }, accepted) {
+export async function confirmLosses({ choices }, accepted) {
+  const { dialog } = await import('./dialog.js'); // which needs the API client, as that needs this
   return new Promise((resolve) => {
     dialog({
       title: 'This has side effects',
@@ -43,7 +43,7 @@ export function confirmLosses({ choices }, accepted) {
  * @returns {Promise<T>}
  */
 export async function askingAboutLosses(attempt) {
-  const accepted = ['ask'];
+  const accepted = /** @type {string[]} */ ([]);
   for (;;) {
     try {
       return await attempt(accepted);

@@ -134,10 +134,6 @@ const FOR_ADMINISTRATORS = {
     label: 'Dismiss the alerts',
     open: () => actions.dismissSigns(APP),
   }),
-  'dismiss APP --losses': ({ APP }) =>
-    confirmed('Accept the side effects', `${APP} stays as it is, and this problem ends.`, () =>
-      request('DELETE', appPath(APP, 'losses'))
-    ),
   'dismiss APP --step ID': ({ APP, ID }) =>
     confirmed('Dismiss', `ood won't show this for ${APP} again.`, () =>
       request('DELETE', appPath(APP, 'steps', ID))
