@@ -1,8 +1,7 @@
-# Scrapes ood on this server. After "ood config --set metricsAccess loopback" it needs no
-# authorization.
+# Scrapes ood on this server. The token is from "ood token add prometheus --metrics".
 scrape_configs:
   - job_name: ood
-    authorization: { credentials_file: /var/lib/ood/api-token }
+    authorization: { credentials_file: /etc/prometheus/ood-token }
     static_configs: [{ targets: ["127.0.0.1:2016"] }]
 
 rule_files: [alerts.yml]

@@ -114,12 +114,14 @@ class Mount:
     :ivar token_header: alternative header for the token.
     :ivar checks_token: whether it checks tokens itself, with the responses that its clients know.
     :ivar is_open: whether local requests are currently allowed without a token.
+    :ivar grant: admits the limited callers who have it.
     """
 
     resource: IResource
     token_header: str = ""
     checks_token: bool = False
     is_open: Callable[[], bool] = lambda: False
+    grant: str | None = None
 
 
 @implementer(IResource)
@@ -202,11 +204,9 @@ class AuthenticatingRoot(BranchResource):
     def _resource_for(self, request: WebRequest, mount: Mount | None) -> IResource:
         if mount is not None:
             who = caller_of(request)
-            return (
-                ErrorResource(insufficient_role_error(who))
-                if isinstance(who, LimitedCaller)
-                else mount.resource
-            )
+            if isinstance(who, LimitedCaller) and mount.grant not in who.grants:
+                return ErrorResource(insufficient_role_error(who))
+            return mount.resource
         request.gate = self._gate  # for the router, of which a cluster has several
         # The inner routes match the whole path, so put the consumed segment back.
         request.postpath.insert(0, request.prepath.pop())

@@ -186,7 +186,8 @@ def check_role(request: WebRequest, role: Role) -> None:
         raise ForbiddenError(
             f"{who.name} has read-only access, which doesn't allow this",
             Remedy(
-                "to change that", f"ood user add {quote(who.name)} --read-write --keep-password"
+                "to make them an administrator",
+                f"ood user add {quote(who.name)} --whole-server --read-write --keep-password",
             ),
         )
 

@@ -6,10 +6,11 @@ import.
 
 from __future__ import annotations
 
+import shlex
 from typing import Final
 from urllib.parse import quote
 
-from ood.errors import NotFoundError
+from ood.errors import Fault, InvalidError, NotFoundError, Remedy
 from ood.model.values.hostnames import host_within
 
 PREFIX = "/api/v1"
@@ -103,3 +104,22 @@ def _no_name(text: str, what: str, listing: str) -> NotFoundError:
 
 COMMAND_LEASE_SECONDS = 30
 """A command that the API has started is stopped after this long without a request for it."""
+
+
+def unnamed_administrator_error(name: str, verb: str) -> InvalidError:
+    """Return the error for a request that would make an administrator without saying so.
+
+    :param verb: the subcommand of ``ood user`` to suggest.
+    """
+    start = f"ood user {shlex.quote(verb)} {shlex.quote(name)}"
+    return InvalidError(
+        [Fault("apps", f"is missing, and {name} would get as much power as root")],
+        (
+            Remedy("to let them deploy one app", f"{start} --app APP --read-write"),
+            Remedy("to let them see status and logs", f"{start} --read-only"),
+            Remedy(
+                'to make them an administrator (in the API, "apps": null)',
+                f"{start} --whole-server --read-write",
+            ),
+        ),
+    )

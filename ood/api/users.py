@@ -20,6 +20,7 @@ from ood.api.client_queues import ClientQueues
 from ood.api.responses import TooManyRequestsError
 from ood.api.second_factor import SecondFactor, UserInvitation
 from ood.api.sessions import Caller, check_shell, digest_of, limited_caller
+from ood.api.types import unnamed_administrator_error
 from ood.common.background import InThread
 from ood.errors import Fault, InvalidError, NotFoundError, Remedy
 from ood.model.http.passwords import SALT_BYTES, make_hash, verify
@@ -50,6 +51,10 @@ class StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     factor: SecondFactor | None = None
     invitation: UserInvitation | None = None
     shell: bool = False
+
+    @property
+    def is_admin(self) -> bool:
+        return self.grants is None and not self.read_only
 
     @property
     def fingerprint(self) -> bytes:
@@ -140,10 +145,13 @@ class UserStore:
         read_only: bool | None,
         grants: tuple[str, ...] | msgspec.UnsetType | None = msgspec.UNSET,
         shell: bool | None = None,
+        *,
+        verb: str = "add",
     ) -> Caller:
         """Add a user, or change one; None leaves password, role or ``shell`` unchanged.
 
-        :param grants: None gives access to the whole server.
+        :param grants: None gives access to the whole server; nothing else makes an administrator.
+        :param verb: the subcommand of ``ood user`` that an error suggests.
         :raises InvalidError: with all errors.
         """
         self._check_change(name, password)
@@ -156,6 +164,9 @@ class UserStore:
             read_only=known.read_only if read_only is None else read_only,
             grants=known.grants if grants is msgspec.UNSET else grants,
         )
+        was_admin = name in self.stored and known.is_admin
+        if entry.is_admin and not was_admin and grants is msgspec.UNSET:
+            raise unnamed_administrator_error(name, verb)
         is_developer = entry.grants is not None and not entry.read_only
         shell = known.shell and is_developer if shell is None else shell
         entry = replace(entry, shell=check_shell(shell, is_developer=is_developer))

@@ -49,6 +49,7 @@ from ood.control.metrics import (
 from ood.databases.clients import ClientRunner
 from ood.databases.dumps.unpacker import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, IStore, Metric
+from ood.model.access.grants import METRICS_GRANT
 from ood.model.app_mail import mail_placeholders, with_mail
 from ood.model.data.app_files import Persistence
 from ood.model.data.persistent_files import ChangedOwners
@@ -117,7 +118,9 @@ def make_api(
         mounts={
             "services": Mount(balancer, "X-AUTH-TOKEN", checks_token=True),
             "metrics": Mount(
-                metrics, is_open=lambda: store.document.settings.metrics_access == "loopback"
+                metrics,
+                is_open=lambda: store.document.settings.metrics_access == "loopback",
+                grant=METRICS_GRANT,
             ),
         },
         store=store,

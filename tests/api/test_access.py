@@ -28,7 +28,7 @@ from ood.common.clock import wall_time
 from ood.errors import ConflictError
 from ood.events.action_log import ITSELF, ActionLog
 from ood.events.bus import EventBus
-from ood.model.access.grants import with_grant_renamed
+from ood.model.access.grants import METRICS_GRANT, with_grant_renamed
 from ood.model.document import App
 from ood.model.http.passwords import HASH
 from ood.model.monitoring.problems import GROWN, Problem, ProblemList
@@ -111,7 +111,10 @@ class AccessCase(BrowserCase):
         self.api = Api(
             self.controller,
             TOKEN,
-            {"metrics": Mount(secret), "services": Mount(secret, "X-Token", checks_token=True)},
+            {
+                "metrics": Mount(secret, grant=METRICS_GRANT),
+                "services": Mount(secret, "X-Token", checks_token=True),
+            },
             store=self.store,
             actions=self.actions,
             problems=TwoProblems(),
@@ -291,6 +294,20 @@ class TokenTests(AccessCase):
         self.ask("POST", f"{V1}/apps/{OTHER}/restart")
         [action] = self.call("GET", "/actions?limit=1").value["actions"]
         self.assertEqual(action["by"], {"via": "api", "name": "ci"})
+
+    def test_token_for_metrics_reads_nothing_else(self) -> None:
+        def status(path: str) -> int:
+            return self.ask("GET", path, headers={"Authorization": f"Bearer {self.token}"}).status
+
+        self.assertEqual(status("/metrics"), 403)
+        self.token = self.new_token("prometheus", apps=[], metrics=True).value["token"]
+        self.restart()
+        self.assertEqual(status("/metrics"), 200)
+        self.assertEqual(self.seen(), [])
+        for path in (f"{APP}/log", "/settings", "/users", "/tokens"):
+            self.assertIn(status(V1 + path), {403, 404}, path)
+        upload = self.call("POST", "/uploads", json={"name": "a.tar", "size": 1})
+        self.assertEqual(upload.status, 403)
 
     def test_history_begins_after_an_earlier_app_of_that_name(self) -> None:
         for kind in ("restart_app", "delete_app", "start_app"):

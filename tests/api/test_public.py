@@ -87,7 +87,7 @@ class PublicCase(ApiCase):
         return Answer(int(status.split()[1]), Headers(fields), body)
 
     def invite(self, **access: Any) -> str:
-        answer = self.ask("POST", "/api/v1/users/ann/invitation", json=access)
+        answer = self.ask("POST", "/api/v1/users/ann/invitation", json={"apps": None, **access})
         return str(answer.value["url"]).partition("#invitation=")[2]
 
     def open(self, invitation: str) -> Answer:
@@ -211,7 +211,7 @@ class InvitationTests(PublicCase):
 
 class FactorTests(PublicCase):
     def test_password_alone_neither_logs_in_nor_enrols(self) -> None:
-        self.ask("PUT", "/api/v1/users/ann", json={"password": PASSWORD})
+        self.ask("PUT", "/api/v1/users/ann", json={"password": PASSWORD, "apps": None})
         self.key = "A" * 32
         self.assertEqual(self.log_in("").status, 401)
         self.assertEqual(self.accept("", user="ann").status, 404)

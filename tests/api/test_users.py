@@ -110,7 +110,9 @@ class UserTests(BrowserCase):
 
     def test_user_logs_in_with_name_and_password(self) -> None:
         """A user logs in with name and password, even after a restart of the service."""
-        self.assertEqual(self.put("ann", password=SECRET).value, {"name": "ann", "readOnly": False})
+        self.assertEqual(
+            self.put("ann", password=SECRET, apps=None).value, {"name": "ann", "readOnly": False}
+        )
         self.assertNotIn(SECRET, self.file.read_text())
         self.assertEqual(self.file.stat().st_mode & 0o777, 0o600)
         self.restart()
@@ -120,6 +122,19 @@ class UserTests(BrowserCase):
         self.assertEqual(self.page("GET", SETTINGS).status, 200)
         answer = self.page("GET", "/api/v1/session")
         self.assertEqual(answer.value, {"name": "ann", "readOnly": False})
+
+    def test_administrator_is_made_only_by_naming_the_whole_server(self) -> None:
+        self.put("bob", password=SECRET, readOnly=True)
+        for name, access in (
+            ("ann", {}),
+            ("ann", {"readOnly": False}),
+            ("bob", {"readOnly": False}),
+        ):
+            self.assertEqual(self.put(name, password=SECRET, **access).status, 400)
+        users = self.ask("GET", "/api/v1/users").value["users"]
+        self.assertEqual(users, [{"name": "bob", "readOnly": True}])
+        self.assertFalse(self.put("bob", readOnly=False, apps=None).value["readOnly"])
+        self.assertFalse(self.put("bob", password="another secret").value["readOnly"])
 
     def test_password_of_a_site_is_hashed_for_forms(self) -> None:
         """The API hashes a site's password for use by the page's forms."""
@@ -175,7 +190,7 @@ class UserTests(BrowserCase):
 
     def test_role_change_ends_the_sessions_of_the_user(self) -> None:
         """Role and password change independently, and a role change ends the user's sessions."""
-        self.put("ann", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
         self.log_in("ann")
         self.assertEqual(self.put("ann", readOnly=True).status, 200)
         self.assertEqual(self.page("GET", APPS).status, 401)
@@ -187,7 +202,7 @@ class UserTests(BrowserCase):
         self.assertTrue(self.page("GET", "/api/v1/session").value["readOnly"])
 
     def test_removing_a_user_ends_their_session_immediately(self) -> None:
-        self.put("ann", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
         self.log_in("ann")
         self.assertEqual(self.ask("DELETE", "/api/v1/users/ann").status, 204)
         self.assertEqual(self.page("GET", APPS).status, 401)
@@ -213,7 +228,9 @@ class UserTests(BrowserCase):
         self.assertFalse(self.file.exists())
 
     def test_names_can_contain_spaces_and_non_ascii_letters(self) -> None:
-        self.assertEqual(self.put("J%C3%BCrgen%20M.", password=SECRET).value["name"], "Jürgen M.")
+        self.assertEqual(
+            self.put("J%C3%BCrgen%20M.", password=SECRET, apps=None).value["name"], "Jürgen M."
+        )
         self.assertEqual(self.log_in("Jürgen M.").status, 200)
 
     def test_users_and_pending_login_attempts_are_limited(self) -> None:
@@ -222,7 +239,7 @@ class UserTests(BrowserCase):
         users = ", ".join(f'"u{number}": {entry}' for number in range(USERS_MAX))
         self.file.write_text(f"{{{users}}}")
         self.restart()
-        self.assertEqual(self.put("ann", password=SECRET).status, 400)
+        self.assertEqual(self.put("ann", password=SECRET, apps=None).status, 400)
         self.assertEqual(self.put("u1", readOnly=True).status, 200)
         fields = {"user": "u1", "token": "wrong"}
         headers = {"Authorization": None}
@@ -251,8 +268,8 @@ class UserTests(BrowserCase):
         return ended.addErrback(lambda _: b"aborted")
 
     def test_wrong_logins_lock_out_no_other_user_and_are_logged(self) -> None:
-        self.put("ann", password=SECRET)
-        self.put("bob", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
+        self.put("bob", password=SECRET, apps=None)
         with capturedLogs() as logs:
             for number in range(100):
                 self.begin_log_in("bob" if number % 2 else f"guess {number}", "wrong")
@@ -261,14 +278,14 @@ class UserTests(BrowserCase):
         self.assertEqual(wrong, ["an unknown user", "bob"])
 
     def test_wrong_logins_do_not_lock_the_user_out_of_another_account(self) -> None:
-        self.put("ann", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
         for _ in range(WAITING_MAX + 1):
             Deferred.fromCoroutine(self.api.users.check("ann", "wrong", "a site"))
         right = Deferred.fromCoroutine(self.api.users.check("ann", SECRET, "her own"))
         self.assertEqual(self.successResultOf(right).name, "ann")
 
     def test_login_with_a_password_that_changes_meanwhile_is_refused(self) -> None:
-        self.put("ann", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
         verified = Deferred()
         self.patch(users, "verify", lambda *_: verified)
         self.api = Api(
@@ -290,14 +307,14 @@ class UserTests(BrowserCase):
             self.successResultOf(stream)
 
     def test_link_of_a_removed_user_logs_nobody_in(self) -> None:
-        self.put("ann", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
         self.log_in("ann")
         link = self.page("POST", "/api/v1/login-code").value["path"]
         self.assertEqual(self.page("DELETE", "/api/v1/users/ann").status, 204)
         self.assertEqual(self.visit(link).header("location"), "/ui/#expired")
 
     def test_read_only_users_cannot_use_up_the_streams(self) -> None:
-        self.put("boss", password=SECRET)
+        self.put("boss", password=SECRET, apps=None)
         for number in range(STREAMS_MAX // REQUESTS_MAX + 1):
             self.put(f"viewer{number}", password=SECRET, readOnly=True)
             self.log_in(f"viewer{number}")
@@ -325,7 +342,7 @@ class UserTests(BrowserCase):
         self.api = Api(self.controller, TOKEN, page=page, clock=self.clock, search=search)
         for name, count in (("bob", 10), ("eve", 1), ("boss", 1)):
             self.treq = StubTreq(self.api.root)
-            self.put(name, password=SECRET, readOnly=name != "boss")
+            self.put(name, password=SECRET, readOnly=name != "boss", apps=None)
             self.log_in(name)
             for _ in range(count):
                 self.open(f"{SHOP}/log/search")
@@ -383,7 +400,7 @@ class UserTests(BrowserCase):
         self.assertNotIn("hidden", str(StartupError(f"can't fetch {source}: 404")))
 
     def stored(self) -> str:
-        self.put("ann", password=SECRET)
+        self.put("ann", password=SECRET, apps=None)
         return self.file.read_text().split('"password": "')[1].split('"')[0]
 
     def test_invalid_users_file_prevents_the_start(self) -> None:

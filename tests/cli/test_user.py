@@ -16,7 +16,8 @@ class UserTests(CliCase):
         """Users can be added, listed and removed."""
         self.assertIn("no users yet", self.ood("user", "list").out)
         self.assertEqual(
-            self.add("ann").out, "ann can log in to the web interface (access: full).\n"
+            self.add("ann", "--whole-server").out,
+            "ann can log in to the web interface (access: full).\n",
         )
         self.assertIn("read-only", self.add("Bob B.", "--read-only").out)
         users = self.ood("user", "list", "--json").value["users"]
@@ -28,12 +29,22 @@ class UserTests(CliCase):
 
     def test_role_can_change_without_a_new_password(self) -> None:
         """``--keep-password`` changes a user's role without a new password."""
-        self.add("ann")
+        self.add("ann", "--whole-server")
         self.assertIn(
             "read-only", self.ood("user", "add", "ann", "--read-only", "--keep-password").out
         )
 
+    def test_new_user_needs_a_role_before_a_password(self) -> None:
+        result = self.add("ann", password="")
+        self.assertEqual(result.status, 1)
+        self.assertIn("ood user add ann --whole-server", result.err)
+        self.assertEqual(self.ood("user", "list", "--json").value["users"], [])
+
+    def test_new_password_needs_no_role(self) -> None:
+        self.add("ann", "--whole-server")
+        self.assertIn("access: full", self.add("ann", password="another secret\n").out)
+
     def test_short_password_is_rejected(self) -> None:
-        result = self.add("ann", password="short\n")
+        result = self.add("ann", "--read-only", password="short\n")
         self.assertEqual(result.status, 1)
         self.assertIn("8 to 512 bytes", result.err)

@@ -13,6 +13,7 @@ from ood.api.responses import WebRequest
 from ood.api.types import TOKEN_SECONDS_MAX
 from ood.common.clock import to_rfc3339
 from ood.errors import Fault, InvalidError
+from ood.model.access.grants import METRICS_GRANT
 from ood.model.values.names import APPS
 
 SHELL = json_type(
@@ -30,6 +31,10 @@ NEW_TOKEN = RequestBody(
         "apps": APPS,
         "readOnly": json_type(schema_of("boolean", "A viewer, not a developer."), "true or false"),
         "shell": SHELL,
+        "metrics": json_type(
+            schema_of("boolean", "Whether it may read /metrics, which covers all apps."),
+            "true or false",
+        ),
         "seconds": json_type(
             schema_of("integer", "Its lifetime; unlimited if absent."),
             f"1 to {TOKEN_SECONDS_MAX}",
@@ -46,6 +51,7 @@ class Token(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar apps: the apps that it was given access to, and that still exist.
     :ivar read_only: whether it is a viewer, not a developer.
     :ivar shell: true if it may run commands and reach files; otherwise absent.
+    :ivar metrics: true if it may read ``/metrics``; otherwise absent.
     :ivar created: RFC 3339 in UTC.
     :ivar expires: null if it doesn't.
     :ivar token: its secret; only in the response that creates it.
@@ -55,6 +61,7 @@ class Token(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     apps: tuple[str, ...]
     read_only: bool
     shell: bool | msgspec.UnsetType = msgspec.UNSET
+    metrics: bool | msgspec.UnsetType = msgspec.UNSET
     created: str
     expires: str | None
     expired: bool
@@ -76,6 +83,7 @@ class TokenHandlers(OperationGroup):
             apps=self._grants.app_names(stored.grants),
             read_only=stored.read_only,
             shell=stored.shell or msgspec.UNSET,
+            metrics=METRICS_GRANT in stored.grants or msgspec.UNSET,
             created=to_rfc3339(stored.created),
             expires=to_rfc3339(stored.expires) if stored.expires else None,
             expired=self._tokens.has_expired(stored),
@@ -97,12 +105,13 @@ class TokenHandlers(OperationGroup):
         action=ActionTemplate("Create the API token {name}"),
     )
     async def add_token(self, request: WebRequest) -> object:
-        """Create an API token for some apps; only this response has its secret."""
+        """Create an API token for some apps or the metrics; only this response has its secret."""
         values = NEW_TOKEN.read(request)
-        if not values["apps"]:
+        extra = (METRICS_GRANT,) if values.get("metrics") else ()
+        if not (values["apps"] or extra):
             raise InvalidError([Fault("apps", "is empty", APPS.allowed)])
-        name, read_only = values["name"], values.get("readOnly", False)
-        grants = await self._grants.issue(values["apps"], read_only=read_only)
+        name, read_only = values["name"], values.get("readOnly", False) or not values["apps"]
+        grants = (*await self._grants.issue(values["apps"], read_only=read_only), *extra)
         await self._tokens.peers.sync()
         secret = self._tokens.add(
             name, grants, read_only, values.get("seconds"), shell=values.get("shell", False)

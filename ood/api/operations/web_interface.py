@@ -38,7 +38,12 @@ _READ_ONLY = schema_of("boolean", "Whether the user has read-only access.")
 _APPS = ValueType(
     lambda names: None if names is None else APPS.parse(names),
     f"{APPS.allowed}; null for the whole server",
-    nullable({**APPS.json_schema, "description": "Limits the user to these apps."}),
+    nullable(
+        {
+            **APPS.json_schema,
+            "description": "Limits the user to these apps; a new administrator needs null.",
+        }
+    ),
 )
 _ACCESS = {"readOnly": json_type(_READ_ONLY, "true or false"), "apps": _APPS, "shell": SHELL}
 USER_ACCESS = RequestBody("UserAccess", _ACCESS)
@@ -134,7 +139,7 @@ class WebInterfaceHandlers(OperationGroup):
         """Add a user of the web interface, or change one."""
         values = USER_CHANGES.read(request)
         await self._users.peers.sync()
-        changed = await self._put(request, user, values)
+        changed = await self._put(request, user, values, "add")
         await self._users.peers.sync()
         return self.describe(changed)
 
@@ -157,15 +162,22 @@ class WebInterfaceHandlers(OperationGroup):
             raise ConflictError("an invitation needs a public domain for the web interface", hint)
         await self._users.peers.sync()
         password = None if user in self._users else secrets.token_urlsafe()
-        invited = await self._put(request, user, {**values, "password": password})
+        invited = await self._put(request, user, {**values, "password": password}, "invite")
         link = f"{url}{UI_PATH}#invitation={self._accounts.invite(user)}"
         await self._users.peers.sync()
         return {"user": self.describe(invited), "url": link, "seconds": INVITATION_SECONDS}
 
-    async def _put(self, request: WebRequest, user: str, values: Mapping[str, Any]) -> Caller:
+    async def _put(
+        self, request: WebRequest, user: str, values: Mapping[str, Any], verb: str
+    ) -> Caller:
         grants = await self._grants_for(user, values)
         changed = await self._users.put(
-            user, values.get("password"), values.get("readOnly"), grants, values.get("shell")
+            user,
+            values.get("password"),
+            values.get("readOnly"),
+            grants,
+            values.get("shell"),
+            verb=verb,
         )
         self._sessions.end_all_of(user, request)
         return changed

@@ -51,6 +51,7 @@ async def list_tokens(session: CommandContext) -> None:
     "add",
     "ood token add github --app example.com --expires 90d",
     "ood token add dashboard --app example.com --read-only",
+    "ood token add prometheus --metrics",
 )
 @click.argument("name")
 @click.option(
@@ -59,11 +60,11 @@ async def list_tokens(session: CommandContext) -> None:
     "apps",
     type=APP,
     multiple=True,
-    required=True,
     help="Grant access to this app; may be repeated.",
 )
 @click.option("--read-only", is_flag=True, help="Grant the viewer role instead of developer.")
 @click.option("--shell", is_flag=True, help=SHELL_HELP)
+@click.option("--metrics", is_flag=True, help="Grant access to /metrics; needs no --app.")
 @click.option(
     "--expires",
     metavar="TIME",
@@ -77,13 +78,18 @@ async def add(
     *,
     read_only: bool,
     shell: bool,
+    metrics: bool,
     expires: int | None,
 ) -> None:
     """Create a token, and print it once."""
+    if not (apps or metrics):
+        raise click.UsageError("--app or --metrics is missing")
     lifetime = {} if expires is None else {"seconds": expires}
     wanted = {"name": name, "apps": apps, "readOnly": read_only, **lifetime}
     if shell:  # an older service doesn't know the key
         wanted["shell"] = True
+    if metrics:
+        wanted["metrics"] = True
     made = await session.client.ask(routes.add_token(), wanted)
     session.output.result(made, made["token"])
     if not session.output.json:
@@ -91,7 +97,8 @@ async def add(
         session.output.remark(
             f"The token {name} is a {describe_access(made)}; expires: {_expiry(made)}."
         )
-        session.output.remark("Copy it now: it won't be shown again. To use it, see", "ood help ci")
+        page = "ood help ci" if apps else "ood help metrics"
+        session.output.remark("Copy it now: it won't be shown again. To use it, see", page)
 
 
 @subcommand("change", "ood token change dev-laptop --shell")

@@ -4,23 +4,22 @@ from __future__ import annotations
 
 from functools import partial
 from shlex import quote
-from typing import Any
 
 import click
 
-from ood.api.types import LOOPBACK, UI_PATH
+from ood.api.types import LOOPBACK, UI_PATH, unnamed_administrator_error
 from ood.cli.connection import responses, routes
 from ood.cli.console.prompts import read_password
 from ood.cli.names import APP
 from ood.cli.root import command, group
-from ood.cli.session import CommandContext, Invocation
+from ood.cli.session import CommandContext
 
 user = group(
     "user",
     "Manage user names and passwords for the web interface.\n\nRead-only users see status, logs "
     "and events, but not settings, which may contain passwords. You don't need a user if you can "
     "run this command: use ood web",
-    "ood user add ann",
+    "ood user add ann --whole-server",
     "ood user add bob --read-only",
     "ood user add dev --app example.com",
     "ood user invite dev --app example.com",
@@ -40,6 +39,11 @@ apps_option = click.option(
     multiple=True,
     help="Limit the user to this app; may be repeated.",
 )
+whole_server_option = click.option(
+    "--whole-server",
+    is_flag=True,
+    help="Grant access to the whole server: root's power, unless read-only.",
+)
 
 
 @subcommand("list", "ood user list", "ood user list --json")
@@ -52,7 +56,7 @@ async def list_users(session: CommandContext) -> None:
         rows = [[one["name"], describe_access(one), _second_factor(one)] for one in answer["users"]]
         session.output.table(("user", "access", "second factor"), rows)
     else:
-        session.output.advise("There are no users yet. To add one", "ood user add NAME")
+        session.output.advise("There are no users yet. To add one", "ood user add NAME --app APP")
 
 
 def _second_factor(user: responses.User) -> str:
@@ -63,9 +67,15 @@ def _second_factor(user: responses.User) -> str:
     return "-"
 
 
-def _warn_of_full_access(session: CommandContext, user: responses.User) -> None:
-    if "apps" not in user and not user["readOnly"]:
-        session.output.remark(f"{user['name']} is an administrator, with as much power as root.")
+def _access(
+    read_only: bool | None, apps: tuple[str, ...], shell: bool | None, whole_server: bool
+) -> dict[str, object]:
+    """Return the fields of a request that changes a user's access as the options say."""
+    if apps and whole_server:
+        raise click.UsageError("--app can't be combined with --whole-server")
+    given = {"readOnly": read_only, "apps": apps or None, "shell": shell}
+    access: dict[str, object] = {key: value for key, value in given.items() if value is not None}
+    return {**access, "apps": None} if whole_server else access
 
 
 def describe_access(user: responses.User | responses.Token) -> str:
@@ -73,25 +83,26 @@ def describe_access(user: responses.User | responses.Token) -> str:
     if "apps" in user:
         role = "viewer" if user["readOnly"] else "developer"
         shell = ", with files and commands" if user.get("shell") else ""
-        return f"{role} of {', '.join(user['apps']) or 'no app'}{shell}"
+        scope = [*user["apps"], *(["the metrics"] if user.get("metrics") else [])]
+        return f"{role} of {', '.join(scope) or 'no app'}{shell}"
     return "read-only" if user["readOnly"] else "full"
 
 
 @subcommand(
     "add",
-    "ood user add ann",
+    "ood user add ann --whole-server",
     "ood user add bob --read-only",
     "ood user add dev --app example.com",
-    "pwgen -s 20 1 | tee bob.txt | ood user add bob",
+    "pwgen -s 20 1 | tee bob.txt | ood user add bob --read-only",
 )
 @click.argument("name")
 @read_only_option
 @apps_option
 @shell_option
-@click.option("--whole-server", is_flag=True, help="Grant access to all apps and to the server.")
+@whole_server_option
 @click.option("--keep-password", is_flag=True, help="Change only the access, not the password.")
-def add(
-    invocation: Invocation,
+async def add(
+    session: CommandContext,
     name: str,
     *,
     read_only: bool | None,
@@ -100,60 +111,58 @@ def add(
     whole_server: bool,
     keep_password: bool,
 ) -> None:
-    """Add or change a user; the password is prompted for or read from stdin."""
-    if apps and whole_server:
-        raise click.UsageError("--app can't be combined with --whole-server")
-    wanted: dict[str, Any] = {} if keep_password else {"password": read_password(name)}
-    if apps or whole_server:
-        wanted["apps"] = apps or None
-    if read_only is not None:
-        wanted["readOnly"] = read_only
-    if shell is not None:
-        wanted["shell"] = shell
+    """Add or change a user; the password is prompted for or read from stdin.
 
-    async def work(session: CommandContext) -> None:
-        saved = await session.client.ask(routes.put_user(name), wanted)
-        if session.output.json:
-            session.output.value(saved)
-        else:
-            needs_invitation = saved.get("needsInvitation")
-            where = " on loopback only" if needs_invitation else ""
-            session.output.say(
-                f"{saved['name']} can log in to the web interface{where} "
-                f"(access: {describe_access(saved)})."
-            )
-            _warn_of_full_access(session, saved)
-            port = session.client.port
-            session.output.remark(
-                f"The address is http://{LOOPBACK}:{port:d}{UI_PATH} on this server. To open it "
-                "on your computer, first run this there, with any SSH account:"
-            )
-            session.output.remark(f"  ssh -N -L {port:d}:{LOOPBACK}:{port:d} USER@SERVER")
-            if needs_invitation:
-                session.output.remark("For the public domain", f"ood user invite {quote(name)}")
-
-    invocation.run(work)
+    A new user needs --app, --read-only or --whole-server.
+    """
+    wanted = _access(read_only, apps, shell, whole_server)
+    if not (apps or read_only or whole_server):  # fail before somebody types a password twice
+        users = (await session.client.ask(routes.list_users()))["users"]
+        if all(known["name"] != name for known in users):
+            raise unnamed_administrator_error(name, "add")
+    if not keep_password:
+        wanted["password"] = read_password(name)
+    saved = await session.client.ask(routes.put_user(name), wanted)
+    if session.output.json:
+        session.output.value(saved)
+    else:
+        needs_invitation = saved.get("needsInvitation")
+        where = " on loopback only" if needs_invitation else ""
+        session.output.say(
+            f"{saved['name']} can log in to the web interface{where} "
+            f"(access: {describe_access(saved)})."
+        )
+        port = session.client.port
+        session.output.remark(
+            f"The address is http://{LOOPBACK}:{port:d}{UI_PATH} on this server. To open it "
+            "on your computer, first run this there, with any SSH account:"
+        )
+        session.output.remark(f"  ssh -N -L {port:d}:{LOOPBACK}:{port:d} USER@SERVER")
+        if needs_invitation:
+            session.output.remark("For the public domain", f"ood user invite {quote(name)}")
 
 
-@subcommand("invite", "ood user invite dev --app example.com", "ood user invite ann")
+@subcommand("invite", "ood user invite dev --app example.com", "ood user invite ann --whole-server")
 @click.argument("name")
 @read_only_option
 @apps_option
 @shell_option
+@whole_server_option
 async def invite(
     session: CommandContext,
     name: str,
+    *,
     read_only: bool | None,
     apps: tuple[str, ...],
     shell: bool | None,
+    whole_server: bool,
 ) -> None:
     """Invite a user to the public web interface, or reset their second factor.
 
     Prints a link where the user chooses a password and sets up an authenticator app. An existing
     user is logged out, and keeps their access unless you change it. See: ood help access
     """
-    given = {"readOnly": read_only, "apps": apps or None, "shell": shell}
-    wanted = {key: value for key, value in given.items() if value is not None}
+    wanted = _access(read_only, apps, shell, whole_server)
     answer = await session.client.ask(routes.invite_user(name), wanted)
     session.output.result(answer, answer["url"])
     if not session.output.json:
@@ -161,7 +170,6 @@ async def invite(
             f"Send this link privately to {name} (access: {describe_access(answer['user'])}). "
             f"It works once, within {answer['seconds'] // 3600} hours."
         )
-        _warn_of_full_access(session, answer["user"])
 
 
 @subcommand("remove", "ood user remove ann")

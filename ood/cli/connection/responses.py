@@ -1289,6 +1289,7 @@ if TYPE_CHECKING:
         apps: list[str]
         readOnly: bool
         shell: NotRequired[bool]
+        metrics: NotRequired[bool]
         created: str
         expires: str | None
         expired: bool

@@ -17,6 +17,8 @@ from ood.model.project_config import escapes_release
 
 NO_GRANT = "/"
 """The ``accessId`` of a clone of such an app: it runs developers' code, but they have no access."""
+METRICS_GRANT = "metrics"
+"""Opens ``/metrics`` to a token. No app has this ID."""
 
 
 def grant_of(name: str, app: App) -> str | None:

@@ -123,8 +123,8 @@ class ServiceSettings(
         str,
         Key(
             kinds.choice("token", "loopback"),
-            "Access to /metrics: token requires the API token, loopback allows every program on "
-            "this server.",
+            "Access to /metrics: token requires one from ood token add --metrics, loopback allows "
+            "every program on this server.",
             needs=Needs.NOTHING,
             group=Group.PORTS,
         ),

@@ -144,7 +144,8 @@ class PublicBrowserCase(PublicCase):
         browser = Browser()
         self.addCleanup(browser.close)
         page = browser.page(ignore_https_errors=True)
-        self.accept(page, self.service.json("user", "invite", name, *options)["url"])
+        access = options or ("--whole-server",)
+        self.accept(page, self.service.json("user", "invite", name, *access)["url"])
         return page
 
 
@@ -240,7 +241,7 @@ class BrowserTests(PublicBrowserCase):
         browser = Browser()
         self.addCleanup(browser.close)
         page = browser.page(ignore_https_errors=True)
-        link = self.service.json("user", "invite", "ann")["url"]
+        link = self.service.json("user", "invite", "ann", "--whole-server")["url"]
         key, recovery = self.accept(page, link)
         code = one_time_code(key, wall_time().timestamp() + 30)
         page.get_by_role("button", name="Log out").click()

@@ -192,7 +192,7 @@ class Access(WebPageCase):
             self.button(name).press("Enter")
             self.page.locator(".setting:focus", has_text="killTimeout").wait_for()
         for name in ("ann", "bob"):
-            self.api(f"/users/{name}", "PUT", {"password": "correct horse"})
+            self.api(f"/users/{name}", "PUT", {"password": "correct horse", "apps": None})
         self.show("#/users")
         for left in (1, 0):
             self.button(f"Remove {'ann' if left else 'bob'}").press("Enter")

@@ -79,7 +79,7 @@ class Server(WebPageCase):
         self.addCleanup(tunnel.server_close)
         Thread(target=tunnel.serve_forever, daemon=True).start()
         self.addCleanup(tunnel.shutdown)
-        self.api("/users/tina", "PUT", {"password": "a long password"})
+        self.api("/users/tina", "PUT", {"password": "a long password", "apps": None})
         self.addCleanup(self.service.ood, "user", "remove", "tina")
         page = self.browser.page()
         self.addCleanup(page.context.close)

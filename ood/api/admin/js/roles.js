@@ -14,7 +14,8 @@ const ROLES = [
 const roleOf = ({ apps, readOnly }) => ROLES.find((role) => role.isLimited === Boolean(apps) && role.readOnly === Boolean(readOnly));
 
 export function accessText(access) {
-  return roleOf(access).name.toLowerCase() + (access.apps ? ` of ${access.apps.join(", ") || "no app"}` : "") + (access.shell ? ", with files and commands" : "");
+  const scope = access.metrics ? [...access.apps, "the metrics"] : access.apps;
+  return roleOf(access).name.toLowerCase() + (scope ? ` of ${scope.join(", ") || "no app"}` : "") + (access.shell ? ", with files and commands" : "");
 }
 
 export const shellField = (isAllowed = false) =>
