@@ -10,6 +10,8 @@ from collections import deque
 from collections.abc import Callable
 
 from ood.model.document import App
+from ood.model.security.outgoing import PORT_MAX
+from ood.net.listen import port_is_free
 
 SETTINGS_KEPT = 2
 """Workers are started with the proven settings, or with a candidate's."""
@@ -31,6 +33,12 @@ class ScriptPorts:
         is_script = settings.interpreter == "npm" and settings.serves_http
         is_unknown = (self._differ(known, settings) for known in self._served_by_node)
         return is_script and settings.handoff == "auto" and all(is_unknown)
+
+    def trial_port(self, settings: App) -> int | None:
+        """Return the port that a script's program could bind while ood finds out what it is."""
+        port = settings.env_port
+        is_chosen = port != settings.port and port <= PORT_MAX
+        return port if is_chosen and self.may_bind(settings) and port_is_free(port) else None
 
     def needs_own_port(self, settings: App) -> bool:
         return self._own_ports and self.may_bind(settings)

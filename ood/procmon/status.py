@@ -205,10 +205,12 @@ def _store_advice(app: BaseApp) -> Iterator[Finding]:
 
 
 def _exposure_advice(launcher: Launcher) -> Iterator[Finding]:
-    """Yield a warning about workers that have opened their ports to other machines."""
+    """Yield a warning about workers' open ports that the kernel can't close to other machines."""
     endpoints = (endpoint for worker in launcher.workers for endpoint in worker.endpoints)
     ports = (endpoint for endpoint in endpoints if isinstance(endpoint, PortEndpoint))
-    exposed = [str(endpoint.port) for endpoint in ports if endpoint.listening and endpoint.exposed]
+    is_closed = launcher.app.context.sandboxer.ports.is_closed_to_other_hosts
+    unfiltered = (one for one in ports if one.listening and not is_closed(one.port))
+    exposed = [str(endpoint.port) for endpoint in unfiltered if endpoint.exposed]
     if exposed:
         where = f"(port {', '.join(exposed)}), where no password, rule or HTTPS applies"
         risk = f"other machines can connect to its workers directly {where}"

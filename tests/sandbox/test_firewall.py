@@ -22,12 +22,15 @@ from ood.common.userfiles import UserIdentity, acting_as
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.system.sandbox.outgoing import BUILDS, DOWNLOADS, INSTALLS
-from ood.system.sandbox.ports import AppFirewall
+from ood.system.sandbox.ports import AppFirewall, FirewallSubject
 from ood.system.sandbox.watch import RulesetWatch
+from tests.support.forks import in_network
 
 SHOP, CLONE, LATER, SERVER = 61001, 61002, 61003, 61004
 DATABASE, MAIL, EPHEMERAL = 5432, 2525, 40000
+WORKER = 25000
 LOCAL = ("127.0.0.1", "::1", "::ffff:127.0.0.1")
+NEAR = ("192.0.2.1", "2001:db8::1")
 REMOTE = ("192.0.2.2", "2001:db8::2")
 CLONE_NEWNET = 0x40000000
 libc = ctypes.CDLL(None, use_errno=True)
@@ -85,13 +88,17 @@ class NetworkCase(SynchronousTestCase):
                 )
             self.addCleanup(server.close)
 
-    def listen_remotely(self, *ports: int) -> None:
+    def listen_remotely(self, *ports: int) -> str:
+        """Connect another host that listens on ``ports``; return the path of its namespace."""
         up = "ip a add 192.0.2.{0}/24 dev v{0};"
         up += "ip a add 2001:db8::{0}/64 dev v{0} nodad; ip l set v{0} up"
         with new_network() as near:
             shell(f"ip link add v2 type veth peer name v1 netns {near}; {up.format(2)}")
             self.listen(*ports)
+            far = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+            self.addCleanup(os.close, far)
         shell(up.format(1))
+        return f"/proc/self/fd/{far}"
 
     def socket_of(self, user: int, host: str = LOCAL[0], group: int = 0) -> socket.socket:
         with acting_as(UserIdentity(user, group or user, ())):
@@ -184,6 +191,53 @@ class CloneTests(NetworkCase):
             self.ports.repair()
             client.send(b"DROP")
             self.assertRaises(ConnectionResetError, client.recv, 1)
+
+
+class WorkerPortTests(NetworkCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.other_host = self.listen_remotely(MAIL)
+        self.ports.add("worker", FirewallSubject("shop", None, sandboxed=False, port=WORKER))
+
+    def assert_open_to_other_host(self, port: int, *, is_open: bool) -> None:
+        with in_network(self.other_host):
+            self.assertEqual([self.reaches(SERVER, port, host) for host in NEAR], [is_open] * 2)
+
+    def test_port_is_closed_to_other_hosts_only_while_a_worker_has_it(self) -> None:
+        self.listen(WORKER, WORKER + 1)
+        self.assert_open_to_other_host(WORKER, is_open=False)
+        self.assert_open_to_other_host(WORKER + 1, is_open=True)
+        self.assertTrue(all(self.reaches(SERVER, WORKER, host) for host in (*LOCAL, *NEAR)))
+        self.ports.add("next", FirewallSubject("shop", SHOP, sandboxed=True, port=WORKER + 1))
+        self.ports.remove("worker")
+        self.assert_open_to_other_host(WORKER, is_open=True)
+        self.assert_open_to_other_host(WORKER + 1, is_open=False)
+
+    def test_outgoing_connection_from_that_port_gets_its_replies(self) -> None:
+        for host in REMOTE:
+            with self.socket_of(SERVER, host) as client:
+                client.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                client.bind(("", WORKER))
+                self.assertEqual(client.connect_ex((host, MAIL)), 0)
+
+    def test_port_is_closed_again_after_any_change_to_the_rules(self) -> None:
+        self.listen(WORKER)
+        (table,) = (line for line in shell("nft list tables").splitlines() if "_workers" in line)
+        for change in (
+            "flush ruleset",
+            shell("echo flush ruleset; nft list ruleset"),
+            f"delete element {table.removeprefix('table ')} ports {{ {WORKER} }}",
+        ):
+            shell("nft -f -", change)
+            self.ports.repair()
+            self.assert_open_to_other_host(WORKER, is_open=False)
+
+    def test_port_that_a_script_is_tried_with_is_closed_until_node_listens(self) -> None:
+        self.ports.add("script", FirewallSubject("shop", SHOP, sandboxed=True, trial_port=3000))
+        self.listen(3000)
+        self.assert_open_to_other_host(3000, is_open=False)
+        self.ports.end_trial("script")
+        self.assert_open_to_other_host(3000, is_open=True)
 
 
 class ReloadTests(NetworkCase):

@@ -305,3 +305,9 @@ class RunningOod:
         finally:
             self._end_leftovers()
             shutil.rmtree(self.directory, ignore_errors=True)
+
+
+class UnprivilegedOod(RunningOod):
+    def command(self) -> list[str]:
+        as_nobody = ("unshare", "--map-user=nobody", "--map-group=nogroup")
+        return [*(as_nobody if os.geteuid() == 0 else ()), *super().command()]

@@ -268,19 +268,20 @@ class Launcher:
         context, settings = self.app.context, record.app
         listener = self._join_listener(settings)
         resolved = self._resolve(settings, self._node_directory() if record.task else "")
+        ports = context.sandboxer.ports
         if record.mode == "port":
-            port = free_port(frozenset(context.taken_ports), context.rng)
+            port = free_port(frozenset(context.taken_ports | ports.published_ports()), context.rng)
             record = replace(record, own_port=port)
         env = self._environment(record, resolved, listener)
         if record.task:
             env = self._command_defaults(settings) | env
         root = RootProcess(context.clock)
-        ports = context.sandboxer.ports
+        subject = context.sandboxer.firewall_subject(record.name, settings, record.own_port)
+        if record.mode == "guard":
+            trial_port = self.app.script_ports.trial_port(settings)
+            subject = dataclasses.replace(subject, trial_port=trial_port)
         with ExitStack() as stack, ExitStack() as on_failure:
-            ports.add(
-                record.token,
-                context.sandboxer.firewall_subject(record.name, settings, record.own_port),
-            )
+            ports.add(record.token, subject)
             on_failure.callback(ports.remove, record.token)
             ours = theirs = stdin = None
             if _has_ipc(settings):

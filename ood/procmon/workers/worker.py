@@ -271,6 +271,7 @@ class Worker:
             for server in process.servers
         ):
             self.app.script_ports.node_listens(self.settings)
+            self.app.context.sandboxer.ports.end_trial(self.token)
         self._startup.recheck()
         self._update_accepting()
         self._persist()

@@ -20,7 +20,7 @@ FIRST, SECOND = 8, 9
 UPDATE, DELETE = 1, 2
 
 _NESTED = 0x8000
-_INTERFACE, _FAMILY, _PROTOCOL = 5, 15, 16
+_INPUT_INTERFACE, _OUTPUT_INTERFACE, _FAMILY, _PROTOCOL = 4, 5, 15, 16
 _LOOPBACK_INDEX = 1
 _EQUAL, _UNEQUAL, _AT_MOST, _AT_LEAST = 0, 1, 3, 5
 _DROP, _ACCEPT, _JUMP = 0, 1, 0xFFFFFFFD
@@ -43,7 +43,12 @@ def meta_is(key: int, wanted: int) -> bytes:
 
 def is_local() -> bytes:
     """Encode an nftables match for packets sent over the loopback interface."""
-    return meta_is(_INTERFACE, _LOOPBACK_INDEX)
+    return meta_is(_OUTPUT_INTERFACE, _LOOPBACK_INDEX)
+
+
+def is_from_other_host() -> bytes:
+    """Encode an nftables match for packets that arrive on any interface but loopback."""
+    return meta(_INPUT_INTERFACE) + _compare(struct.pack("=I", _LOOPBACK_INDEX), _UNEQUAL)
 
 
 def is_tcp() -> bytes:

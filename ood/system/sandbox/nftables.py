@@ -23,8 +23,8 @@ ANSWER_BYTES_MAX = 1 << 16
 """More than the kernel puts into one datagram."""
 NETLINK_NETFILTER, CHANGES = 12, 1 << 6
 """The protocol, and its multicast group for changes of the ruleset."""
-OUTPUT = "output"
-"""The chain that gets all outgoing packets."""
+INPUT, OUTPUT = "input", "output"
+"""The chains that get all incoming, and all outgoing packets."""
 USER_KEY, PORT_KEY = (24, 4), (13, 2)
 USER_AND_PORT_KEY, TWO_PORTS_KEY = (24 << 6 | 13, 8), (13 << 6 | 13, 8)
 """Type and length of a set's keys."""
@@ -35,7 +35,8 @@ _NEW_TABLE, _GET_TABLE, _DELETE_TABLE, _NEW_CHAIN, _GET_CHAIN = 0, 1, 2, 3, 4
 _NEW_RULE, _GET_RULE, _NEW_SET, _GET_GENERATION = 6, 7, 9, 16
 _NEW_ELEMENTS, _GET_ELEMENTS, _DELETE_ELEMENTS = 12, 13, 14
 _CREATE, _APPEND = 0x400, 0x800
-_BOTH_FAMILIES, _INPUT_HOOK, _OUTPUT_HOOK = 1, 1, 3
+_BOTH_FAMILIES = 1
+_HOOKS = {INPUT: 1, OUTPUT: 3}
 _OWNED_BY_SOCKET = 2
 _EXPIRING_AND_DYNAMIC = 0x30
 _HOST_BYTE_ORDER = struct.pack("=BBI", 0, 4, 1)
@@ -50,10 +51,12 @@ class NftTable(ABC, Generic[Rules]):
     The table outlives this process, as workers do.
 
     :cvar static_sets: the names of the sets that ood fills itself, and checks for outside changes.
-    :cvar priority: the netfilter priority of the table's output chain.
+    :cvar hook: the chain in which packets enter the table.
+    :cvar priority: the netfilter priority of that chain.
     :ivar applied: the rules that were last written; None if that failed.
     """
 
+    hook = OUTPUT
     priority = 0
     static_sets: Collection[str] = ()
 
@@ -97,9 +100,8 @@ class NftTable(ABC, Generic[Rules]):
     def _changes(self, _before: Rules | None, after: Rules, /) -> Iterator[bytes]:
         yield from self._removal()
         if after:
-            hook = nested(4, number(1, _OUTPUT_HOOK), number(2, self.priority % (1 << 32)))
             yield _message(_NEW_TABLE, self._named)
-            yield self._chain(OUTPUT, hook + text(7, "filter"))
+            yield self._base_chain()
             yield from self._contents(after)
 
     # -- messages
@@ -109,6 +111,10 @@ class NftTable(ABC, Generic[Rules]):
 
     def _chain(self, name: str, hook: bytes = b"") -> bytes:
         return _message(_NEW_CHAIN, self._named + text(3, name) + hook)
+
+    def _base_chain(self) -> bytes:
+        hook = nested(4, number(1, _HOOKS[self.hook]), number(2, self.priority % (1 << 32)))
+        return self._chain(self.hook, hook + text(7, "filter"))
 
     def _rule(self, chain: str, *expressions: bytes) -> bytes:
         payload = self._named + text(2, chain) + nested(4, *expressions)
@@ -179,6 +185,8 @@ class NftTable(ABC, Generic[Rules]):
 class TemporaryInputTable(NftTable[Sequence[bytes]]):
     """Rules for incoming packets, which the kernel removes when this process ends (Linux 5.12)."""
 
+    hook = INPUT
+
     def _changes(
         self, _before: Sequence[bytes] | None, after: Sequence[bytes], /
     ) -> Iterator[bytes]:
@@ -186,9 +194,8 @@ class TemporaryInputTable(NftTable[Sequence[bytes]]):
         yield from self._contents(after)
 
     def _contents(self, rules: Sequence[bytes]) -> Iterator[bytes]:
-        hook = nested(4, number(1, _INPUT_HOOK), number(2, self.priority))
-        yield self._chain("input", hook + text(7, "filter"))
-        yield from (self._rule("input", rule) for rule in rules)
+        yield self._base_chain()
+        yield from (self._rule(INPUT, rule) for rule in rules)
 
     def _removal(self) -> list[bytes]:
         return [_message(_DELETE_TABLE, self._named)]

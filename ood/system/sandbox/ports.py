@@ -1,4 +1,4 @@
-"""Blocks sandboxed apps from other apps' ports, where no access rules apply."""
+"""Blocks sandboxed apps and other hosts from apps' own ports, where no access rules apply."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import os
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from shlex import quote
 
 from twisted.logger import Logger
@@ -19,7 +19,7 @@ from ood.model.document import BY_HAND, INSPECT, App, Document
 from ood.model.logins import Login
 from ood.model.security.outgoing import PORT_MAX
 from ood.system.sandbox.outgoing import OutgoingLimits, OutgoingPolicy
-from ood.system.sandbox.tables import PortRules, PortTable
+from ood.system.sandbox.tables import PortRules, PortTable, WorkerPortTable
 
 DEBUGGER_PORT = 9229
 """Where Node's inspector listens unless an option names a port."""
@@ -39,6 +39,7 @@ class FirewallSubject:
     :ivar outgoing: the app's ``allowOutgoing`` setting.
     :ivar clone_of: for a clone, the name of the original app.
     :ivar registries: the ports of the registries and proxies that a clone is installing from.
+    :ivar trial_port: the ``PORT`` of an npm script, until Node.js is known to be its server.
     """
 
     app: str
@@ -50,6 +51,7 @@ class FirewallSubject:
     outgoing: tuple[str, ...] = ()
     clone_of: str | None = None
     registries: frozenset[int] = frozenset()
+    trial_port: int | None = None
 
 
 def connectable_apps(app: App) -> tuple[str, ...]:
@@ -79,7 +81,8 @@ def debugger_port(app: App) -> int | None:
 class AppFirewall:
     """Maintains the nftables rules that block sandboxed apps from other apps' ports.
 
-    The rules follow the configuration and the running processes.
+    Others close workers' own ports to other hosts, with or without a sandbox. The rules follow the
+    configuration and the running processes.
 
     An app is restricted once a sandboxed process of it starts. So turning ``confine`` on leaves the
     old workers alone, and the restart shows whether the app works without its neighbours.
@@ -97,6 +100,7 @@ class AppFirewall:
     def __init__(self, home: str, user_of: Callable[[App], int | None]) -> None:
         table = f"ood_{hashlib.sha256(os.fsencode(home)).hexdigest()[:8]}"
         self._table = PortTable(table)
+        self._workers = WorkerPortTable(f"{table}_workers")
         self.outgoing = OutgoingLimits(table, self._limits, self._production)
         self.databases_of: Callable[[str], Iterable[int]] = lambda _: ()
         self.logins_of: Callable[[str], Iterable[Login]] = lambda _: ()
@@ -121,6 +125,7 @@ class AppFirewall:
     def stop(self) -> None:
         """Remove the rules; call this when no app runs any more."""
         self._table.remove()
+        self._workers.remove()
         self.outgoing.stop()
         self._started = False
 
@@ -151,6 +156,13 @@ class AppFirewall:
         if subject is not None and not self._is_covered(subject):
             self._apply()
 
+    def end_trial(self, key: object) -> None:
+        """Release a worker's ``trial_port``, which Node.js doesn't bind."""
+        subject = self._subjects.get(key)
+        if subject is not None and subject.trial_port:
+            self._subjects[key] = replace(subject, trial_port=None)
+            self._apply()
+
     @contextmanager
     def applied_to(self, subject: FirewallSubject) -> Iterator[None]:
         key = object()
@@ -173,6 +185,14 @@ class AppFirewall:
         rules = self._table.applied
         return rules is None or user not in rules.users or (user, port) in rules.allowed
 
+    def is_closed_to_other_hosts(self, port: int) -> bool:
+        return port in (self._workers.applied or ())
+
+    def published_ports(self) -> set[int]:
+        """Return the ports that are meant for other hosts, although nothing may listen on them."""
+        opened = (port for app in self._document.apps.values() for port in app.open_ports)
+        return {*opened, *(service.port for service in self._document.services)}
+
     def repair(self) -> None:
         """Restore the rules if another program has changed them, or they couldn't be written."""
         self._apply(self._table.applied)
@@ -193,7 +213,7 @@ class AppFirewall:
     def _is_covered(self, subject: FirewallSubject) -> bool:
         """Whether ``subject`` changes no rule: it is as the document says, like all of its app."""
         app, applied = self._document.apps.get(subject.app), self._table.applied
-        has_ports = subject.port or subject.debugger or subject.registries
+        has_ports = subject.port or subject.trial_port or subject.debugger or subject.registries
         if app is None or applied is None or has_ports:
             return False
         user = self._known_user(app)
@@ -208,6 +228,8 @@ class AppFirewall:
         if not self._started:
             return
         self.outgoing.apply()
+        with suppress(OSError):  # an app's status warns if its worker is then within reach
+            self._workers.apply(self._worker_ports())
         rules = self._rules() if unchanged is None else unchanged
         try:
             self._table.apply(rules)
@@ -218,6 +240,10 @@ class AppFirewall:
             self.fault = fault
         else:
             self.fault = ""
+
+    def _worker_ports(self) -> frozenset[int]:
+        ports = (subject.port or subject.trial_port for subject in self._subjects.values())
+        return frozenset(filter(None, ports))
 
     def _rules(self) -> PortRules:
         sandboxed = self._sandboxed()

@@ -1,15 +1,16 @@
-"""The nftables tables that limit where apps' users can connect."""
+"""The nftables tables that limit where apps' users can connect, and who can reach workers."""
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
 from ood.model.values.networks import Network
 from ood.system.sandbox import expressions as nft
 from ood.system.sandbox.expressions import DESTINATION, SECOND, SOURCE, SYN, SYN_ACK, USER
 from ood.system.sandbox.nftables import (
+    INPUT,
     OUTPUT,
     PORT_KEY,
     TWO_PORTS_KEY,
@@ -23,7 +24,12 @@ HANDSHAKE_MS = 10_000
 BEFORE_NAT = -150
 """The priority at which a port that Docker publishes isn't yet translated to the container's."""
 _PORT_SETS = {"users": USER_KEY, "closed": PORT_KEY, "allowed": USER_AND_PORT_KEY}
+_WORKER_PORTS = "ports"
 _SYNS, _ANSWERS = "local_syn", "local_syn_ack"
+
+
+def _port_keys(ports: Iterable[int]) -> set[bytes]:
+    return {struct.pack("!H", port) for port in ports}
 
 
 @dataclass(frozen=True)
@@ -46,7 +52,7 @@ class PortRules:
         """Return the elements of each of the kernel's sets."""
         return {
             "users": {struct.pack("=I", user) for user in self.users},
-            "closed": {struct.pack("!H", port) for port in self.closed},
+            "closed": _port_keys(self.closed),
             "allowed": {
                 struct.pack("=I", user) + struct.pack("!Hxx", port) for user, port in self.allowed
             },
@@ -125,6 +131,31 @@ class PortTable(NftTable[PortRules]):
         old, new = before.keys(), after.keys()
         for name in _PORT_SETS:
             yield from self._elements(name, old[name], new[name])
+
+
+class WorkerPortTable(NftTable[frozenset[int]]):
+    """The nftables table that closes workers' ports to other hosts. Its only rule reads::
+
+    iif != lo tcp flags & (syn | ack) == syn tcp dport @ports reject with tcp reset
+    """
+
+    hook = INPUT
+    static_sets = (_WORKER_PORTS,)
+
+    def _contents(self, rules: frozenset[int]) -> Iterator[bytes]:
+        yield self._set(_WORKER_PORTS, PORT_KEY)
+        yield self._rule(
+            INPUT,
+            nft.is_from_other_host() + nft.is_handshake(SYN),
+            nft.port(DESTINATION) + nft.lookup(_WORKER_PORTS),
+            nft.reset(),
+        )
+        yield from self._elements(_WORKER_PORTS, set(), _port_keys(rules))
+
+    def _changes(self, before: frozenset[int] | None, after: frozenset[int], /) -> Iterator[bytes]:
+        if before and after:
+            return self._elements(_WORKER_PORTS, _port_keys(before), _port_keys(after))
+        return super()._changes(before, after)
 
 
 class OutgoingTable(NftTable[Mapping[int, frozenset[PacketMatch]]]):

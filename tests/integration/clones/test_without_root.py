@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import os
-
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.ood import RunningOod
+from tests.support.ood import UnprivilegedOod
 from tests.support.sharedservice import SHORT_WAITS
 from tests.support.sources import write_sources
 
@@ -14,12 +12,6 @@ SERVER = """
 require('fs').appendFileSync(process.env.ORDERS, 'started\\n');
 require('http').createServer((_, response) => response.end()).listen(process.env.PORT);
 """
-
-
-class UnprivilegedOod(RunningOod):
-    def command(self) -> list[str]:
-        as_nobody = ("unshare", "--map-user=nobody", "--map-group=nogroup")
-        return [*(as_nobody if os.geteuid() == 0 else ()), *super().command()]
 
 
 class WithoutRootTests(SynchronousTestCase):

@@ -8,7 +8,6 @@ import os
 import shutil
 import socket
 import subprocess
-import sys
 from base64 import b64encode
 from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
@@ -24,7 +23,6 @@ from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
 from tests.support.ports import free_ports
 from tests.support.sharedservice import shared_service
 
-EXPOSED = "other machines can connect to its workers directly"
 NAMED = """
 const server = require('http').createServer((request, response) => {
   response.setHeader('Cache-Control', 'public, max-age=600');
@@ -39,11 +37,6 @@ require('http').createServer((request, response) => {
   response.addTrailers({ 'X-Sum': 'secret-trailer' });
   response.end();
 }).listen(process.env.PORT);
-"""
-PYTHON_SERVER = """
-import http.server, os, sys
-address = os.environ.get(sys.argv[1], ""), int(os.environ["PORT"])
-http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_forever()
 """
 HASH = make_hash(b"secret", b"0123456789abcdef")
 ANN = "Basic " + b64encode(b"ann:secret").decode()
@@ -309,26 +302,9 @@ class WorkerPortTests(WaysTestCase):
         outer = outer_address()
         self.service.add_script("shop", NAMED)
         self.set("shop", {"handoff": "never"})
-        self.assertNotIn(EXPOSED, self.service.ood("restart", "shop"))
+        self.service.ood("restart", "shop")
         address = outer, get(self.service.http_port, "shop.localhost").json()["port"]
         self.assertRaises(ConnectionRefusedError, socket.create_connection, address, ANSWER_SECONDS)
-
-    def start_python(self, name: str, variable: str) -> str:
-        """Start a server that listens on the address in ``variable``; return what ood says."""
-        directory = self.service.directory / name
-        directory.mkdir()
-        (directory / "server.py").write_text(PYTHON_SERVER)
-        place = ("--cwd", str(directory), "--port", str(*free_ports(1)))
-        self.service.ood("init", name, *place, "--script", "server.py")
-        self.set(name, {"interpreter": sys.executable, "args": variable})
-        return self.service.ood("start", name)
-
-    def test_open_port_of_another_program_is_reported(self) -> None:
-        self.assertNotIn(EXPOSED, self.start_python("careful", "HOST"))
-        self.assertIn(EXPOSED, self.start_python("careless", "NOTHING"))
-        findings = " ".join(self.service.run("doctor").stdout.split())
-        self.assertIn(f"careless: {EXPOSED}", findings)
-        self.assertNotIn(f"careful: {EXPOSED}", findings)
 
 
 class OwnerTests(WaysTestCase):
