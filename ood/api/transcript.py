@@ -16,7 +16,7 @@ from ood.api.router import Handler
 from ood.api.status_changes import Plain
 from ood.api.types import TEXT_TYPE
 from ood.errors import LossError, Remedy, advice_lines
-from ood.model.remarks import LOSSES_HEADER, NOT_READY, trouble_with
+from ood.model.remarks import LOSSES_HEADER, needs_attention
 
 LINGER_SECONDS = 2.0
 """Time for the end of the log to arrive: the proxy then resets, which drops unsent data."""
@@ -51,7 +51,7 @@ def with_transcript(operation: Operation, handler: Handler) -> Handler:
 def _has_succeeded(last: object) -> bool:
     match msgspec.to_builtins(last):
         case {"app": {"trouble": _} as app}:
-            return not trouble_with(app, NOT_READY)
+            return not needs_attention(app)
     return False
 
 

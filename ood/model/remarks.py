@@ -34,6 +34,8 @@ NOT_SERVING = (NOT_READY, HOME_PAGE_FAILS, HOME_PAGE_LOOPS)
 """Trouble codes with which an app is called running, but not online."""
 DOUBT = "doubt"
 """Kind of the advice that an app may not work, although it answers."""
+DOUBTFUL_MIGRATION = "doubtful_migration"
+"""Kind of a deployment's remark that its migration may have failed."""
 UNUSABLE_DATABASE = "database"
 """Kind of the problem that a database is down, or refuses an app's login."""
 MISSED = "members_missed"
@@ -91,6 +93,12 @@ def trouble_with(app: Mapping[str, Any], *codes: str) -> list[str]:
     if "codedTrouble" in app:
         return [remark["text"] for remark in app["codedTrouble"] if remark["code"] in codes]
     return [text for text in app["trouble"] if _legacy_code(text) in codes]
+
+
+def needs_attention(app: Mapping[str, Any]) -> bool:
+    """Whether a command that has returned this status has succeeded only in part."""
+    kinds = {remark["kind"] for remark in app["remarks"]}
+    return DOUBTFUL_MIGRATION in kinds or bool(trouble_with(app, NOT_READY))
 
 
 def not_ready_text(cause: str, subject: str = "it") -> str:

@@ -730,6 +730,7 @@ if TYPE_CHECKING:
         hasLosses: bool
         origin: str
         drift: list[str]
+        doubt: NotRequired[str]
 
     class Plan(TypedDict):
         entries: list[Entry]

@@ -134,7 +134,10 @@ async def _describe_missing(
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
         return f"deployed, but {subject} has no {titles} database. Next: {adding} && {start}"
-    if (setup := current.get("tables")) and setup["failure"]:
+    setup = current.get("tables")
+    if setup and setup.get("doubt"):
+        session.invocation.is_incomplete = True
+    if setup and setup["failure"]:
         session.invocation.is_incomplete = True
         tables = f"the tables of {subject}" if is_component else "its tables"
         return f"not ready: {tables} are not set up. If they are created at startup: {start}"

@@ -33,9 +33,9 @@ from ood.model.apps.types import STATIC
 from ood.model.plan import PLAN_SETTINGS
 from ood.model.remarks import (
     MISSED,
-    NOT_READY,
     PENDING_REBUILD,
     about_app,
+    needs_attention,
     restart_remedy,
     trouble_with,
 )
@@ -531,8 +531,8 @@ def _lookup(values: Mapping[str, object], key: str, default: object = _REQUIRED)
 
 
 def degrade_if_unready(session: CommandContext, status: responses.AppStatus) -> None:
-    """Make the command exit with status 3 if an app's database or home page is failing."""
-    if trouble_with(status, NOT_READY):
+    """Make the command exit with status 3 if an app's database, migration or home page fails."""
+    if needs_attention(status):
         session.invocation.is_incomplete = True
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -30,7 +30,10 @@ from ood.model.apps.site_port import with_port_entry
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.deployment.pushes import PushHook
 from ood.model.deployment.release import DeployOrder, OnStep, Release
+from ood.model.document import Document
+from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.plan import Plan
+from ood.model.remarks import DOUBTFUL_MIGRATION, about_component
 from ood.model.status import AppStatus
 
 
@@ -73,12 +76,13 @@ class ReleaseCommands:
     @deferred
     async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> AppStatus:
         async def work(report: OnStep) -> AppStatus:
+            before = self._store.document
             deploy = self.security.update if order.security else self._deployments.deploy
             with reporting_tasks(self._deps.clock, report) as on_step:
                 await deploy(name, order, on_step)
             switch = SwitchMode.VERIFIED if order.verify else SwitchMode.FORCED
             return await self._readiness.after_replacement(
-                self._statuses.after_command(name), switch
+                self._statuses.after_command(name), switch, *self._migration_doubts(name, before)
             )
 
         progress = DeploymentProgress(report, self._deps.clock)
@@ -86,6 +90,18 @@ class ReleaseCommands:
         if order.wait:
             await wait_for_verdict(self._deps, name, status.release, progress)
         return status
+
+    def _migration_doubts(self, parent: str, before: Document) -> Iterator[Finding]:
+        """Yield the signs of a failed migration that the previous releases didn't have, too."""
+        for name in (parent, *self._store.document.components(parent)):
+            releases = self._deployments.listed(name)
+            doubts = {each.name: each.tables.doubt for each in releases if each.tables}
+            now = self._store.document.app(name)
+            old, new = (doubts.get(app.deployed or "") for app in (before.apps.get(name, now), now))
+            if new and new != old:
+                cause = "its migration may have failed, so check its database"
+                cause = cause if name == parent else about_component(name, cause)
+                yield app_fault(cause, kind=DOUBTFUL_MIGRATION)
 
     def listed(self, name: str) -> list[Release]:
         return releases_with_verdicts(self._deps, name)

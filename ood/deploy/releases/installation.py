@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from platform import libc_ver
+from shlex import join
 
 from ood.common import userfiles
 from ood.deploy.core.reuse import InstallInputs
@@ -35,6 +36,8 @@ from ood.detect.building.managers import RUNS_BUN, without_lock
 from ood.detect.core.plan import BuildCommand
 from ood.detect.directory import DiskFiles
 from ood.errors import ReleaseError, WorkerError
+from ood.events.consent import require_consent
+from ood.model.deployment.side_effects import Loss
 from ood.model.plan import NONE
 from ood.system.command import OWN_PROGRAMS, NodeRuntime, require_runnable
 from ood.text.encoding import without_colours
@@ -61,6 +64,8 @@ _TYPES = re.compile(r"error TS\d+:|^Found \d+ error\(s\)\.")  # Nest's excerpts 
 _PYTHON = re.compile(r"invalid mode: 'rU'|python: (?:not found|Permission denied)")
 _OPENSSL = re.compile(r"ERR_OSSL_EVP_UNSUPPORTED|digital envelope routines::unsupported")
 TYPE_ERRORS = "TypeScript reported type errors: building without type checking"
+WITHOUT_LOCK = "installing without it"
+"""Ends a note on a lock file; stored releases have this text."""
 UNCHECKED = {"TS_NODE_TRANSPILE_ONLY": "true"}
 """Lets migrations run in spite of those errors."""
 LENIENT = {"npm_config_legacy_peer_deps": "true"}
@@ -250,7 +255,11 @@ class Installation:
             if fallback is not None and fallback.recipe.manager is not None:
                 self._warn(f"{outdated}: using {fallback.recipe.manager.because}")
                 return False
-            self._warn(f"{outdated}: installing without it")
+            if self._has_locked_versions():
+                text = f"its packages get untested versions, because {outdated}"
+                name = self._situation.name
+                require_consent([Loss(name, "packages", text)], join(("ood", "update", name)))
+            self._warn(f"{outdated}: {WITHOUT_LOCK}")
             command = without_lock(manager, command)
             await self._run_install(command, step)
         if brought and manager.name == "npm" and "ci" not in command:
@@ -258,6 +267,14 @@ class Installation:
             async with install_scripts.postpone(steps, recipe, self._manager):
                 await steps.run((*self._manager, "rebuild"), directory=recipe.base, installing=True)
         return True
+
+    def _has_locked_versions(self) -> bool:
+        """Whether the app's current release has the packages that a lock file names."""
+        current, facts = self._situation.current, self._situation.current_facts
+        manager = facts.build.recipe.manager if facts else None
+        if current is None or manager is None or manager.because == "package.json":
+            return False
+        return not any(note.endswith(WITHOUT_LOCK) for note in current.notes)
 
     async def _provide_packages(self, command: tuple[str, ...], step: str) -> None:
         """Reuse the packages of an earlier build, or install them and keep them for later ones."""

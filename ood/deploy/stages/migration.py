@@ -399,14 +399,14 @@ class MigrationStage:
                 "correct the migration in the source code",
             )
         if printed.text:
-            self.notes.append(
-                f"warning: {step.name} exited with status 0, but printed: {printed.text}"
-            )
+            text = f"{step.name} exited with status 0, but printed: {printed.text}"
+            self.notes.append(f"warning: {text}")
+            if recorded is None or not total:  # otherwise its table shows that all were applied
+                self._observed["doubt"] = text
         elif is_short and (recorded or not self._decision.is_empty):
-            self.notes.append(
-                f"warning: {step.name} recorded only {recorded} of its {total} migrations, so the "
-                "app may fail"
-            )
+            text = f"{step.name} recorded only {recorded} of its {total} migrations"
+            self.notes.append(f"warning: {text}, so the app may fail")
+            self._observed["doubt"] = text
 
     def _confirm(self, before: Mapping[str, int]) -> None:
         """Record what the steps have made of an empty database."""
@@ -440,6 +440,8 @@ class MigrationStage:
         if self._database.engine not in SQL or self._schema.server_creates:
             self._observed["is_left_to_server"] = self._database.engine in SQL
             self.notes.append(f"the app may work without this step: {reason}")
+            if not self._schema.server_creates:
+                self._observed["doubt"] = reason
             return
         self._observed["failure"] = reason
         again = f"To try again: ood update {quote(self._situation.name)}"

@@ -230,6 +230,7 @@ class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar origin: the ORM, script or file of that step; empty in releases of older versions.
     :ivar drift: identifies the statements that its ORM still asked for afterwards, as for an index
         that was added by hand. Later updates ignore them.
+    :ivar doubt: a sign that its migration has failed, although the deployment went on.
     """
 
     engines: tuple[str, ...] = ()
@@ -240,6 +241,7 @@ class SchemaSetup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     has_losses: bool = False
     origin: str = ""
     drift: tuple[str, ...] = ()
+    doubt: str = ""
 
 
 class BuildVariables(msgspec.Struct, frozen=True, kw_only=True):

@@ -286,7 +286,15 @@ class TablesTests(SiteCase):
         self.write({"migrations/2.sql": "INSERT INTO migrations VALUES (2); SELECT wrong;"})
         self.assertIn('status 0, but printed: ERROR:  column "wrong"', self.update())
         self.write({"migrations/2.sql": "SELECT 2;", "migrations/3.sql": "SELECT 3;"})
-        self.assertIn("recorded only 2 of its 3 migrations", self.update())
+        self.assertIn("recorded only 2 of its 3 migrations", self.update(status=3))
+
+    def test_new_error_of_a_migration_without_a_journal_needs_attention(self) -> None:
+        files = plain_site() | {"m.sql": "CREATE TABLE users (name text);"}
+        self.init(files, "--database", "postgres", "-s", "releaseCommand", "psql -Xf m.sql")
+        self.write({"m.sql": "ALTER TABLE none ADD a int;"})
+        self.assertIn("its migration may have failed", self.update(status=3))
+        self.write({"m.sql": "ALTER TABLE none ADD a int; -- as before"})
+        self.update()
 
     def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
         self.init(

@@ -200,7 +200,7 @@ class LossTests(SideEffectCase):
 
     def test_api_stops_until_a_header_accepts_the_loss(self):
         token = self.service.json("token", "add", "ci", "--app", HOST)["token"]
-        self.addCleanup(self.ood, "token", "remove", "ci")
+        self.addCleanup(self.ood, "token", "revoke", "ci")
         url = f"http://127.0.0.1:{self.service.api_port}/api/v1/apps/{HOST}/deploy"
         curl = ("curl", "-sS", "--noproxy", "*", "-H", f"Authorization: Bearer {token}", url)
         self.repository = self.service.directory / "fork"
@@ -240,6 +240,28 @@ class LossTests(SideEffectCase):
         self.assertEqual(self.served()[0], "1")
 
 
+class LockFileTests(SideEffectCase):
+    def locked(self, name, *dependencies):
+        package = {"scripts": {"start": "node server.js"}}
+        package["dependencies"] = {each: f"file:{each}" for each in dependencies}
+        files = {
+            f"{each}/package.json": {"name": each, "version": "1.0.0"} for each in dependencies
+        }
+        lock = {"lockfileVersion": 3, "packages": {"": {}}}
+        return version(name, **{"package.json": package, "package-lock.json": lock}, **files)
+
+    def test_update_stops_once_before_it_drops_the_lock_file(self):
+        self.start(self.locked("1"))
+        self.commit(self.locked("2", "one"))
+        error, option = self.refused("update", HOST)
+        self.assertIn("package-lock.json doesn't match", error)
+        self.assertEqual(self.served()[0], "1")
+        self.ood("update", HOST, *option)
+        self.commit(self.locked("3", "one", "two"))
+        self.ood("update", HOST)
+        self.assertEqual(self.served()[0], "3")
+
+
 class ColumnTests(SideEffectCase):
     def migrating(self, name, statement):
         return configured(name, {"releaseCommand": f'psql "$DATABASE_URL" -c "{statement}"'})
@@ -253,7 +275,7 @@ class ColumnTests(SideEffectCase):
         self.assertIn("lacks orders.name, so", output)
         self.assertEqual((status, self.served()[0]), (1, "3"))
         self.ood("rollback", HOST, *self.refused("rollback", HOST, "--yes")[1])
-        self.assertEqual(self.served()[0], "2")
+        self.assertEqual(self.served()[0], "1")
 
     def test_restore_of_an_older_database_stops_first(self):
         self.start(self.migrating("1", "CREATE TABLE orders (name text)"), "--database", "postgres")
