@@ -27,7 +27,7 @@ from ood.common.leafresource import LeafResource
 from ood.errors import OodError
 from ood.events.action_log import ActionLog, Cause, action_line, caused_by
 from ood.model.monitoring.actions import DONE, FAILED, INTERRUPTED, Action
-from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
+from ood.model.schema.conditions import OPTIONS
 
 REFUSALS = frozenset(
     {
@@ -119,7 +119,7 @@ def _describe(
         return ": ".join(filter(None, (summary, ", ".join(parameters.values())))), apps
     words: defaultdict[str, object] = defaultdict(str, {**body, **parameters})
     words.update(
-        keys=", ".join(key for key in body if key not in {IF_UNCHANGED, OVERWRITE}),
+        keys=", ".join(key for key in body if key not in OPTIONS),
         apps=", ".join(apps) or "all apps",
         on="on" if body.get("on") else "off",
         purged=" with its releases, data and logs" if purges else "",

@@ -170,7 +170,7 @@ class App(AppSettings, frozen=True, dict=True):
         rule = app.rules[path]
         changes: dict[str, Any] = {"rules": {}, "headers": headers_with(self.headers, rule.headers)}
         if rule.allow is not None or rule.deny is not None:
-            changes |= {"allow": rule.allow or (), "deny": rule.deny or ()}
+            changes["allow"], changes["deny"] = rule.addresses(self.allow, self.deny)
         if rule.basic_auth is not None:
             users = {user: app.basic_auth[user] for user in rule.basic_auth}
             changes |= {"basic_auth": users, "basic_auth_paths": ()}
@@ -381,6 +381,11 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         while (parent := self.apps.get(names[-1], CLOSED).part_of) and parent not in names:
             names.append(parent)
         return names[1:]
+
+    def protectors(self, name: str) -> list[str]:
+        """Return the ancestors of the app ``name`` that hide content, or that are missing."""
+        above = self._above(name)
+        return [one for one in above if one not in self.apps or self.apps[one].hides_content]
 
     def private_over(self, name: str) -> tuple[str, ...]:
         """Return the private apps among the app ``name`` and its ancestors."""

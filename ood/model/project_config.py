@@ -16,7 +16,9 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
+from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.types import PROXY
+from ood.model.document import App
 from ood.model.plan import Declaration
 from ood.model.schema import APP_KEYS, parse_value
 from ood.model.secrecy.settings import secrets_in
@@ -34,6 +36,7 @@ CLIENT_CA = "clientCa"
 """The access rule whose file may come with a release. Without that, it refuses everybody."""
 WITHIN_RELEASE = frozenset({"node", "npm", "none"})
 """Interpreters that ood provides, or that are part of the release."""
+_NEW_APP = App()
 
 
 @dataclass(frozen=True)
@@ -52,22 +55,25 @@ class ProjectConfig:
     carried: Mapping[str, Declaration] = field(default_factory=dict)
 
 
-def read_project_config(app: str, text: Callable[[str], str | None]) -> ProjectConfig:
+def read_project_config(
+    app: str, text: Callable[[str], str | None], present: App = _NEW_APP
+) -> ProjectConfig:
     """Read an app's settings from its ``ood.json``, or the key ``ood`` in ``package.json``.
 
     :param text: returns the content of a file of the release; None if there is none.
+    :param present: the app's settings so far.
     :raises InvalidError: the file is unreadable or has an invalid value; includes file and line.
     """
     content = text(OWN_FILE)
     if content is not None:
-        return _read(app, OWN_FILE, content, "")
+        return _read(app, OWN_FILE, content, "", present)
     content = text(PACKAGE_FILE)
     if content is not None and f'"{PACKAGE_KEY}"' in content:
-        return _read(app, PACKAGE_FILE, content, PACKAGE_KEY)
+        return _read(app, PACKAGE_FILE, content, PACKAGE_KEY, present)
     return ProjectConfig()
 
 
-def _read(app: str, name: str, content: str, within: str) -> ProjectConfig:
+def _read(app: str, name: str, content: str, within: str, present: App) -> ProjectConfig:
     unread = content.find("\ufffd")
     if unread >= 0 and not within:
         where = position(content, unread)
@@ -84,11 +90,15 @@ def _read(app: str, name: str, content: str, within: str) -> ProjectConfig:
     if not isinstance(value, dict):
         raise InvalidError([Fault(name, "is not an object", "an object with app settings")])
     prefix = f"{within}." if within else ""
-    return _checked(app, name, value, lambda key: key_positions.get(prefix + key))
+    return _checked(app, name, value, lambda key: key_positions.get(prefix + key), present)
 
 
 def _checked(
-    app: str, name: str, values: Mapping[str, Any], position_of: Callable[[str], Position | None]
+    app: str,
+    name: str,
+    values: Mapping[str, Any],
+    position_of: Callable[[str], Position | None],
+    present: App,
 ) -> ProjectConfig:
     config: dict[str, Any] = {}
     faults: list[Fault] = []
@@ -98,6 +108,7 @@ def _checked(
         line = f"{name}, line {where.line}" if where else name
         try:
             plain = msgspec.to_builtins(parse_value(APP_KEYS, key, value))
+            check_new_access_rules(present, {key: value})
         except InvalidError as error:
             faults += (
                 Fault(f"{line}: {one.key}", one.problem, one.allowed) for one in error.faults

@@ -520,7 +520,10 @@ def _for_proxy(app: App) -> App:
 
     These include the origins that tell the administrator's rate limits from the project's.
     """
-    keys = ("rateLimit", *(f"rules.{path}" for path in app.rules))
+    keys = (
+        "rateLimit",
+        *(f"rules.{path}{part}" for path in app.rules for part in ("", " rateLimit")),
+    )
     origins = {key: app.origins[key] for key in keys if key in app.origins}
     return msgspec.structs.replace(_only(app, APP_FIELDS), origins=origins)
 

@@ -28,15 +28,13 @@ class OpeningTests(SynchronousTestCase):
     def test_rule_that_replaces_the_addresses_of_the_site_is_named(self):
         for rule, whom in (
             ("allow=", "all addresses"),
-            ("deny=", "all addresses"),
-            ("deny=198.51.100.7", "all addresses that aren't denied"),
             ("allow=203.0.113.0/24", "203.0.113.0/24"),
         ):
             sentences = said({"allow": OFFICE}, {"rules./x": rule})
             self.assertEqual([f"shop/x is now open to {whom}."], sentences)
 
     def test_address_that_a_rule_no_longer_denies_is_named(self):
-        sentences = said({"deny": "192.0.2.1"}, {"rules./x": "deny=192.0.2.2"})
+        sentences = said({"rules./x": "deny=192.0.2.1"}, {"rules./x": "deny=192.0.2.2"})
         self.assertEqual(["shop/x is now open to 192.0.2.1/32."], sentences)
 
     def test_path_that_is_dropped_from_the_list_is_named(self):
@@ -48,7 +46,7 @@ class OpeningTests(SynchronousTestCase):
         self.assertEqual(["shop/a is now open to the user bob."], sentences)
 
     def test_path_that_a_new_guard_does_not_cover_is_named(self):
-        sentences = said({"rules./x": "deny=192.0.2.2"}, {"deny": "192.0.2.1"})
+        sentences = said({"rules./x": "allow=192.0.2.1"}, {"allow": "192.0.2.2"})
         self.assertEqual(["shop/x stays open to 192.0.2.1/32, because of its own rule."], sentences)
 
     def test_opening_of_a_site_is_not_repeated_for_its_paths(self):
@@ -63,7 +61,7 @@ class OpeningTests(SynchronousTestCase):
     def test_part_that_leaves_a_guarded_site_is_named(self):
         before = Document(apps={"shop": App(allow=(OFFICE,)), "api": App(part_of="shop")})
         sentences = opened_access_warnings(before, before.with_app("api", App()))
-        self.assertEqual(["The access rules of shop no longer cover api."], sentences)
+        self.assertEqual(["api: the access rules of shop no longer cover api."], sentences)
 
 
 PATHS = ("/", "/a", "/a/b", "/a/b/c", "/d")

@@ -1,10 +1,10 @@
-"""What a change of routes, or of the number of sites, is said to open."""
+"""What a change of routes is said to open."""
 
 from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.access.route_changes import route_access_warnings
+from ood.model.access.route_changes import bypassed_rules
 from ood.model.document import App, Document
 from ood.model.schema import changed_app
 
@@ -16,23 +16,22 @@ PART = App(part_of="shop", domains=("panel.example",))
 def said(before, change, panel):
     old = changed_app("shop", App(cwd="/srv", port=3001), before)
     document = Document(apps={"shop": old, "panel": panel})
-    return route_access_warnings(
-        document, document.with_app("shop", changed_app("shop", old, change))
-    )
+    after = document.with_app("shop", changed_app("shop", old, change))
+    return list(bypassed_rules(document, after, "shop"))
 
 
 class SideOpeningTests(SynchronousTestCase):
     def test_route_that_moves_away_from_its_guard_is_named(self):
         change = {"routes./admin": None, "routes./tools": "panel strip"}
         self.assertEqual(
-            ["shop/tools is routed to panel, bypassing the access rules of shop/admin."],
+            ["shop/tools is routed to panel, bypassing the access rules of shop/admin"],
             said(GUARDED, change, App()),
         )
 
     def test_second_route_past_the_guard_of_one_page_is_named(self):
         before = {"routes./admin": "panel strip", "rules./admin/users": OFFICE}
         self.assertEqual(
-            ["shop/tools is routed to panel, bypassing the access rules of shop/admin/users."],
+            ["shop/tools is routed to panel, bypassing the access rules of shop/admin/users"],
             said(before, {"routes./tools": "panel strip"}, App()),
         )
 
@@ -45,7 +44,7 @@ class SideOpeningTests(SynchronousTestCase):
     def test_part_that_loses_its_guards_with_its_route_is_named(self):
         for route in (None, "panel"):
             self.assertEqual(
-                ["The access rules of shop/admin no longer cover panel on its own domains."],
+                ["the access rules of shop/admin no longer cover panel on its own domains"],
                 said(GUARDED, {"routes./admin": route}, PART),
             )
 
@@ -53,9 +52,3 @@ class SideOpeningTests(SynchronousTestCase):
         self.assertEqual([], said(GUARDED, {"routes./admin": None}, App(part_of="shop")))
         whole = {"routes./admin": "panel strip", "allow": "192.0.2.0/24"}
         self.assertEqual([], said(whole, {"routes./admin": None}, PART))
-
-    def test_internal_app_that_becomes_the_only_site_is_named(self):
-        for panel, count in ((App(), 1), (App(domains=("panel.example",)), 0)):
-            before = Document(apps={"shop": App(), "panel": panel})
-            sentences = route_access_warnings(before, before.with_app("shop", App(type="worker")))
-            self.assertEqual(count, len(sentences))

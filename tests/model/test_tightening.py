@@ -14,6 +14,7 @@ from ood.control.settings.provenance import (
     with_coming_access_rules,
     with_release,
 )
+from ood.model.access.effective import access_at
 from ood.model.document import App, Document, to_plain
 from ood.model.http.passwords import make_hash
 from ood.model.schema import changed_app
@@ -44,7 +45,8 @@ class TighteningTests(SynchronousTestCase):
     def test_rule_admits_the_addresses_that_both_admit(
         self, allow: list[str], deny: list[str], wanted: list[str], unwanted: list[str]
     ) -> None:
-        rule = deployed(lists(allow, deny), {"rules": {"/a": lists(wanted, unwanted)}}).rules["/a"]
+        app = deployed(lists(allow, deny), {"rules": {"/a": lists(wanted, unwanted)}})
+        rule = access_at(app, "/a")
         both = admitted(allow, deny) & admitted(wanted, unwanted)
         self.assertEqual(both, admitted(rule.allow, rule.deny))
 

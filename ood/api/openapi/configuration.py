@@ -8,7 +8,7 @@ from ood.api.jsonschema import CHANGED, WARNINGS, Schema, nullable, object_of
 from ood.model.apps import program
 from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
-from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
+from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE, REPLACE
 from ood.model.schema.key import values_with_defaults
 from ood.model.values.arguments import ARGUMENTS
 from ood.model.values.names import APP_NAME_ALLOWED
@@ -87,6 +87,11 @@ def _changes(table: Mapping[str, Key]) -> Schema:
         "type": "boolean",
         "description": "Make the change despite the error `unsafe`, which lists the data that an "
         "app would lose access to, or warns the web interface's user of a lock-out.",
+    }
+    properties[REPLACE] = {
+        "type": "boolean",
+        "description": "Each value is complete: a path's rule loses the keys that it omits, and "
+        "items that a list omits are no loss.",
     }
     patterns = _entries(table)
     more: Schema = {"patternProperties": patterns} if patterns else {}

@@ -18,6 +18,7 @@ from ood.errors import ConflictError, OodError
 from ood.model.deployment.prebuilt import new_artifact_remedy
 from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.remarks import about_app
+from ood.model.schema.conditions import as_complete
 from ood.model.server_file import (
     ADD_DATABASE,
     CONFIGURE,
@@ -78,7 +79,8 @@ class StepRunner:
         elif step.action == CREATE:
             show_warnings(session.output, await self._ask(routes.init_app(), {"name": app, **body}))
         elif step.action in {CONFIGURE, LOOSEN} and app:
-            show_warnings(session.output, await self._ask(routes.change_app(app), body))
+            changed = await self._ask(routes.change_app(app), as_complete(body))
+            show_warnings(session.output, changed)
         elif step.action == CONFIGURE:
             show_warnings(session.output, await self._ask(routes.change_settings(), body))
         elif step.action == ADD_DATABASE:

@@ -24,15 +24,21 @@ from ood.control.settings.checks import (
     with_crawler_names,
 )
 from ood.control.settings.generated_secrets import with_rotated_secrets
-from ood.control.settings.provenance import with_user_changes, without_unset_variables
+from ood.control.settings.openings import unasked_openings
+from ood.control.settings.provenance import (
+    editable_rules,
+    with_user_changes,
+    without_unset_variables,
+)
 from ood.control.settings.users import NEW, choose_user
 from ood.control.updates.versions import schedule_findings
 from ood.deploy.core.releases import without_version
 from ood.errors import ConflictError, OodError, Remedy
+from ood.events.consent import require_consent
 from ood.model.access.auth_servers import auth_server_findings
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.other_sites import check_other_sites
-from ood.model.access.weak_rules import check_new_access_rules, rule_change_warnings
+from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change, check_listeners
@@ -50,9 +56,10 @@ from ood.model.schema import (
     check_settable,
 )
 from ood.model.schema.changes import with_entries_nested
-from ood.model.schema.conditions import OVERWRITE, check_unchanged, split_conditions
+from ood.model.schema.conditions import OVERWRITE, REPLACE, check_unchanged, split_conditions
 from ood.model.schema.key import values_with_defaults
 from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
+from ood.model.schema.rule_edits import with_whole_rules
 from ood.model.schema.settings import effective_settings
 from ood.model.settings.dns_options import DNS_KEYS
 from ood.model.settings_history import head_of
@@ -93,7 +100,7 @@ class ConfigCommands:
 
         def planned(document: Document) -> App:
             app = check_app(name, {"port": self.free_port(document), **values})
-            check_new_access_rules({}, to_plain(app))
+            check_new_access_rules(App(), values)
             return normalize_new_app(app)
 
         user = await choose_user(self._deps.data, name, planned(self._store.document))
@@ -121,7 +128,7 @@ class ConfigCommands:
             lambda document: with_app_values(change(document), name, node_choice=node)
         )
         shown, added = self.show(name), self._store.document.app(name)
-        warnings = [*opened_path_warnings(name, App(), added), *rule_change_warnings(shown, values)]
+        warnings = [*opened_path_warnings(name, App(), added)]
         if former is not None and former.is_program and former.release and added.is_program:
             warnings.append(
                 f"the persistent files of the deleted app {name} are not in {added.cwd}, because "
@@ -133,18 +140,18 @@ class ConfigCommands:
     @deferred
     async def change(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
         """Change an app's or the global settings; return them all, and whether any changed."""
-        overwrite = changes.get(OVERWRITE, False)
+        overwrite, replaces = changes.get(OVERWRITE, False), changes.get(REPLACE, False)
         changes, conditions = split_conditions(changes)
         check_settable(changes)
         cluster = self._machines.cluster
         if name is None or cluster is None or "machines" not in changes:
-            return await self._change(name, changes, conditions)
+            return await self._change(name, changes, conditions, replaces=replaces)
         async with self._deployments.locked(name):  # a migration or a restore must not be left
             before = self._store.document.app(name)
-            after = changed_app(name, before, changes)
+            after = changed_app(name, before, changes if replaces else _completed(before, changes))
             cluster.relocation.check_names(before.machines, after.machines)
             warnings = await cluster.relocation.check(name, before, after, overwrite=overwrite)
-            result = await self._change(name, changes, conditions)
+            result = await self._change(name, changes, conditions, replaces=replaces)
             try:
                 await self._machines.settled(name, again=True)
             except OodError as error:
@@ -161,7 +168,12 @@ class ConfigCommands:
         await self._store.update(Forced(change) if force else change)
 
     async def _change(
-        self, name: str | None, changes: Mapping[str, Any], conditions: Mapping[str, Any]
+        self,
+        name: str | None,
+        changes: Mapping[str, Any],
+        conditions: Mapping[str, Any],
+        *,
+        replaces: bool,
     ) -> dict[str, Any]:
         if name is not None:
             present = self._store.document.app(name)
@@ -175,7 +187,7 @@ class ConfigCommands:
                 changes = {"source": without_version(source), **changes}
             if changes.get("type") == PROXY:
                 changes = {"user": None, "confine": None, **changes}  # ood may have chosen them
-            app = changed_app(name, present, changes)
+            app = changed_app(name, present, changes if replaces else _completed(present, changes))
             first_user = app.is_program and not present.is_program and app.user is None
             if "user" in changes or first_user:
                 changes = {**changes, "user": await choose_user(self._deps.data, name, app)}
@@ -187,7 +199,10 @@ class ConfigCommands:
             if name is None:
                 settings = changed_settings(document.settings, changes)
                 return self.checked(msgspec.structs.replace(document, settings=settings))
-            return self.checked(self._with_changes(document, name, changes))
+            whole = changes if replaces else _completed(document.app(name), changes)
+            changed = self.checked(self._with_changes(document, name, whole))
+            require_consent(unasked_openings(document, changed, name, whole, replaces=replaces))
+            return changed
 
         warnings = []
         if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
@@ -215,9 +230,8 @@ class ConfigCommands:
                 *await forward_auth_findings(self._deps, name),
             )
             warnings += (f"{name}: {finding}" for finding in found)
-        shown = self.show(name)
-        warnings += [*opened_access_warnings(before, after), *rule_change_warnings(shown, changes)]
-        return _with_warnings({**shown, "changed": after != before}, warnings)
+        warnings += opened_access_warnings(before, after)
+        return _with_warnings({**self.show(name), "changed": after != before}, warnings)
 
     async def _provide(self, name: str, app: App, keys: Collection[str]) -> list[str]:
         """Install the packages and extensions that are about to be saved; return warnings."""
@@ -240,7 +254,7 @@ class ConfigCommands:
         if not before.port and changes.get("type", before.type) != before.type:
             before = msgspec.structs.replace(before, port=self.free_port(document))
         app = with_user_changes(changed_app(name, before, changes), changes)
-        check_new_access_rules(to_plain(before), to_plain(app))
+        check_new_access_rules(before, changes)
         check_other_sites(document, name, app)
         if app.origins or before.origins:  # keys that are reset get the release's values
             app = self._deployments.access_rules.with_release_settings(document, name, app)
@@ -278,6 +292,8 @@ class ConfigCommands:
             for overrides in (self._overrides, {}):
                 settings = _overridden(document, overrides).settings
                 check_listeners(settings, root=os.geteuid() == 0)
+            for name, app in document.apps.items():
+                check_new_access_rules(before.apps.get(name, App()), to_plain(app))
             return document
 
         after = await self._store.update(check)
@@ -312,6 +328,10 @@ class ConfigCommands:
                 machine=frozenset(interfaces.machine_addresses()),
             )
         return document
+
+
+def _completed(app: App, changes: Mapping[str, Any]) -> dict[str, Any]:
+    return with_whole_rules(editable_rules(app), changes)
 
 
 def _with_warnings(result: dict[str, Any], warnings: list[str]) -> dict[str, Any]:

@@ -284,7 +284,7 @@ class AppCreator:
         port = self._configuration.free_port(self._store.document)
         implied = {"type": STATIC} if STATIC_KEYS & values.keys() else {}
         app = check_app(name, {"port": port, **implied, **origin, **values})
-        check_new_access_rules({}, to_plain(app))
+        check_new_access_rules(App(), values)
         check_user(app)
         if app.type == PROXY:
             problem = "is proxy, which has no source: its servers run elsewhere"

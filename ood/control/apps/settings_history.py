@@ -19,7 +19,7 @@ from ood.errors import ConcurrentChangeError, ConflictError, NotFoundError, Reme
 from ood.events.action_log import ITSELF
 from ood.interfaces import IStore
 from ood.interfaces.settings_history import ISettingsHistory
-from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
+from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE, as_complete
 from ood.model.schema.needs import needs_its_server
 from ood.model.schema.settings import MACHINE_SETTINGS
 from ood.model.secrecy.settings import secrets_in
@@ -94,6 +94,7 @@ class SettingsHistory:
             )
         shown = as_json(self.config.show(name))
         body[IF_UNCHANGED] = {head: shown[head] for head in map(head_of, found.keys)}
+        body = as_complete(body)
         here = partial(self.config.change, name, body)
         if name is None or not needs_its_server(body):
             result = await here()

@@ -17,6 +17,7 @@ from ood.control.server_file.origin import ARCHIVE, OriginPlanner
 from ood.control.server_file.reader import SectionReader
 from ood.control.server_file.state import AppState, ServerState, Values, defaults
 from ood.control.settings.checks import check_files, check_user, normalize_new_app
+from ood.control.settings.openings import bypass_losses
 from ood.control.settings.users import NEW
 from ood.deploy.core.releases import Source, check_artifact, parse_source
 from ood.errors import Fault, InvalidError
@@ -27,7 +28,7 @@ from ood.model.data.engines import REDIS
 from ood.model.deployment.forges import forge_server
 from ood.model.deployment.release import DeployOrder
 from ood.model.deployment.side_effects import Loss
-from ood.model.document import FOUND, App, to_plain
+from ood.model.document import FOUND, App
 from ood.model.logins import DATABASE, NONE
 from ood.model.schema import APP_KEYS, Key, changed_app, check_app, parse_value
 from ood.model.schema.changes import with_entries_nested
@@ -85,6 +86,8 @@ class AppPlanner:
         reader.old_lines = self._state.old_lines
         settings = {key: given[key] for key in given if key not in FILE_ONLY}
         self.wanted = reader.settings(APP_KEYS, settings)
+        with reader.collecting():  # parsing drops a final *
+            check_new_access_rules(self._state.app, settings)
         self._running: bool | None = self._recorded(given, RUNNING, None)
         starts = name not in server.apps or self._state.declared.get(RUNNING) is False
         self.running = True if starts and self._running is None else self._running
@@ -235,6 +238,8 @@ class AppPlanner:
         foreign = (*self._changed_by_hand(), *self._left_by_other_file(file_name))
         self.overruled = {key: state.values.get(key) for key in foreign if key in changes}
         self.losses = overruled_losses(self._name, final, self.overruled)
+        document = self._server.document
+        self.losses += bypass_losses(document, document.with_app(self._name, final), self._name)
         publishes = app.private and not final.private
         deployment = self._deployment(final, changes, answers)
         loosening = self._loosening(final, changes)
@@ -332,7 +337,7 @@ class AppPlanner:
         """Run the commands' own checks in advance."""
         if forge_server(final) != forge_server(self._state.app):
             self.reader.check_destinations(changes)
-        check_new_access_rules(to_plain(self._state.app), to_plain(final))
+        check_new_access_rules(self._state.app, changes)
         if self._databases and not final.is_program:
             raise InvalidError([Fault(DATABASES, f"can't be used for an app of type {final.type}")])
         if self._server.runs_here(final):

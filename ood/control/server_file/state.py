@@ -13,6 +13,7 @@ from ood.deploy.core.releases import is_from_source
 from ood.deploy.releases.inherited_state import build_settings_digest
 from ood.errors import mask_credentials
 from ood.interfaces.data import IDatabaseEngine
+from ood.model.access.additions import without_additions
 from ood.model.apps.variables import is_credential
 from ood.model.deployment.release import Release
 from ood.model.document import BY_HAND, App, Document, Settings
@@ -51,7 +52,8 @@ def nest(values: Values) -> dict[str, Any]:
 
 
 def stored_values(settings: App | Settings) -> Values:
-    return flatten(declarations(type(settings)), as_json(settings))
+    origins = settings.origins if isinstance(settings, App) else {}
+    return flatten(declarations(type(settings)), without_additions(as_json(settings), origins))
 
 
 @cache

@@ -18,6 +18,13 @@ import msgspec
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.deploy.core.releases import without_version
 from ood.errors import Fault, InvalidError
+from ood.model.access.additions import (
+    added_to,
+    adds_up,
+    unset_keys,
+    with_additions,
+    without_additions,
+)
 from ood.model.access.changes import admits_more
 from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
 from ood.model.access.weak_rules import weak_rule_warnings
@@ -101,7 +108,20 @@ def with_release(
     ):  # the app's data is in both, and neither may be lost
         value, _ = supplied.pop(PERSISTENT_KEY)
         plain[PERSISTENT_KEY] = list(dict.fromkeys((*app_paths, *value)))
+    if base.basic_auth_paths and release.config.get("basicAuth"):
+        supplied.setdefault("basicAuthPaths", (["/"], release.config_file))
     for key, (value, origin) in supplied.items():
+        if adds_up(key) and (own := _get(plain, key)):
+            wanted = unset_keys(own, value) if isinstance(value, Mapping) else value
+            kept = tighten_value(base, key, wanted) if isinstance(value, Mapping) else value
+            total, parts = with_additions(key, own, kept or {})
+            _set(plain, key, total)
+            origins |= dict.fromkeys(parts, origin)
+            if kept != wanted:
+                overruled.append(LooseningKey(key))
+            elif any(own[field] != value[field] for field in {*value} - {*wanted}):
+                overruled.append(key)
+            continue
         if key in origins or _has(plain, key):
             if _get(plain, key) != value and not _may_be_switch(key, value, origin):
                 overruled.append(key)
@@ -116,7 +136,8 @@ def with_release(
 
 
 def _kept_rules(app: App) -> dict[str, Any]:
-    return {key: _get(to_plain(app), key) for key, origin in app.origins.items() if origin == KEPT}
+    kept = (added_to(key) or key for key, origin in app.origins.items() if origin == KEPT)
+    return {key: _get(to_plain(app), key) for key in kept}
 
 
 def _rules_to_keep(name: str, app: App, target: App, release: Release) -> dict[str, Any]:
@@ -125,9 +146,10 @@ def _rules_to_keep(name: str, app: App, target: App, release: Release) -> dict[s
     They only add to those of ``release``: a rule that contradicts it may be the rollback's reason.
     """
     is_back, plain = release.name < (app.release or ""), to_plain(app)
+    supplied = {added_to(key) or key: origin for key, origin in app.origins.items()}
     rules = {
         key: _get(plain, key)
-        for key, origin in app.origins.items()
+        for key, origin in supplied.items()
         if origin == KEPT or (is_back and origin != BY_HAND)
         if APP_KEYS[_split(key)[0]].restricts_visitors and key != CLIENT_CA
     }
@@ -208,10 +230,15 @@ def with_coming_access_rules(name: str, app: App, coming: App) -> App:
     :raises InvalidError: they conflict with the settings of the present release.
     """
     plain, wanted, origins = to_plain(app), to_plain(coming), dict(app.origins)
-    for key, origin in coming.origins.items():
+    for part, origin in coming.origins.items():
+        key = added_to(part) or part
         old, new = _get(plain, key), _get(wanted, key)
         added = None if origin == BY_HAND or old == new else _added_access_rule(app, key, old, new)
-        if added:
+        if added and key != part:
+            total, parts = with_additions(key, old, added)
+            _set(plain, key, total)
+            origins |= dict.fromkeys(parts, origin)
+        elif added:
             _set(plain, key, added)
             origins[key] = origin
     if coming.basic_auth and app.basic_auth_paths and not coming.basic_auth_paths:
@@ -227,10 +254,19 @@ def _added_access_rule(app: App, key: str, old: Any, new: Any) -> Any:
     if head == "rules":
         rule = tighten_value(app, key, new) or {}
         access = {field: rule[field] for field in rule if field in ACCESS_KEYS}
+        if old and "deny" in old and "deny" in access:
+            access["deny"] = tuple(dict.fromkeys((*old["deny"], *access["deny"])))
         return {**(old or {}), **access}
     if head in ACCESS_KEYS and not old:
         return tighten_value(app, key, new)
     return None
+
+
+def editable_rules(app: App) -> dict[str, Any]:
+    """Return the stored rules by path, without what the app's release would supply again."""
+    supplied = {key: origin for key, origin in app.origins.items() if origin != KEPT}
+    rules: dict[str, Any] = _without(to_plain(app), supplied).get("rules", {})
+    return rules
 
 
 def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
@@ -298,7 +334,8 @@ def _entries(values: Mapping[str, Any], origin: str) -> Iterator[tuple[str, Any]
 
 
 def _covers(change: str, key: str) -> bool:
-    return key == change or key.startswith(f"{change}.")
+    is_inside = key.startswith(f"{change}.") and "." not in change
+    return change in (key, added_to(key)) or is_inside
 
 
 def _split(key: str) -> tuple[str, str]:
@@ -326,6 +363,7 @@ def _set(plain: dict[str, Any], key: str, value: Any) -> None:
 
 
 def _without(plain: dict[str, Any], origins: Mapping[str, str]) -> dict[str, Any]:
+    plain.update(without_additions(plain, origins))
     for key, origin in origins.items():
         head, entry = _split(key)
         if origin == BY_HAND or not _has(plain, key):

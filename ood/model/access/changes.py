@@ -16,7 +16,7 @@ from ood.model.access.effective import (
     is_within,
     networks_of,
 )
-from ood.model.access.route_changes import route_access_warnings
+from ood.model.access.route_changes import bypassed_rules
 from ood.model.document import App, Document
 from ood.model.http.local_proxies import LOCAL_NETWORKS
 from ood.model.values.networks import EVERYBODY
@@ -35,15 +35,14 @@ def opened_access_warnings(before: Document, after: Document) -> list[str]:
         found += opened_path_warnings(name, old, app)
         if old.private and not app.private:
             found.append(f"{name} is now open without its private link.")
-        if old.part_of != app.part_of and before.inherits_access_rules(name):
-            found.append(f"The access rules of {old.part_of} no longer cover {name}.")
+        found += (f"{name}: {text}." for text in bypassed_rules(before, after, name))
     found += (
         f"The allow setting of {name} lists a trusted proxy, but it is matched against visitors' "
         "addresses, so they are refused. Remove the proxy from allow. To accept only requests "
         "that come through the proxy: ood config -s trustedProxiesOnly true"
         for name in sorted(_allowing_proxies(after) - _allowing_proxies(before))
     )
-    return [*found, *route_access_warnings(before, after)]
+    return found
 
 
 def _allowing_proxies(document: Document) -> set[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection
 from ipaddress import ip_network
 
 import msgspec
@@ -10,7 +10,7 @@ import msgspec
 from ood.model.document import BY_PATH_KEYS, App
 from ood.model.http.rules import AuthServer
 from ood.model.http.urlpath import is_below
-from ood.model.values.networks import EVERYBODY, Network
+from ood.model.values.networks import EVERYBODY, Network, denied_networks
 
 INTERPRETED_KEYS = frozenset(
     {
@@ -27,10 +27,11 @@ Any other is opaque: every change of it counts as loosening, and it never makes 
 class AddressFilter:
     """Decides whether ``allow`` and ``deny`` lists admit a network; the longest prefix wins."""
 
-    def __init__(self, allow: Iterable[str] | None, deny: Iterable[str] | None) -> None:
+    def __init__(self, allow: Collection[str] | None, deny: Collection[str] | None) -> None:
         self.decisions = {ip_network(text): True for text in allow or ()}
         self._otherwise = not self.decisions
-        self.decisions |= {ip_network(text): False for text in deny or ()}
+        denied = denied_networks(allow or (), deny or ())
+        self.decisions |= {ip_network(text): False for text in denied}
 
     def match(self, network: Network) -> Network | None:
         """Return the narrowest listed network that contains ``network``."""

@@ -1,4 +1,4 @@
-"""Reports access that is opened up by a change of routes or of the default app."""
+"""Finds the access rules that a change of routes or of an app's parent leads around."""
 
 from __future__ import annotations
 
@@ -16,28 +16,18 @@ from ood.model.document import App, Document
 from ood.model.http.rules import Route
 
 
-def route_access_warnings(before: Document, after: Document) -> list[str]:
-    """Return warnings about route or default-app changes that bypass access rules."""
-    found = list(_only_web_app(before.only_http_apps(), after.only_http_apps()))
-    for name, app in after.apps.items():
-        old = before.apps.get(name)
-        if old is None or old.routes == app.routes:
-            continue
-        found += _new_routes(name, old, app)
-        for component in after.components(name):
-            if component in before.components(name) and has_public_name(
-                component, after.apps[component]
-            ):
-                found += _uncovered_component(name, old, app, component)
-    return list(dict.fromkeys(found))
-
-
-def _only_web_app(before: Document, after: Document) -> Iterator[str]:
-    left = [(name, app) for name, app in after.apps.items() if app.may_be_only_app]
-    if sum(app.may_be_only_app for app in before.apps.values()) > 1 and len(left) == 1:
-        ((name, app),) = left
-        if not (app.default or has_public_name(name, app)):
-            yield f"{name} is now the only web app, so anyone can reach it under any host name."
+def bypassed_rules(before: Document, after: Document, name: str) -> Iterator[str]:
+    """Describe the access rules that an app's new routes or parent lead around."""
+    old, app = before.app(name), after.app(name)
+    lost = {*before.protectors(name)} - {*after.protectors(name)} if app.serves_http else ()
+    yield from (f"the access rules of {parent} no longer cover {name}" for parent in sorted(lost))
+    if old.routes == app.routes:
+        return
+    yield from _new_routes(name, old, app)
+    for component in after.components(name):
+        is_public = has_public_name(component, after.apps[component])
+        if is_public and component in before.components(name):
+            yield from _uncovered_component(name, old, app, component)
 
 
 def has_public_name(name: str, app: App) -> bool:
@@ -56,7 +46,7 @@ def _new_routes(name: str, before: App, after: App) -> Iterator[str]:
             ):
                 yield (
                     f"{name}{prefix} is routed to {route.app}, bypassing the access rules of "
-                    f"{name}{protected}."
+                    f"{name}{protected}"
                 )
                 break
 
@@ -72,8 +62,8 @@ def _uncovered_component(name: str, before: App, after: App, component: str) -> 
         strict = access_at(before, protected)
         if all(_admits_more(access_at(after, base + inner), strict) for base in bases):
             yield (
-                f"The access rules of {name}{protected} no longer cover {component} "
-                "on its own domains."
+                f"the access rules of {name}{protected} no longer cover {component} "
+                "on its own domains"
             )
             return
 

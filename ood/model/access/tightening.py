@@ -12,11 +12,12 @@ from typing import Any
 
 import msgspec
 
-from ood.model.access.effective import INTERPRETED_KEYS, AddressFilter, networks_of
+from ood.model.access.effective import INTERPRETED_KEYS, AddressFilter, access_at, networks_of
 from ood.model.access.grants import is_admin_only_setting
 from ood.model.document import App, access_rules_in
 from ood.model.http.rules import PathRule, header_key, rate_of
 from ood.model.settings.key import keys_where, names_by_key
+from ood.model.values.networks import EVERYBODY
 
 LOOSENING_KEYS = frozenset(keys_where(App, lambda key: key.may_loosen))
 """The keys with which a release could loosen another key."""
@@ -27,7 +28,7 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
 
     Return None if nothing is left of the value.
 
-    :param admin: the app with the administrator's settings only; ``key`` is not among them.
+    :param admin: the app with the administrator's settings only.
     :param key: a key, or ``KEY.ENTRY``.
     :param value: as it is stored.
     """
@@ -52,6 +53,9 @@ def tighten_value(admin: App, key: str, value: Any) -> Any:
         # The longer prefix would win. For the same network, deny does.
         denied = AddressFilter((), admin.deny)
         allowed = [str(denied.match(ip_network(text)) or text) for text in value]
+        ipv4, ipv6 = EVERYBODY
+        if ipv4 in admin.deny and ipv6 not in admin.deny:  # allowing IPv6 would be an exception
+            allowed = [ipv4 if text == ipv6 else text for text in allowed]
         return value if allowed == list(value) else list(dict.fromkeys(allowed))
     if head == "rules":
         rule = msgspec.convert(value, PathRule)
@@ -72,15 +76,14 @@ def _rule(admin: App, path: str, rule: PathRule) -> PathRule:
     headers = {name: text for name, text in rule.headers.items() if header_key(name) not in fixed}
     changes: dict[str, Any] = {"headers": headers, "match": ""}  # it would change routes too
 
-    def source(*fields: str) -> App | PathRule:
-        """Return the administrator's settings from which ``path`` inherits these fields."""
-        rules = (rule for rule in above if any(getattr(rule, name) is not None for name in fields))
-        return next(rules, admin)
+    def source(field: str) -> App | PathRule:
+        """Return the administrator's settings from which ``path`` inherits a field."""
+        return next((rule for rule in above if getattr(rule, field) is not None), admin)
 
     for key in (access_rules_in(rule).keys() & admin.access_rule_keys) - INTERPRETED_KEYS:
         changes[names_by_key(PathRule)[key]] = None
-    access = source("allow", "deny")
-    if (rule.allow is not None or rule.deny is not None) and (access.allow or access.deny):
+    access = access_at(admin, path)
+    if rule.allow is not None and (access.allow or access.deny):
         changes |= _both(
             AddressFilter(access.allow, access.deny), AddressFilter(rule.allow, rule.deny)
         )

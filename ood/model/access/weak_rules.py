@@ -1,89 +1,70 @@
-"""Finds access rules that are valid, but protect less than they seem to.
+"""Refuses access rules whose paths look like patterns, since paths match literally.
 
-Apps run with such settings, so only an administrator's new patterns are refused.
+Apps run with such settings, so only new ones are refused.
 """
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
 from ood.errors import Fault, InvalidError
-from ood.model.document import BY_PATH_KEYS, PATH_RULE_KEYS
+from ood.model.document import BY_PATH_KEYS, App, access_rules_in, to_plain
+from ood.model.http.rule_parsers import RULES
+from ood.model.http.urlpath import parse_prefix
+from ood.model.values import kinds
 
 _PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
 """Syntax that other servers take for a wildcard, a placeholder, an anchor or a list."""
-_CUT_STAR = re.compile(r'(/[^\s,"]*[^\s,"/*])\*(?=[\s,"]|$)')
-"""A path with a ``*`` at the end of a name, which the parser drops."""
-_NO_PATTERN = "{} is not a pattern: only a path with exactly that name is protected"
+_WORD = re.compile(r"[^,\s]+")
+_NO_PATTERN = "{} is not a pattern: paths are matched literally"
 _PATHS = "a file or directory such as /admin, which covers everything below it"
 
 
-def check_new_access_rules(before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
-    """Reject new access rules whose paths look like patterns, since paths match literally.
+def check_new_access_rules(app: App, values: Mapping[str, Any]) -> None:
+    """Check settings, as they were typed, before ``app`` gets them.
 
-    The arguments are an app's settings, as they are stored.
-
-    :raises InvalidError: it adds an access rule for a pattern.
+    :raises InvalidError: they add an access rule for a pattern.
     """
-    known = _patterns(before)
+    known = {path for _, path in _protected_paths(to_plain(app))}
     faults = [
         Fault(key, _NO_PATTERN.format(path), _PATHS)
-        for path, key in _patterns(after).items()
-        if path not in known
+        for key, path in _protected_paths(values)
+        if _is_pattern(path) and parse_prefix(path) not in known
     ]
     if faults:
         raise InvalidError(faults)
 
 
-def _patterns(config: Mapping[str, Any]) -> dict[str, str]:
-    """Return the protected paths that look like patterns, each with its key."""
-    keys = {}
-    for key in BY_PATH_KEYS:
-        paths: Any = config.get(key) or ()
-        for path in paths:
-            if key != "rules" or any(map(paths[path].get, PATH_RULE_KEYS)):
-                keys[path] = f"{key}.{path}" if isinstance(paths, Mapping) else key
-    return {path: key for path, key in keys.items() if _PATTERN.search(path)}
-
-
-def rule_change_warnings(config: Mapping[str, Any], changes: Mapping[str, Any]) -> list[str]:
-    """Return warnings about access rules that protect less than they seem to after a change.
-
-    :param config: the app's settings after the change.
-    :param changes: as the user typed them.
-    """
-    heads = {key.partition(".")[0] for key in changes}
-    if heads.isdisjoint({*BY_PATH_KEYS, "deny"}):
-        return []
-    return [*weak_rule_warnings(config), *_star_warnings(changes)]
-
-
 def weak_rule_warnings(config: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a warning for each misleading access rule in an app's stored settings."""
-    for path in _patterns(config):
+    """Yield a warning for each pattern that an app's stored settings have from earlier."""
+    for path in dict.fromkeys(path for _, path in _protected_paths(config) if _is_pattern(path)):
         yield f"Warning: {_NO_PATTERN.format(path)}. Specify {_PATHS}."
-    rules: Mapping[str, Any] = config.get("rules") or {}
-    for path, access_rules in (("the app", config), *rules.items()):
-        denied = access_rules.get("deny") or ()
-        if "0.0.0.0/0" in denied and not {"::/0", "all"} & {*denied}:
-            yield (
-                f"Warning: 0.0.0.0/0 leaves {path} open over IPv6. To deny everyone, use the "
-                "value all."
-            )
 
 
-def _star_warnings(changes: Mapping[str, Any]) -> Iterator[str]:
-    """Yield a warning for each access rule such as ``/report*`` in changes, as they were typed."""
-    for key, value in changes.items():
-        entries = value.items() if key == "rules" and isinstance(value, dict) else [(key, value)]
-        ruled = (
-            name for name, rule in entries if any(word in str(rule) for word in PATH_RULE_KEYS)
-        )
-        paths = " ".join(ruled)
-        if key.partition(".")[0] in {*BY_PATH_KEYS} - {"rules"}:
-            paths = f"{key} {json.dumps(value)}"
-        for path in _CUT_STAR.findall(paths):
-            yield f"Warning: {path}* protects {path} and everything below it, but not {path}.pdf."
+def _is_pattern(path: str) -> bool:
+    return _PATTERN.search(path.removesuffix("/*")) is not None
+
+
+def _protected_paths(values: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the valid paths that have an access rule, as they are spelled, each with its key."""
+    for key, value in values.items():
+        head, _, entry = key.partition(".")
+        if head not in BY_PATH_KEYS or value is None:
+            continue
+        with suppress(ValueError):  # the value's type reports it
+            for where, path in _paths_in(head, {entry: value} if entry else value):
+                parse_prefix(path)
+                yield where, path
+
+
+def _paths_in(head: str, value: Any) -> Iterator[tuple[str, str]]:
+    if head == "basicAuthPaths":
+        yield from ((head, kinds.as_text(path)) for path in kinds.as_list(value, _WORD.findall))
+        return
+    for path, entry in kinds.as_object(value, "").items():
+        rules = RULES.parse({path: entry}).values() if head == "rules" and entry else ()
+        if head != "rules" or any(any(access_rules_in(rule).values()) for rule in rules):
+            yield f"{head}.{path}", path

@@ -448,6 +448,7 @@ _RULE_PARSERS: Mapping[str, Callable[[Any], Any]] = {
     "headers": RESPONSE_HEADERS.parse,
     "match": kinds.choice("prefix", "exact").parse,
 }
+RULE_KEYS = tuple(_RULE_PARSERS)
 
 
 def _from_words(text: str) -> dict[str, Any]:
@@ -471,12 +472,20 @@ def _scope(name: str) -> str:
     return name.lower() if _EXTENSION.fullmatch(name) else parse_prefix(name)
 
 
-def _rule(name: str, value: Any) -> tuple[str, PathRule]:
-    path = _scope(name)
+def rule_fields(value: Any) -> dict[str, Any]:
+    """Return the unparsed values by key of a rule that is an object, JSON text or words.
+
+    :raises ValueError: it is none of these, or empty.
+    """
     if isinstance(value, str):
         value = kinds.from_json(value) if value.lstrip().startswith("{") else _from_words(value)
     if not isinstance(value, dict) or not value:
         raise ValueError(f"must have at least one of: {', '.join(_RULE_PARSERS)}")
+    return value
+
+
+def _rule(name: str, value: Any) -> tuple[str, PathRule]:
+    path, value = _scope(name), rule_fields(value)
     unknown = sorted(set(value) - {*_RULE_PARSERS})
     if unknown:
         raise ValueError(f"has {kinds.show_value(unknown[0])}; allowed: {', '.join(_RULE_PARSERS)}")

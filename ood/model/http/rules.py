@@ -7,6 +7,7 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.model.http.urlpath import is_below
+from ood.model.values.networks import EVERYBODY, covered_networks, denied_networks
 
 APPEND = "+"
 """Before a response header's name: add the header, and keep the app's own."""
@@ -92,6 +93,23 @@ class PathRule(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     def covers(self, own: str, path: str) -> bool:
         """Whether this rule, which is for the path ``own``, applies to ``path``."""
         return path_matches(path.encode(), own.rstrip("/").encode(), self.match)
+
+    def addresses(
+        self, allow: tuple[str, ...], deny: tuple[str, ...]
+    ) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """Return ``allow`` and ``deny`` below this rule, given those of the enclosing path.
+
+        Its ``allow`` replaces the enclosing one, and lifts only the denials that it names, or
+        all of them if it is ``all``.
+        """
+        own = denied_networks(self.allow or (), self.deny or ())
+        deny = denied_networks(allow, deny)
+        if self.allow is None:
+            overruled = covered_networks(allow, own)  # their longer prefix would win
+            return allow, tuple(dict.fromkeys((*deny, *own, *overruled)))
+        lifted = deny if {*EVERYBODY} <= {*(self.allow or EVERYBODY)} else self.allow
+        kept = (network for network in deny if network not in lifted)
+        return self.allow, tuple(dict.fromkeys((*kept, *own)))
 
 
 def path_matches(path: bytes, prefix: bytes, match: str) -> bool:

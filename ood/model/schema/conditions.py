@@ -8,13 +8,16 @@ from typing import Any
 import msgspec
 
 from ood.errors import ConcurrentChangeError, Fault, InvalidError
-from ood.model.schema.key import stored_key, unknown_key_fault
+from ood.model.schema.key import APP_KEYS, stored_key, unknown_key_fault
 from ood.model.settings.key import Key
 
 IF_UNCHANGED = "ifUnchanged"
 """Key among changes: values by ``KEY`` or ``KEY.ENTRY``, as the client last read them."""
 OVERWRITE = "overwrite"
 """Key among changes: true accepts a lock-out, or that ``machines`` starts an app without data."""
+REPLACE = "replace"
+"""Key among changes: true means that each value is complete, so what it omits is to go."""
+OPTIONS = (IF_UNCHANGED, OVERWRITE, REPLACE)
 
 
 def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[str, Any]]:
@@ -24,11 +27,19 @@ def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[s
     """
     changes = dict(body)
     conditions = changes.pop(IF_UNCHANGED, {})
-    if not isinstance(changes.pop(OVERWRITE, False), bool):
-        raise InvalidError([Fault(OVERWRITE, "is not a boolean", "true or false")])
+    for option in (OVERWRITE, REPLACE):
+        if not isinstance(changes.pop(option, False), bool):
+            raise InvalidError([Fault(option, "is not a boolean", "true or false")])
     if not isinstance(conditions, dict):
         raise InvalidError([Fault(IF_UNCHANGED, "is not an object", "values by key")])
     return changes, conditions
+
+
+def as_complete(changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a request body for an app's changes whose values are complete, as a file's are."""
+    keys = (APP_KEYS.get(key.partition(".")[0]) for key in changes)
+    has_rules = any(key is not None and key.restricts_visitors for key in keys)
+    return {**changes, REPLACE: True} if has_rules else dict(changes)
 
 
 def check_unchanged(

@@ -7,7 +7,7 @@ refused. An IPv4 address within IPv6 (``::ffff:192.0.2.1``) is the IPv4 address,
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable, Iterator
 from ipaddress import (
     IPv4Address,
     IPv4Network,
@@ -44,6 +44,21 @@ _STARS = re.compile(r"(\d{1,3}(?:\.\d{1,3}){0,2})(?:\.\*){1,3}")
 
 def is_in_networks(address: str, networks: Iterable[str]) -> bool:
     return bool(address) and any(ip_address(address) in ip_network(text) for text in networks)
+
+
+def denied_networks(allow: Collection[str], deny: Collection[str]) -> tuple[str, ...]:
+    """Return the networks that ``deny`` means: ``0.0.0.0/0`` is all, unless IPv6 is allowed."""
+    ipv4, ipv6 = EVERYBODY
+    return (*deny, ipv6) if ipv4 in deny and ipv6 not in (*allow, *deny) else tuple(deny)
+
+
+def covered_networks(networks: Iterable[str], wider: Iterable[str]) -> Iterator[str]:
+    """Yield those of ``networks`` that are within one of ``wider``."""
+    around = {*map(ip_network, wider)}
+    for text in networks:
+        network = ip_network(text)
+        if any(network.supernet(bits) in around for bits in range(network.prefixlen + 1)):
+            yield text
 
 
 def split_networks(text: str) -> list[str]:

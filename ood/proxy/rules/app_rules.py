@@ -207,6 +207,7 @@ class AppRules:
             for path, scope in reversed(list(self.below.items()))
             if self.app.rules[path].rate_limit is not None
             and origins.get(f"rules.{path}", BY_HAND) == BY_HAND
+            and f"rules.{path} rateLimit" not in origins
         ]
         if origins.get("rateLimit", BY_HAND) == BY_HAND:
             own.append(("/", PathRule(), self))

@@ -226,16 +226,6 @@ class RuleTests(WaysTestCase):
         self.assertIn("HTTP/2 200", preflight)
         self.assertNotIn("secret-", preflight)
 
-    def test_replacing_a_rule_names_the_guards_that_it_drops(self) -> None:
-        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
-        self.service.ood("init", "files", *place)
-        change = ("config", "-a", "files", "-s", "rules./admin")
-        self.service.ood(*change, "allow=192.0.2.0/24")
-        self.assertEqual("", self.service.run(*change, "allow=192.0.2.0/25 rateLimit=5").stderr)
-        self.assertIn(
-            "is now open to all addresses", self.service.run(*change, "rateLimit=9").stderr
-        )
-
     def test_repeated_deny_in_a_rule_refuses_all_its_addresses(self) -> None:
         place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
         self.service.ood("init", "files", *place)
@@ -248,22 +238,12 @@ class RuleTests(WaysTestCase):
         self.service.ood("init", "files", *place)
         self.set("files", {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"})
 
-        def warned(key: str, value: str) -> list[str]:
-            done = self.service.run("config", "-a", "files", "-s", key, value)
-            self.assertEqual(0, done.returncode, done.stderr)
-            return [text.split()[0] for text in done.stderr.split("Warning:")[1:]]
-
-        for pattern in ("/*.pdf", "/a/*/b", "/users/:id", "/(a|b)", "/a;/b"):
+        for pattern in ("/*.pdf", "/a/*/b", "/users/:id", "/(a|b)", "/a;/b", "/report*"):
             for change in (("basicAuthPaths", pattern), (f"rules.{pattern}", "allow=192.0.2.1")):
                 done = self.service.run("config", "-a", "files", "-s", *change)
                 self.assertEqual(1, done.returncode, change)
                 self.assertIn("is not a pattern", " ".join(done.stderr.split()))
-        self.assertEqual([], warned("basicAuthPaths", "/admin/*,/wiki/Special:Users"))
-        self.assertEqual(["/report*"], warned("basicAuthPaths", "/report*,/admin/*"))
-        self.assertEqual(["/report*"], warned("rules./report*", "allow=192.0.2.1"))
-        self.assertEqual(["0.0.0.0/0"], warned("deny", "0.0.0.0/0"))
-        self.assertEqual([], warned("deny", "all"))
-        self.assertEqual(["0.0.0.0/0"], warned("rules./x", "allow=192.0.2.1 deny=0.0.0.0/0"))
+        self.set("files", {"basicAuthPaths": "/admin/*,/wiki/Special:Users"})
 
     def test_each_command_says_what_it_opens_or_leaves_open(self) -> None:
         place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
@@ -281,20 +261,23 @@ class RuleTests(WaysTestCase):
         self.assertEqual(404, self.status("files.localhost", "/api/other"))
         self.assertIn("not the access rules: basicAuth", self.service.run("delete", "files").stderr)
 
-    def test_app_that_a_new_route_or_a_deletion_publishes_is_named(self) -> None:
-        for name in ("shop.example", "other.example", "panel"):
+    def test_change_opens_nothing_that_it_does_not_ask_to_open(self) -> None:
+        for name in ("shop.example", "panel"):
             place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
             self.service.ood("init", name, *place)
-        self.service.ood("start", "panel")
+            self.service.ood("start", name)
         self.set("shop.example", {"routes./a": "panel strip", "rules./a": "allow=192.0.2.1"})
-        done = self.service.run("config", "-a", "shop.example", "-s", "routes./b", "panel strip")
-        self.assertIn(
-            "is routed to panel, bypassing the access rules of shop.example/a", done.stderr
-        )
-        self.assertNotIn("only web app", self.service.run("delete", "other.example").stderr)
-        self.assertIn(
-            "panel is now the only web app", self.service.run("delete", "shop.example").stderr
-        )
+        self.set("shop.example", {"rules./a": "rateLimit=10/m"})
+        self.assertEqual(403, self.status("shop.example", "/a/x"))
+        route = ("config", "-a", "shop.example", "-s", "routes./b", "panel strip")
+        done = self.service.run(*route)
+        self.assertEqual(1, done.returncode)
+        self.assertIn("bypassing the access rules of shop.example/a", " ".join(done.stderr.split()))
+        self.assertNotIn("/b", self.service.ood("config", "-a", "shop.example", "-g", "routes"))
+        self.service.ood(*route, "--accept-loss", done.stderr.split("--accept-loss")[1].split()[0])
+        self.service.ood("config", "-a", "shop.example", "--unset", "rules./a.allow")
+        self.assertEqual(404, self.status("shop.example", "/a/x"))
+        self.assertIn("10/m", self.service.ood("config", "-a", "shop.example", "-g", "rules./a"))
 
 
 class WorkerPortTests(WaysTestCase):
@@ -352,12 +335,13 @@ class OwnerTests(WaysTestCase):
             package.write_text(json.dumps(content))
             self.assertEqual(status, self.status("files.localhost", "/package.json"))
 
-    def test_pattern_in_a_guard_of_the_project_causes_a_warning(self) -> None:
+    def test_pattern_in_a_guard_of_the_project_is_refused(self) -> None:
         source = self.add_project("stage", {})
         rules = {"/admin/**": {"allow": ["192.0.2.0/24"]}, "/*.js": "headers.X-Kind=script"}
         (source / "ood.json").write_text(json.dumps({"rules": rules}))
         done = self.service.run("update", "stage")
         self.assertEqual(1, " ".join((done.stdout + done.stderr).split()).count("not a pattern"))
+        self.assertEqual(1, done.returncode)
 
     def test_user_of_the_project_is_not_said_to_be_removed(self) -> None:
         self.add_project("stage", {"basicAuth": {"ann": HASH}})

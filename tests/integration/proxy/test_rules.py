@@ -152,8 +152,11 @@ class GateTests(RulesTestCase):
         self.assertEqual(401, self.get("/admin/", Authorization=wrong).status)
         self.assertNotIn("s3cret", (self.service.home / "config.json").read_text())
         self.service.ood("config", "-a", "site.example", "--unset", "basicAuthPaths")
-        out = self.service.ood("password", "site.example", "ann", "--remove")
-        self.assertIn("no longer requires a password", out)
+        self.assertEqual(
+            1, self.service.run("password", "site.example", "ann", "--remove").returncode
+        )
+        self.assertEqual(401, self.get("/").status)
+        self.service.ood("config", "-a", "site.example", "--unset", "basicAuth")
         self.assertEqual(200, self.get("/").status)
 
     def set_password(self, secret: str) -> None:

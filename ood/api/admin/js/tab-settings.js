@@ -130,7 +130,8 @@ async function form(root, { app = "", done, basicOf, only = "" }) {
     if (faults.length) throw Object.assign(new Error("invalid values"), { faults });
     if (edited.some(({ item }) => item.clashes)) return false;
     const byKey = (part) => Object.fromEntries(found.map((change) => [change.key, change[part]]));
-    const values = await saveSettings(path, { ...byKey("value"), ifUnchanged: byKey("stored") });
+    const replace = Boolean(app) || undefined; // the form has shown each value in full
+    const values = await saveSettings(path, { ...byKey("value"), ifUnchanged: byKey("stored"), replace });
     for (const { item, draft } of edited) {
       const now = item.draft;
       // Keep what was typed while the request was under way.

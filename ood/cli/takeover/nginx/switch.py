@@ -29,6 +29,7 @@ from ood.cli.takeover.service import read_document
 from ood.errors import ConflictError, OodError, Remedy, StartupError
 from ood.model.document import ACCESS_RULE_KEYS
 from ood.model.http.local_proxies import LOCAL_NETWORKS
+from ood.model.schema.conditions import as_complete
 from ood.net.listen import port_is_free
 
 FIRST_SPARE_PORT = 8443
@@ -67,7 +68,7 @@ class PortSwitch:
     async def _configure(self) -> None:
         for change in self._record.changes:
             if change.before is not None:
-                await self._ask(routes.change_app(change.app), change.values)
+                await self._ask(routes.change_app(change.app), as_complete(change.values))
                 continue
             if change.values.get("cwd") == NO_FILES:
                 os.makedirs(NO_FILES, exist_ok=True)
@@ -152,4 +153,4 @@ class PortSwitch:
             keys = ", ".join(sorted(kept))
             self._session.output.remark(f"{name} keeps {keys}, because of later changes.")
         before = {key: value for key, value in change.before.items() if key not in kept}
-        await self._ask(routes.change_app(name), before)
+        await self._ask(routes.change_app(name), as_complete(before))

@@ -6,6 +6,7 @@ import ipaddress
 from collections.abc import Iterable
 from functools import lru_cache
 
+from ood.model.values.networks import denied_networks
 from ood.proxy.core.forward import client_key
 
 ADDRESSES_REMEMBERED_MAX = 4096
@@ -62,8 +63,9 @@ class AddressRules:
 
     def __init__(self, allow: Iterable[str], deny: Iterable[str]) -> None:
         allowed = tuple(allow)
+        denied = denied_networks(allowed, tuple(deny))
         self._networks = NetworkTable(
-            [*((network, True) for network in allowed), *((network, False) for network in deny)]
+            [*((network, True) for network in allowed), *((network, False) for network in denied)]
         )
         self._otherwise = not allowed
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from ipaddress import ip_network
 from typing import Any
@@ -52,11 +52,17 @@ class Policy:
     def access(self) -> tuple[object, ...]:
         return self.allow, self.deny, self.users, self.limit
 
-    def changes_from(self, outer: Policy) -> dict[str, Any]:
-        """Return the keys of a path's rule that turn the ``outer`` policy into this one."""
+    def changes_from(self, outer: Policy, denied: Iterable[str] = ()) -> dict[str, Any]:
+        """Return the keys of a path's rule that turn the ``outer`` policy into this one.
+
+        :param denied: the networks that enclosing paths deny, which ood inherits and nginx doesn't.
+        """
         rule: dict[str, Any] = {}
         if (self.allow, self.deny) != (outer.allow, outer.deny):
-            rule |= {"allow": [*self.allow], "deny": [*self.deny]}
+            own = AddressFilter(self.allow, self.deny)
+            lifted = [network for network in denied if own.allows(ip_network(network))]
+            allow = (*self.allow, *lifted) if self.allow else ()
+            rule |= {"allow": [*dict.fromkeys(allow)], "deny": [*self.deny]}
         if self.users != outer.users:
             rule["basicAuth"] = [name for name, _ in self.users]
         if self.limit != outer.limit:

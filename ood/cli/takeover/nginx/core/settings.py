@@ -107,7 +107,8 @@ class SiteSettings:
         parent = outer[-1] if outer else location
         self._done[location.path] = location
         has_handler = self._add_handler(location, outer)
-        rule = location.policy.changes_from(parent.policy)
+        denied = (network for each in outer for network in each.policy.deny)
+        rule = location.policy.changes_from(parent.policy, denied)
         if headers := header_changes(location.headers, parent.headers):
             rule["headers"] = headers
         if location.match and (rule or has_handler):
