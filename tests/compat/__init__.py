@@ -16,3 +16,6 @@ Stored data has no such exception. Each archive has a home, and from the third o
 ``data-8.tar.xz``   a signing key, a mail server, an SSH key and another host's files
 =================== ======================================================================
 """
+
+LAST_RELEASE = "15d3286f"
+"""The commit of 1.1, from which upgrades are tested."""

@@ -70,15 +70,9 @@ class BackupTests(SynchronousTestCase):
 
 
 class MachineTests(SynchronousTestCase):
-    def subjects(self, here: str, answering: str, old: str = "") -> list[str]:
+    def subjects(self, here: str, answering: str) -> list[str]:
         machines = [
-            {
-                "name": name,
-                "address": "",
-                "here": name == here,
-                "answers": name in answering,
-                "version": "0.1.0" if name in old else "0.2.0",
-            }
+            {"name": name, "address": "", "here": name == here, "answers": name in answering}
             for name in "abc"
         ]
         cluster = {"machines": machines}
@@ -86,6 +80,3 @@ class MachineTests(SynchronousTestCase):
 
     def test_only_one_machine_reports_a_missing_one(self) -> None:
         self.assertEqual((self.subjects("b", "bc"), self.subjects("c", "bc")), (["a"], []))
-
-    def test_missing_machine_is_not_left_to_a_version_without_a_list_of_problems(self) -> None:
-        self.assertEqual(self.subjects("c", "bc", old="b"), ["a"])

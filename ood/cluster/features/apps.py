@@ -40,7 +40,7 @@ from ood.cluster.locks.leased import LOCK_LEASE_SECONDS
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import cancel_if_gone, wait_until_gone
 from ood.cluster.membership.standing import MemberState
-from ood.cluster.versions import machines_on_0_1
+from ood.cluster.versions import unsupported_machines
 from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import ClusterLock
@@ -56,8 +56,8 @@ from ood.model.schema import check_app
 
 TOPIC = "apps"
 VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
-"""Commands that a machine sends to another: see :meth:`.LocalApps.execute`. Older members know
-these names; ``notify`` sends a signal.
+"""Commands that a machine sends to another: see :meth:`.LocalApps.execute`. ``notify``
+sends a signal.
 """
 EXTEND_SECONDS = 3.0
 """Interval between trial extensions; several fit into
@@ -132,7 +132,7 @@ class ClusterApps(BackgroundService):
         return sorted(self._members.answering - {self._members.me})
 
     def outdated(self) -> list[str]:
-        return machines_on_0_1(self._members.machines.values())
+        return unsupported_machines(self._members.machines.values())
 
     def has_one_version(self) -> bool:
         return len({machine.version for machine in self._members.machines.values()}) == 1

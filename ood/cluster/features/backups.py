@@ -10,7 +10,6 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from http import HTTPStatus
 from shlex import quote
 
 import msgspec
@@ -19,7 +18,6 @@ from twisted.logger import Logger
 
 from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
-from ood.api.types import PREFIX
 from ood.backups.core.restic_snapshots import ResticSnapshot
 from ood.cluster.features.accounts.replica import JOINED_FILE
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
@@ -210,25 +208,18 @@ class SharedRepository(BackgroundService):
                 return dict.fromkeys(names if is_off_site else (), error.message)
         if not is_off_site:
             return {}
-        asked = [Deferred.fromCoroutine(self._ask_to_follow(name, own)) for name in names]
+        asked = [Deferred.fromCoroutine(self._ask_to_follow(name)) for name in names]
         errors = await with_plain_cancellation(gatherResults(asked, consumeErrors=True))
         return {name: error for name, error in zip(names, errors, strict=True) if error}
 
-    async def _ask_to_follow(self, name: str, own: MemberRepository) -> str:
+    async def _ask_to_follow(self, name: str) -> str:
         if name not in self._members.answering:
             return "it doesn't respond"
         try:
             path = f"/cluster/{TOPIC}/follow"
             return str((await self._members.ask(name, "POST", path, seconds=OPEN_SECONDS))["error"])
         except OodError as error:
-            if error.http_status != HTTPStatus.NOT_FOUND:
-                return error.message
-        try:
-            path, body = f"{PREFIX}/backups/place", {"place": own.place, "key": own.key}
-            await self._members.ask(name, "PUT", path, body, seconds=OPEN_SECONDS)
-        except OodError as error:
-            return f"its older version of ood needs credentials of its own: {error.message}"
-        return ""
+            return error.message
 
     def is_interchangeable(self, snapshot: ResticSnapshot) -> bool:
         machines, app = self._members.machines, self._store.document.apps.get(snapshot.app)
@@ -236,7 +227,7 @@ class SharedRepository(BackgroundService):
             return False  # each member has other files
         if known := self._known.get(snapshot.origin.id):
             return known.member == snapshot.member or known.member in machines
-        # Older versions of ood publish no ID.
+        # Backups by earlier versions of ood have no ID.
         return snapshot.member in machines.keys() - {it.member for it in self._known.values()}
 
     def troubles(self) -> list[Trouble] | None:

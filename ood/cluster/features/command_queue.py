@@ -1,8 +1,7 @@
 """Commands that aren't part of the document, kept for the machines that they didn't reach.
 
 Each is the key ``QUEUE/MACHINE/COMMAND/APP`` until it is done, so repeating one adds nothing. A
-machine executes its own. ood 0.1 knows only the queue ``later/``; another machine sends it the
-rest.
+machine executes its own.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from ood.cluster.features.dependencies import ClusterContext
-from ood.cluster.versions import choose_coordinator, runs_ood_0_1
+from ood.cluster.membership.coordinator import choose_coordinator
 from ood.common.background import BackgroundService
 from ood.common.clock import PeriodicCall
 from ood.errors import OodError, StoreError, UnavailableError
@@ -128,13 +127,8 @@ class CommandQueue(BackgroundService):
         members = self._members
         if command.machine == members.me:
             return self._shared.quorum
-        if choose_coordinator(members) != members.me:
-            return False
-        machine = members.machines.get(command.machine)
-        if machine is None:  # it has left, so its commands are dropped
-            return True
-        unknown = runs_ood_0_1(machine) and command.key.startswith(QUEUE)
-        return unknown and machine.name in members.answering
+        has_left = command.machine not in members.machines  # then its commands are dropped
+        return has_left and choose_coordinator(members) == members.me
 
     async def _run(self, command: QueuedCommand) -> None:
         try:

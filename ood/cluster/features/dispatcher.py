@@ -26,7 +26,6 @@ from ood.cluster.membership.members import cancel_if_gone
 from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
 from ood.events.consent import consent_headers
-from ood.model.data.snapshots import Snapshot
 from ood.model.deployment.release import Step
 from ood.model.monitoring.actions import origin_headers
 from ood.model.schema import APP_KEYS, parse_value
@@ -141,8 +140,6 @@ class ClusterDispatcher(TaskService):
             answer = await cancel_if_gone(self._members, machine, work)
         if isinstance(answer, dict) and "packages" in answer:
             answer["packages"] = []  # the client would install them on the wrong machine
-        if operation.answer == "KeptCopyList":  # ood 0.1 leaves out fields that clients read
-            return msgspec.convert(answer, dict[str, list[Snapshot]])
         return answer
 
     async def _stream(

@@ -111,7 +111,7 @@ class FileTransfer:
         return bool(theirs) and theirs == await deferToThread(_digest, path)
 
     async def _digest_on(self, machine: str, path: str) -> str:
-        with suppress(OodError):  # an older ood can't tell
+        with suppress(OodError):
             found = await self._ask(machine, "POST", f"/cluster/{TOPIC}/digest", {"path": path})
             return str(found["digest"])
         return ""

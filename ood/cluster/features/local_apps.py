@@ -402,7 +402,7 @@ class LocalApps(BackgroundService):
         """Remove all data of a deleted app from this machine."""
         await self._wait_for_document(name, None)
         if name in self._store.document.apps:
-            return  # ood 0.1 has let a new app take the name
+            return  # a new app has the name, and its data must stay
         await self._purge_here(name, self.releases.owner(name) or None)
 
     # -- trials

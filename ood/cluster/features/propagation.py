@@ -30,19 +30,11 @@ from ood.api.types import EFFECT_APPS_MAX, EFFECT_HEADER, EFFECT_HEADER_ALIAS, P
 from ood.cluster.features.command_queue import QUEUES, QueuedCommand
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.view.api import ClusterRouter
-from ood.cluster.store.codec import json_round_trip
 from ood.cluster.store.document import ClusterStore
-from ood.cluster.versions import (
-    choose_coordinator,
-    machines_on_0_1,
-    runs_ood_0_1,
-    unreadable_by_0_1,
-)
 from ood.common.background import BackgroundService, with_plain_cancellation
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, Remedy, UnavailableError
 from ood.model.cluster.members import Machine
-from ood.model.cluster.merge import without_machine_settings
 from ood.model.monitoring.problems import Trouble
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.conditions import IF_UNCHANGED
@@ -56,7 +48,6 @@ and the time until a dead machine is known to be away.
 AWAY_SECONDS = 1.0
 """Time for a machine that is known to be away, in case it has just come back."""
 POLL_SECONDS = 0.5
-DOCUMENT_SECTIONS = ("settings", "apps", "services")
 AWAY = "it doesn't respond and will catch up when it is back"
 
 
@@ -147,8 +138,6 @@ class PropagationChecker(BackgroundService):
         """
         if machine.name == self._members.me:
             reason = await self._reason_here(app)
-        elif runs_ood_0_1(machine):
-            reason = await self._reason_of_0_1(machine, app, seconds)
         else:
             path = f"/cluster/{TOPIC}/here{_query(app)}"
             reason = (await self._members.ask(machine.name, "GET", path, seconds=seconds))["reason"]
@@ -171,40 +160,18 @@ class PropagationChecker(BackgroundService):
         app = self._store.document.apps.get(name or "")
         return "; ".join(map(str, self._trouble(name))) if name and app and app.running else ""
 
-    async def _reason_of_0_1(self, machine: Machine, app: str | None, seconds: float) -> str:
-        """Compare the documents: ood 0.1 shows its own only as part of a backup."""
-        path = f"{PREFIX}/cluster/backup"
-        theirs = (await self._members.ask(machine.name, "GET", path, seconds=seconds))["document"]
-        await self._store.catch_up()
-        ours = json_round_trip(without_machine_settings(self._store.document))
-        if app is None and all(theirs.get(key) == ours.get(key) for key in DOCUMENT_SECTIONS):
-            return ""
-        if app and theirs.get("apps", {}).get(app) == ours.get("apps", {}).get(app):
-            return ""
-        if unknown := unreadable_by_0_1(without_machine_settings(self._store.document)):
-            return f"its version of ood can't read {', '.join(unknown)}; upgrade it"
-        raise UnavailableError("it still has an earlier configuration")
-
     def troubles(self) -> Iterator[Trouble]:
-        """Yield a problem for each machine whose ood is too old for the document."""
+        """Yield a problem if this machine's ood is too old for the document."""
         me, unread = self._members.me, self._store.unread
-        causes = {}
         if self._store.fault:
-            causes[me] = f"can't apply changes: {self._store.fault}"
+            cause = f"can't apply changes: {self._store.fault}"
         elif unread.keys:
             keys = ", ".join(map(unread.describe, unread.keys))
-            causes[me] = f"can't read {keys} and keeps the previous configuration"
-        old = machines_on_0_1(self._members.machines.values())
-        tells = old and choose_coordinator(self._members) == me
-        if tells and (
-            keys := ", ".join(unreadable_by_0_1(without_machine_settings(self._store.document)))
-        ):
-            causes |= dict.fromkeys(old, f"can't read {keys} and can't apply changes")
-        for name, cause in causes.items():
-            text = f"The version of ood on {name} {cause}. Upgrade it."
-            yield Trouble(
-                kind="version", subject=name, cause=text, remedies=(Remedy("", "ood cluster"),)
-            )
+            cause = f"can't read {keys} and keeps the previous configuration"
+        else:
+            return
+        text = f"The version of ood on {me} {cause}. Upgrade it."
+        yield Trouble(kind="version", subject=me, cause=text, remedies=(Remedy("", "ood cluster"),))
 
 
 def _query(app: str | None) -> str:

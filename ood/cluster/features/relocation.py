@@ -204,7 +204,7 @@ class RelocationChecker(BackgroundService):
     async def _lacks_directory(self, machine: str, path: str) -> bool:
         if machine == self._members.me:
             return not userfiles.is_directory(path)
-        with suppress(OodError):  # it is away or runs an older ood, and reports the lack itself
+        with suppress(OodError):  # it is away, and reports the lack itself
             found = await self._members.ask(machine, "POST", f"/cluster/{TOPIC}", {"path": path})
             return not found["isDirectory"]
         return False
@@ -212,7 +212,7 @@ class RelocationChecker(BackgroundService):
     async def written_on(self, machine: str, name: str, app: App) -> tuple[list[str] | None, bool]:
         if not app.is_program:
             return [], True
-        with suppress(OodError):  # it has just failed, or runs an older ood
+        with suppress(OodError):  # it has just failed
             if machine == self._members.me:
                 return await self._search(name, app), True
             if machine in self._members.answering:

@@ -17,8 +17,8 @@ from ood.cluster.features.dependencies import ClusterContext, FeatureDependencie
 from ood.cluster.features.packages import PackageFollower, WantedPackages
 from ood.cluster.features.standby_files import current_at
 from ood.cluster.features.view.quorum import quorum_trouble
+from ood.cluster.membership.coordinator import choose_coordinator
 from ood.cluster.store.standbys import STANDBYS, StandbyRecords
-from ood.cluster.versions import choose_coordinator
 from ood.common.background import BackgroundService, deferred
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, LossyRemedy, Remedy, UnavailableError

@@ -56,7 +56,7 @@ from ood.cluster.membership.probe import ProbeVerdict
 from ood.cluster.membership.standing import StandingMonitor
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.store.standbys import StandbyRecords
-from ood.cluster.versions import check_all_can_read
+from ood.cluster.versions import check_versions
 from ood.common.home import StateDirectory
 from ood.errors import StartupError
 from ood.model.cluster.members import ETCD_CLIENTS_PORT
@@ -244,7 +244,7 @@ class ClusterSubsystem(Service):
         return replace(plan_recovery(home, alone, former), responding=tuple(responding))
 
     def _check_change(self, before: Document, after: Document) -> None:
-        check_all_can_read(self._channel.members.machines.values(), before, after)
+        check_versions(self._channel.members.machines.values())
         standbys.check_change(self._standbys, before, after)
 
     def _has_app(self, name: str) -> bool:

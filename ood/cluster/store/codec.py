@@ -14,7 +14,6 @@ from typing import Any
 
 import msgspec
 
-from ood.cluster.versions import APP_KEYS_0_1
 from ood.errors import ConflictError, InvalidError, StoreError
 from ood.model.document import CLOSED, App, Document, Settings, to_plain
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, check_settings, parse_document, parse_value
@@ -25,6 +24,10 @@ DOCUMENT_BYTES_MAX = 1_400_000
 UPDATE_HINT = "upgrade ood on this server, or run the command on one with a newer version"
 CLOSED_IF_UNREAD = {"private": True}
 """The stored ``maintenance`` that closes an app on members that can't read its access rules."""
+BASIC_RULE_KEYS = frozenset(
+    ("allow", "basicAuth", "basicAuthPaths", "clientCa", "deny", "rateLimit")
+)
+"""Access rules with which an unreadable app goes on serving, in its last readable state."""
 
 
 class _RawDocument(msgspec.Struct):
@@ -184,7 +187,7 @@ class DocumentCodec:
 
 
 def _encode_app(app: App) -> bytes:
-    if app.access_rule_keys <= APP_KEYS_0_1:  # every version enforces these
+    if app.access_rule_keys <= BASIC_RULE_KEYS:
         return msgspec.json.encode(app)
     plain = {"maintenance": CLOSED_IF_UNREAD, **to_plain(app)}
     if app.running and app.maintenance_allow:

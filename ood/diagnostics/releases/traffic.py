@@ -18,7 +18,7 @@ from ood.traffic.routes.statistics import RouteStatistics
 class TrafficQuery(msgspec.Struct, frozen=True):
     """Asks for the last ``seconds`` of an app's release, and the end of the previous release.
 
-    :ivar is_total: asks for all of the release instead, which an older member ignores.
+    :ivar is_total: asks for all of the release instead.
     """
 
     app: str

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 
-from ood.cluster.versions import APP_KEYS_0_1, EVENTS_0_1, SETTINGS_KEYS_0_1, VERSION_0_1
+from tests.compat import LAST_RELEASE
 from tests.integration.cluster.case import MachinesCase
 from tests.support.container import ROOT
 from tests.support.forks import PYTHON
@@ -13,20 +13,12 @@ from tests.support.http import Answer, Client
 from tests.support.machines import Machine
 from tests.support.ood import PROGRAMS, wait_until
 
-RELEASED = "0c35fca3"
-"""The last release of ood 0.1."""
 HOST = "shop.localhost"
 SERVER = """
 require('http').createServer((request, response) => {
   const headers = request.url === '/cached' ? {'Cache-Control': 'public, max-age=3600'} : {};
   response.writeHead(200, headers).end(`${process.pid} ${Math.random()}`);
 }).listen(process.env.PORT);
-"""
-KNOWN = """
-import json
-from ood.events import KINDS
-from ood.model.schema import APP_KEYS, SETTINGS_KEYS
-print(json.dumps([sorted(APP_KEYS), sorted(SETTINGS_KEYS), sorted(KINDS)]))
 """
 NEWER_SETTING = """
 import json, sys, zlib
@@ -50,7 +42,7 @@ react(main, [Path(sys.argv[1])])
 
 
 class RollingUpgradeTests(MachinesCase):
-    """server1 runs the released ood 0.1, the others this version."""
+    """server1 runs the last release, the others this version."""
 
     disks = True
 
@@ -58,15 +50,15 @@ class RollingUpgradeTests(MachinesCase):
         super().setUp()
         self.old, self.new, self.other = self.machines.values()
         archive = subprocess.run(
-            ["git", "archive", RELEASED, "ood"], cwd=ROOT, capture_output=True, check=False
+            ["git", "archive", LAST_RELEASE, "ood"], cwd=ROOT, capture_output=True, check=False
         )
         if archive.returncode:
             self.skipTest("the history has no releases")
         code = self.old.directory / "released"
         code.mkdir()
         subprocess.run(["tar", "-x", "-C", code], input=archive.stdout, check=True)
-        self.released = ("env", f"PYTHONPATH={code}", PYTHON)
-        twistd = (*self.released, str(PROGRAMS / "twistd"), "-n", "--pidfile=", "ood")
+        released = ("env", f"PYTHONPATH={code}", PYTHON)
+        twistd = (*released, str(PROGRAMS / "twistd"), "-n", "--pidfile=", "ood")
         start = self.old.popen
         self.as_released = self.patch(
             self.old, "_started", lambda log: start(*twistd, stdout=log, stderr=log)
@@ -105,32 +97,18 @@ class RollingUpgradeTests(MachinesCase):
         site.mkdir()
         (site / "package.json").write_text('{"name": "shop", "version": "1.0.0"}')
         (site / "server.js").write_text(SERVER)
-        added = " ".join(self.new.ood("init", "shop", str(site), "--domain", HOST).split())
-        self.assertIn("is NOT sandboxed, because ood on server1 is too old", added)
+        self.new.ood("init", "shop", str(site), "--domain", HOST)
         self.new.ood("config", "-a", "shop", "-s", "cache", "true")
         self.new.ood("start", "shop")
-        self.check_list_of_released_keys()
-        self.check_new_settings_are_refused_and_stop_works()
+        self.check_stop_and_start_reach_the_other_version()
         self.check_events_of_the_old_machine_arrive()
         self.check_copies_on_the_old_machine_can_be_listed_and_restored()
         self.check_missed_cache_clear_is_made_up_for(self.old)
-        self.check_upgrade_allows_new_settings()
+        self.check_upgraded_machine_follows_changes()
         self.check_setting_of_a_later_version_holds_back_only_its_app()
         self.check_missed_stop_is_named_and_made_up_for()
 
-    def check_list_of_released_keys(self) -> None:
-        listed = [sorted(keys) for keys in (APP_KEYS_0_1, SETTINGS_KEYS_0_1, EVENTS_0_1)]
-        self.assertEqual(json.loads(self.old.shell(*self.released, "-c", KNOWN)), listed)
-
-    def check_new_settings_are_refused_and_stop_works(self) -> None:
-        for command in (
-            ("config", "-a", "shop", "-s", "confine", "true"),
-            ("config", "-s", "audit", "false"),
-            ("config", "-s", "notify", '[{"command": ["/bin/true"], "events": ["problem"]}]'),
-        ):
-            done = self.new.run(*command)
-            self.assertEqual(done.returncode, 1, done.stderr)
-            self.assertIn("upgrade ood on server1 first", done.stderr)
+    def check_stop_and_start_reach_the_other_version(self) -> None:
         self.new.ood("stop", "shop")
         self.assertEqual(self.answer(self.old).status, 503)
         self.old.ood("start", "shop")
@@ -169,7 +147,7 @@ class RollingUpgradeTests(MachinesCase):
         self.heal()
         wait_until(lambda: self.cached(machine) != before, "its cache is cleared")
 
-    def check_upgrade_allows_new_settings(self) -> None:
+    def check_upgraded_machine_follows_changes(self) -> None:
         self.old.kill()
         self.old.boot()
         self.as_released.restore()
@@ -178,7 +156,7 @@ class RollingUpgradeTests(MachinesCase):
 
         def has_old_version() -> bool:
             machines = self.new.api("/cluster")["machines"]
-            return any(machine["version"].startswith(VERSION_0_1) for machine in machines)
+            return len({machine["version"] for machine in machines}) > 1
 
         wait_until(lambda: not has_old_version(), "its new version is known")
         self.new.ood("config", "-s", "audit", "false")

@@ -1,4 +1,4 @@
-"""Upgrading earlier releases to the current package under systemd needs no manual step."""
+"""Upgrading the last release to the current package under systemd needs no manual step."""
 
 from __future__ import annotations
 
@@ -12,13 +12,11 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
-from tests.integration.package.upgraded import PACKAGED, SHORT
+from tests.compat import LAST_RELEASE
 from tests.support import container
 from tests.support.package import built_package
 
 ROOT = container.ROOT
-FIRST = "574ef39"
-"""The release that was installed with pip."""
 BUILT = ROOT / ".venv-test" / "released"
 """Caches the packages of releases, which take minutes to build."""
 BUILD_SECONDS_MAX = 1200
@@ -60,7 +58,9 @@ class UpgradeTests(SynchronousTestCase):
         self.package = built_package()
         if missing := container.lacks():
             self.skipTest(missing)
-        if subprocess.run(["git", "cat-file", "-e", FIRST], cwd=ROOT, check=False).returncode:
+        if subprocess.run(
+            ["git", "cat-file", "-e", LAST_RELEASE], cwd=ROOT, check=False
+        ).returncode:
             self.skipTest("the history has no releases")
         self.given = Path(tempfile.mkdtemp(prefix="ood-upgrade-", dir="/tmp"))
         self.given.chmod(0o755)  # Node is downloaded as a non-root user
@@ -68,19 +68,13 @@ class UpgradeTests(SynchronousTestCase):
 
     def test_every_app_answers_after_the_upgrade(self) -> None:
         """Every app answers after the upgrade, and clients at most had to wait."""
-        check_out(FIRST, self.given / "release")
-        run("/usr/bin/python3", "-m", "venv", self.given / "pip")
-        wanted = (f"{self.given}/release[node]", "setuptools>=68", "wheel")
-        run(self.given / "pip/bin/pip", "download", "-q", "-d", self.given / "wheels", *wanted)
-        for commit in PACKAGED:
-            shutil.copy(build(commit, self.given / commit), self.given / f"{commit}.deb")
+        source, pip = self.given / "source", self.given / "pip"
+        check_out(LAST_RELEASE, source)
+        run("/usr/bin/python3", "-m", "venv", pip)
+        run(pip / "bin/pip", "download", "-q", "-d", self.given / "wheels", f"{source}[node]")
+        shutil.copy(build(LAST_RELEASE, self.given / "release"), self.given / "released.deb")
         shutil.copy(self.package, self.given / "now.deb")
         output = container.run("tests.integration.package.upgraded", {}, self.given)
-        for release, line in zip((FIRST, *PACKAGED), output.splitlines(), strict=True):
-            found = json.loads(line)
-            failures = found["failures"]
-            if release == FIRST:  # whenever it stops, it may reset each client's newest connection
-                resets = [one for one in failures if "ConnectionResetError" in one][:SHORT]
-                failures = [one for one in failures if one not in resets]
-            self.assertEqual((found["missing"], failures), ([], []), f"{release}: {line}")
-            self.assertEqual(found["changed"], [], f"{release} would load new files: {line}")
+        found = json.loads(output)
+        self.assertEqual((found["missing"], found["failures"]), ([], []), output)
+        self.assertEqual(found["changed"], [], f"the old service would load new files: {output}")

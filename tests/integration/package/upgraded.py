@@ -1,4 +1,4 @@
-"""Upgrade earlier releases of ood to the current package, under load and a real systemd.
+"""Upgrade the last release of ood to the current package, under load and a real systemd.
 
 ``test_upgrade.py`` runs this.
 """
@@ -8,9 +8,7 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
-from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from pathlib import Path
 
 from tests.support.container import GIVEN
@@ -27,8 +25,6 @@ APPS = {
 }
 """One app of each type; ``site`` gets port 3001."""
 KEEP_ALIVE, SHORT = 0, 4
-PACKAGED = ("34c36461", "595ee532", "c100ead8", "52b5ec96")
-"""Releases that were Debian packages: the first and the latest three."""
 
 
 def write_sites() -> None:
@@ -41,22 +37,8 @@ def write_sites() -> None:
     run("chown", "-R", "www-data", "/srv")
 
 
-def from_pip() -> None:
-    """Install the first release, as its docs/service.md says."""
-    run("python3", "-m", "venv", "/opt/ood")
-    run("/opt/ood/bin/pip", "install", f"{GIVEN}/release[node]")
-    run("ln", "-s", "/opt/ood/bin/ood", "/usr/local/bin/ood")
-    run("ood", "install")
-
-
-def from_package(commit: str) -> None:
-    run("dpkg", "--install", f"{GIVEN}/{commit}.deb")
-
-
-def purge() -> None:
-    """Remove ood completely."""
-    purge_with_data()
-    Path("/usr/local/bin/ood").unlink(missing_ok=True)
+def install_release() -> None:
+    run("dpkg", "--install", f"{GIVEN}/released.deb")
 
 
 def answering() -> list[str]:
@@ -75,9 +57,9 @@ def own_files() -> set[str]:
     return {*found.splitlines()}
 
 
-def upgrade(install: Callable[[], None]) -> dict[str, object]:
-    """Install an earlier ood with apps, upgrade it, and return the outcome."""
-    install()
+def upgrade() -> dict[str, object]:
+    """Install the last release with apps, upgrade it, and return the outcome."""
+    install_release()
     for name, options in APPS.items():
         run("ood", "init", name, *options)
         run("ood", "start", name)
@@ -94,7 +76,7 @@ def upgrade(install: Callable[[], None]) -> dict[str, object]:
     finally:
         load.stop()
     missing = sorted({*APPS} - {*answering()})
-    purge()
+    purge_with_data()
     return {"missing": missing, "failures": load.failures, "changed": changed, "said": said}
 
 
@@ -108,7 +90,7 @@ def occupy(seconds: int) -> subprocess.Popen[bytes]:
 
 def check_busy_service_keeps_its_files() -> None:
     """Upgrade while a command outlasts the wait, and again while one ends during it."""
-    from_package(PACKAGED[-1])
+    install_release()
     run("ood", "init", "site", *APPS["site"])
     run("ood", "start", "site")
     before = own_files()
@@ -125,7 +107,7 @@ def check_busy_service_keeps_its_files() -> None:
 
 
 def main() -> None:
-    """Print the outcome of each release's upgrade."""
+    """Print the outcome of the upgrade."""
     prepare()
     for program in ("node", "npm"):  # don't use the host's Node
         while place := shutil.which(program):
@@ -134,8 +116,7 @@ def main() -> None:
         Path(place).parent.mkdir(parents=True, exist_ok=True)
         Path(place).write_text(f"[global]\nno-index = 1\nfind-links = {GIVEN}/wheels\n")
     write_sites()
-    for install in (from_pip, *(partial(from_package, commit) for commit in PACKAGED)):
-        print(json.dumps(upgrade(install)), flush=True)
+    print(json.dumps(upgrade()), flush=True)
     check_busy_service_keeps_its_files()
 
 

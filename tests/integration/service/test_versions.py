@@ -1,4 +1,4 @@
-"""``ood doctor`` notices a service or a member of another version, and nothing refuses it."""
+"""``ood doctor`` notices a service or a member of another version; few are refused."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from tests.integration.cluster.case import MachinesCase
 from tests.support.forks import PYTHON
 from tests.support.ood import PROGRAMS, RunningOod, wait_until
 
-OLD = "0.2.20260101000000.1767225600+gaaaaaaa"
-NEW = "0.2.20260102000000.1767312000+gbbbbbbb"
+OLD = "1.1.20270101000000.1767225600+gaaaaaaa"
+NEW = "1.1.20270102000000.1767312000+gbbbbbbb"
 
 
 def install_old(service: RunningOod) -> Path:
@@ -50,15 +50,27 @@ class StaleServiceTests(SynchronousTestCase):
 class MixedClusterTests(MachinesCase):
     names = ("server1", "server2")
 
-    def test_machine_of_another_version_joins_and_is_named(self) -> None:
+    def start_beside(self, version: str) -> None:
         current, old = self.machines.values()
-        install_old(old)
+        install_old(old).write_text(version)
         twistd = (PYTHON, str(PROGRAMS / "twistd"), "-n", "--pidfile=", "ood")
         # The fork server has already imported the current ood.
         self.patch(old, "_started", lambda log: old.popen(*twistd, stdout=log, stderr=log))
         old.start()
         current.start()
         current.ood("cluster", "create")
+
+    def test_machine_older_than_the_last_release_is_refused(self) -> None:
+        current, old = self.machines.values()
+        self.start_beside("1.0.20270102045303.1798865583+g52b5ec9")
+        with self.assertRaisesRegex(AssertionError, "upgrade every server to 1.1 first"):
+            old.join(current)
+        self.assertEqual([one["name"] for one in current.api("/cluster")["machines"]], ["server1"])
+        current.ood("config", "-s", "audit", "false")
+
+    def test_machine_of_another_version_joins_and_is_named(self) -> None:
+        current, old = self.machines.values()
+        self.start_beside(OLD)
         old.join(current)
         wait_until(lambda: current.sees(*self.names), "both machines answer")
         version = current.api("/version")["ood"]

@@ -11,12 +11,11 @@ from twisted.internet.task import deferLater
 
 from ood.cluster.etcd.external import read_credentials
 from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_url
-from ood.cluster.features.lifecycle.link import EtcdLink, read_document
+from ood.cluster.features.lifecycle.link import EtcdLink
 from ood.cluster.membership.roster import MACHINES, RosterEntry, decode_roster
-from ood.cluster.versions import check_all_can_read, runs_ood_0_1
+from ood.cluster.versions import check_versions
 from ood.errors import Remedy, UnavailableError
 from ood.model.cluster.members import ETCD_PEERS_PORT, Machine
-from ood.model.document import Document
 
 SETTLED_SECONDS = 10.0
 """Time for which etcd may refuse a new member: it requires 5 s of contact with all existing
@@ -91,8 +90,7 @@ async def prepare_join(link: EtcdLink, machine: Machine) -> Mapping[str, Any]:
 
     :raises OodError: it can't join now.
     """
-    if runs_ood_0_1(machine):
-        check_all_can_read([machine], Document(), (await read_document(link.values))[1])
+    check_versions([machine])
     membership, peers = link.membership, dict[str, str]()
     machines = decode_roster(await link.shared.read(MACHINES))
     etcd = membership.etcd

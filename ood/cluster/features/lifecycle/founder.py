@@ -49,7 +49,7 @@ from ood.cluster.features.lifecycle.former_cluster import (
     forget_former_cluster,
     read_former_cluster,
 )
-from ood.cluster.features.lifecycle.join_errors import check_source_address, etcd_failure
+from ood.cluster.features.lifecycle.join_errors import etcd_failure
 from ood.cluster.features.lifecycle.link import (
     EtcdLink,
     change_document,
@@ -80,7 +80,7 @@ from ood.cluster.store.codec import DocumentCodec
 from ood.cluster.store.document import DOCUMENT
 from ood.cluster.store.replicated import SHARED
 from ood.cluster.store.values import new_key as new_secret
-from ood.cluster.versions import check_all_can_read
+from ood.cluster.versions import check_versions
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
 from ood.common.clock import to_rfc3339, wall_time
@@ -303,8 +303,7 @@ class ClusterFounder:
         ):
             try:
                 members = [entry.machine for entry in data.machines.values()]
-                if data.peers:
-                    check_source_address(machine, source, members)
+                check_versions(members)
                 await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
                 await bring_apps(link, machine, members)
                 return await self._become_member(membership, data.machines)
@@ -337,9 +336,7 @@ class ClusterFounder:
             if name in local.apps and local.apps[name].source == app.source
         ]
         local = without_apps(local, recovered)  # their databases here will be set aside
-        new = with_local_apps(shared, local, machine, root=root, former=former)
-        check_all_can_read(members, shared, new)
-        return new
+        return with_local_apps(shared, local, machine, root=root, former=former)
 
     async def _promote(self, link: EtcdLink, machine: Machine) -> None:
         """Promote this machine's etcd to a voting member once it has caught up."""

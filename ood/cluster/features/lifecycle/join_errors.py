@@ -2,30 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from shlex import quote
-
-from ood.cluster.versions import runs_ood_0_1
 from ood.errors import ConflictError, OodError, UnavailableError
-from ood.model.cluster.members import Machine
 
 TOO_OLD = "incompatible with current running cluster"
 """etcd's exit message if all members have a newer minor version than it has."""
-
-
-def check_source_address(machine: Machine, source: str, members: Iterable[Machine]) -> None:
-    """Check that all members accept a joining machine's connections from ``source``.
-
-    :raises ConflictError: ``source`` isn't the machine's address, which the etcd of ood 0.1
-        requires.
-    """
-    old = ", ".join(member.name for member in members if runs_ood_0_1(member))
-    if old and source != machine.address:
-        raise ConflictError(
-            f"this server connects from {source}, not from {machine.address}, which the version "
-            f"of ood on {old} doesn't accept",
-            f"upgrade ood on {old} first, or join with --address {quote(source)}",
-        )
 
 
 def etcd_failure(reason: str) -> OodError:

@@ -17,7 +17,6 @@ from ood.cluster.features.lifecycle.link import EtcdLink, change_document, read_
 from ood.cluster.features.lifecycle.superseded import PassiveRecord, add_superseded
 from ood.cluster.features.standby_files import read_records
 from ood.cluster.features.unsynced.keeping import keep_written_files
-from ood.cluster.versions import check_all_can_read
 from ood.interfaces import IStore
 from ood.model.cluster.members import Invitation, Machine, NewMember, runs_on
 from ood.model.document import Document
@@ -62,11 +61,9 @@ class Readmission:
         recovery, root = self._record.cluster.proof.recovery, os.geteuid() == 0
 
         def merge(shared: Document) -> Document:
-            new = readmitted_document(
+            return readmitted_document(
                 shared, self._local, me, others, recovery, revision=self._record.revision, root=root
             )
-            check_all_can_read(members, shared, new)
-            return new
 
         _, shared, _ = await read_document(link.values)
         merged = merge(shared).apps

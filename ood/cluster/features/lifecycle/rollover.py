@@ -199,7 +199,7 @@ class CaRollover(BackgroundService):
     async def _ask(self, machine: str) -> CaReport:
         """Ask a machine which CA it uses.
 
-        :raises OodError: the machine is offline, or too old to support a rollover.
+        :raises OodError: the machine is offline.
         """
         if machine == self._members.me:
             return self._known()
@@ -237,7 +237,7 @@ class CaRollover(BackgroundService):
                 continue
             try:
                 found = await self._ask(machine)
-            except OodError:  # it is away, or runs an older version
+            except OodError:  # it is away
                 continue
             is_current = self._shared.quorum and _pin(found.authority) == self._current_pin
             is_other = (local.key, len(local.trusted)) != (

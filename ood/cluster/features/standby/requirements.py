@@ -110,7 +110,7 @@ async def find_gap(
         await check_app(deps, app, cluster.members.me)
         theirs = own = system_name()
         if peer in cluster.members.answering:
-            with suppress(OodError):  # it has just failed, or runs an older ood
+            with suppress(OodError):  # it has just failed
                 theirs = await cluster.members.ask(peer, "GET", "/cluster/standbys/system")
         check_system(app, own, peer, theirs)
     except RequirementError as error:

@@ -8,7 +8,6 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.cluster.features.view.fanout import FanoutClient, StreamFollower
-from ood.cluster.versions import EVENTS_0_1
 from ood.common.background import BackgroundService
 from ood.events.bus import KINDS, Event, EventBus
 
@@ -49,11 +48,8 @@ class ClusterEvents(BackgroundService):
             self._background.run(f"the events of {name}", self._follow(name))
 
     async def _follow(self, name: str) -> None:
-        def path() -> str:
-            known = EVENTS_0_1 if self._others.runs_ood_0_1(name) else KINDS
-            kinds = ",".join(kind for kind in known if kind != COMMON)
-            return f"/events?kinds={kinds}&last={LAST_EVENTS}"
-
+        kinds = ",".join(kind for kind in KINDS if kind != COMMON)
+        path = f"/events?kinds={kinds}&last={LAST_EVENTS}"
         received = partial(self._received, name)
         try:
             await StreamFollower(self._others, self._clock, name, path, received).run()

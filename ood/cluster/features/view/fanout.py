@@ -13,7 +13,6 @@ from twisted.internet.task import deferLater
 from ood.api.types import PREFIX
 from ood.cluster.features.view.merge import Plain
 from ood.cluster.features.view.problems import PROBLEMS
-from ood.cluster.versions import runs_ood_0_1
 from ood.common.lines import LineSplitter, TooLongError
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IReplicatedStore, Metric
@@ -75,10 +74,6 @@ class FanoutClient:
         if self.me in answering and name not in answering:
             return False
         return self._silent.get(name, self._clock.seconds()) <= self._clock.seconds()
-
-    def runs_ood_0_1(self, name: str) -> bool:
-        machine = self._members.machines.get(name)
-        return machine is not None and runs_ood_0_1(machine)
 
     def unresponsive(self) -> list[str]:
         """Return the other machines that should run apps but don't respond."""
@@ -185,7 +180,7 @@ class StreamFollower:
         others: FanoutClient,
         clock: IReactorTime,
         name: str,
-        path: str | Callable[[], str],
+        path: str,
         line: Callable[[bytes], None],
         *,
         begins: Callable[[], None] = lambda: None,
@@ -226,8 +221,7 @@ class StreamFollower:
 
         self._begins()
         self._cut = False
-        path = self._path if isinstance(self._path, str) else self._path()
-        self._reading = self._others.receive(self._name, path, received)
+        self._reading = self._others.receive(self._name, self._path, received)
         try:
             await self._reading
         except UnavailableError:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from ood.model.monitoring.conditions import DOWN, PARTLY_FAILING
-from ood.model.remarks import HELD, advice_code, reason_code
+from ood.model.remarks import HELD
 from ood.model.status import RECENT_RUNS_MAX
 from ood.procmon.status import WORST_FIRST
 
@@ -51,13 +51,13 @@ def _merged_app(here: Plain, reports: Mapping[str, Plain], silent: Iterable[str]
         "pendingRestart": any(report["pendingRestart"] for report in entries),
         "trouble": _problems(reports),
         "advice": _advice(entries),
-        "remarks": _unique(report.get("remarks", ()) for report in entries),
+        "remarks": _unique(report["remarks"] for report in entries),
         "update": max(updates, key=lambda update: str(update["checked"]), default=None),
         "findings": _findings(entries or [here]),
         "problems": [
             {**problem, "machine": name}
             for name in sorted(reports)
-            for problem in reports[name].get("problems", ())  # an older ood has none
+            for problem in reports[name]["problems"]
         ],
         "upstreams": _upstreams([report["upstreams"] for report in entries]),
         **_processes(reports),
@@ -87,7 +87,7 @@ def _processes(reports: Mapping[str, Plain]) -> Plain:
 def _tasks(reports: Mapping[str, Plain]) -> list[Plain]:
     found: dict[tuple[str, str], dict[str, Plain]] = {}
     for machine, report in reports.items():
-        for task in report.get("tasks", ()):  # an older ood has none
+        for task in report["tasks"]:
             found.setdefault((task["kind"], task["name"]), {})[machine] = task
     return [
         {
@@ -106,7 +106,7 @@ def _on_machine(name: str, report: Plain) -> Plain:
     """Return a summary of an app on a machine."""
     servers = report["upstreams"]
     workers = servers or report["workers"]
-    online = sum(one["state"] == "online" and reason_code(one) != HELD for one in workers)
+    online = sum(one["state"] == "online" and one["reasonCode"] != HELD for one in workers)
     has_workers = report["type"] != "static" and report["running"]
     wanted = (len(servers) or report["wanted"]) if has_workers else 0
     return {"name": name, "state": report["state"], "online": online, "wanted": wanted}
@@ -137,17 +137,14 @@ def _problems(reports: Mapping[str, Plain]) -> list[str]:
 
 
 def _advice(entries: Iterable[Plain]) -> list[Plain]:
-    """Return each piece of advice once, even if an older ood reports it without a code."""
-    merged: dict[tuple[str, str, str], Plain] = {}
-    for advice in (advice for report in entries for advice in report["advice"]):
-        key = advice["text"], advice["key"], advice["value"]
-        merged[key] = {**merged.get(key, {}), **advice, "code": advice_code(advice)}
-    return list(merged.values())
+    """Return each piece of advice once."""
+    found = (advice for report in entries for advice in report["advice"])
+    return list({(one["text"], one["key"], one["value"]): one for one in found}.values())
 
 
 def _findings(entries: Iterable[Plain]) -> list[Plain]:
-    """Return each finding once, from the machine that saw it first; an older ood reports none."""
-    findings = [finding for report in entries for finding in report.get("findings", ())]
+    """Return each finding once, from the machine that saw it first."""
+    findings = [finding for report in entries for finding in report["findings"]]
     earliest: dict[str, Plain] = {}
     for finding in sorted(findings, key=lambda finding: str(finding["since"])):
         earliest.setdefault(finding["cause"], finding)
@@ -180,7 +177,7 @@ def _latest_job(jobs: Sequence[Plain]) -> Plain | None:
     if not jobs:
         return None
     latest = max(jobs, key=lambda job: (job["lastRun"] or {}).get("started", ""))
-    runs = [run for job in jobs for run in job.get("recentRuns", ())]  # an older ood has none
+    runs = [run for job in jobs for run in job["recentRuns"]]
     runs.sort(key=lambda run: run["started"], reverse=True)
     return {**latest, "recentRuns": runs[:RECENT_RUNS_MAX]}
 
@@ -199,7 +196,7 @@ def merge_deaths(reports: Mapping[str, Plain]) -> Plain:
         "resizings": _newest(reports, "resizings"),
         "refusals": _newest(reports, "refusals"),
         **{
-            key: sorted({text for report in reports.values() for text in report.get(key, ())})
+            key: sorted({text for report in reports.values() for text in report[key]})
             for key in ("needs", "symptoms", "lastErrors")
         },
     }
@@ -208,9 +205,7 @@ def merge_deaths(reports: Mapping[str, Plain]) -> Plain:
 def _newest(reports: Mapping[str, Plain], key: str) -> list[Plain]:
     """Return the newest entries of the machines' lists ``key``, each with its machine."""
     entries: list[Plain] = [
-        {**entry, "machine": name}
-        for name, report in reports.items()
-        for entry in report.get(key, ())
+        {**entry, "machine": name} for name, report in reports.items() for entry in report[key]
     ]
     return sorted(entries, key=lambda entry: str(entry["time"]), reverse=True)[:DEATHS_MAX]
 

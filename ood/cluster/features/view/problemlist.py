@@ -12,7 +12,7 @@ from ood.api.responses import WebRequest
 from ood.cluster.features.stranded_apps import stranded_troubles
 from ood.cluster.features.view.fanout import FanoutClient
 from ood.cluster.features.view.merge import Plain
-from ood.cluster.versions import VERSION_0_1, choose_coordinator
+from ood.cluster.membership.coordinator import choose_coordinator
 from ood.errors import NotFoundError, Remedy
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
@@ -38,19 +38,14 @@ def find_unreachable_machines(
 ) -> Iterator[Trouble]:
     """Yield a problem for each unreachable machine, in a cluster with a quorum.
 
-    Only the first responsive machine with a recent ood reports the others, to avoid duplicates.
+    Only the first responsive machine reports the others, to avoid duplicates.
 
     :param cluster: as :meth:`FanoutClient.summary` returns it.
     :param down: the apps that are down because of each machine.
     :param is_member: false if this machine already reports that it waits, or was removed.
     """
     machines = cluster["machines"]
-    able = (
-        found
-        for found in machines
-        if found["answers"] and not found["version"].startswith(VERSION_0_1)
-    )
-    is_reporter = next((machine["here"] for machine in able), False)
+    is_reporter = next((machine["here"] for machine in machines if machine["answers"]), False)
     for machine in machines:
         subject = machine["name"]
         apps = tuple(down.get(subject, ()))
@@ -127,7 +122,6 @@ class ClusterProblems:
         self._theirs: Mapping[str, Plain] = {}
 
     async def refresh(self) -> None:
-        """Ask the other machines; one with an older ood has no list."""
         self._theirs = await self._others.ask("/problems", self._others.all_names())
 
     def stream_extras(self) -> Plain:
@@ -139,7 +133,7 @@ class ClusterProblems:
 
     def _merged(self, here: Plain, key: str, order: str) -> list[Plain]:
         lists = {**self._theirs, self._others.me: here}
-        found = [{**entry, "machine": name} for name in lists for entry in lists[name].get(key, ())]
+        found = [{**entry, "machine": name} for name in lists for entry in lists[name][key]]
         return sorted(found, key=lambda problem: str(problem[order]))
 
     async def list_problems(self, _request: WebRequest) -> object:

@@ -67,7 +67,7 @@ class RiskAssessor:
     async def _report_of(self, machine: str) -> Report:
         if machine == self._members.me:
             return await self.report()
-        with suppress(OodError):  # it has just failed, or runs an older ood
+        with suppress(OodError):  # it has just failed
             path = f"/cluster/{TOPIC}"
             answer = await self._members.ask(machine, "GET", path, seconds=ANSWER_SECONDS)
             return msgspec.convert(answer, Report)

@@ -15,10 +15,10 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from tests.compat import LAST_RELEASE
 from tests.integration.package.standby import installation, safeguards, worst_day
 from tests.integration.package.standby.scenario import Scenario, report
 from tests.integration.package.test_upgrade import build
-from tests.integration.package.upgraded import PACKAGED
 from tests.support import debian, hosts
 from tests.support.apps import require_node
 from tests.support.package import built_package
@@ -93,8 +93,8 @@ class UpgradeTests(SynchronousTestCase):
 
     def test_upgrade_from_the_last_release_fails_no_request(self) -> None:
         if installation.SUITE != "bookworm":
-            self.skipTest("earlier releases are built for Debian 12")
-        with shop_on_three_hosts(PACKAGED[-1]) as scenario:
+            self.skipTest("the last release is built for Debian 12")
+        with shop_on_three_hosts(LAST_RELEASE) as scenario:
             scenario.add_standby()
             scenario.upgrade_ood(built_package())
             scenario.cut_power(scenario.leader)
