@@ -218,7 +218,8 @@ class ProblemLedger:
         for id_, entry in list(self.record.entries.items()):
             if id_ not in present and reports.get(entry.source, ()) is not None:
                 key = entry.problem.kind, entry.problem.subject, entry.topic
-                self._leave(entry, now, expired=key in expired)
+                is_unwatched = entry.source not in reports  # as after an upgrade
+                self._leave(entry, now, expired=is_unwatched or key in expired)
         self._early = {
             id_: trouble
             for id_, trouble in zip(map(self._id, early), early, strict=True)

@@ -56,7 +56,7 @@ class ListCase(SynchronousTestCase):
         self.resting: set[str] = set()
         self.start()
 
-    def start(self) -> None:
+    def start(self, source: str = "the test") -> None:
         bus = EventBus()
         bus.subscribe(self.events.append)
         self.problems = ProblemService(
@@ -67,7 +67,7 @@ class ListCase(SynchronousTestCase):
             self.now,
             closed=lambda _: self.closed,
         )
-        self.problems.add("the test", lambda: self.troubles)
+        self.problems.add(source, lambda: self.troubles)
         self.problems.startService()
 
     def restart(self) -> None:
@@ -108,6 +108,13 @@ class SeverityTests(ListCase):
         self.have(MINUTE)
         self.assertEqual(self.events[-1].text.partition(":")[0], "Expired")
         self.assertTrue(self.problems.refresh().ended[0].expired)
+
+    def test_problem_that_ood_no_longer_watches_is_not_called_resolved(self) -> None:
+        self.have(MINUTE, FORECAST)
+        self.successResultOf(self.problems.stopService())
+        self.start("another source")
+        self.have(HOUR)
+        self.assertEqual(self.events[-1].text.partition(":")[0], "Expired")
 
     def test_stopping_closes_a_problem_unless_the_app_is_soon_back(self) -> None:
         for later, label in (("is stopped", "Closed"), ("", "Resolved")):
