@@ -1,9 +1,12 @@
 """The test of promises: random commands on sites of every shape, while clients write.
 
 A seed decides the sites and the commands. Some commands fail or are repeated, some run at the same
-time, and some meet a killed service or a full disk. After each, a model checks three promises:
+time, and some meet a killed service or a full disk. They run as in a script: without a terminal,
+and with ``--yes``. After each, failed or not, a model checks four promises:
 
-- Every acknowledged write is there, or the command printed an undo that brings it back.
+- Every acknowledged write is there. Only a restore or a developer's migration may drop one, and
+  then prints an undo that brings it back.
+- A stranger is still refused, and was all along.
 - Exit status 0 means that what the command said is so.
 - No other site has changed.
 

@@ -158,6 +158,7 @@ class Player:
         seen = {}
         for name, site in self._sites.items():
             before, site.data = site.data, self._read(site, patience, reasons)
+            reasons += site.leaks()
             stores = site.shape.all_stores
             seen[name] = Observation(stores, before, frozenset(written[name]), site.data)
         for action in actions:

@@ -61,7 +61,7 @@ class Server:
         """Return the options of ``ood config`` that say where an app runs."""
         return ()
 
-    def visit(self, app: str, path: str, body: bytes) -> Answer:
+    def visit(self, app: str, path: str, body: bytes | None) -> Answer:
         """Send the request of a client that writes during a step."""
         return self.ask(self.machine, app, path, body)
 

@@ -24,6 +24,9 @@ PSQL = max(Path("/usr/lib/postgresql").glob("*/bin/psql"), default="psql")
 """The client itself: Debian's wrapper takes longer to start than a write does."""
 OWNER = "www-data"
 """Owner of the sites that run in a directory of their own."""
+OFFICE = "192.0.2.0/24"
+"""Only its visitors may see each site's page ``staff``; the clients are strangers."""
+STAFF_PAGE = "for staff only"
 FIRST_PAUSE_SECONDS, PAUSE_GROWTH = 0.05, 1.08
 """Clients slow down during a step, so that a slow machine gets few more writes than a fast one."""
 
@@ -35,6 +38,7 @@ class Site:
     :ivar data: what it held after the last step.
     :ivar dumps: dumps of its database, with their content.
     :ivar versions: the versions of its code that work.
+    :ivar has_leaked: whether a stranger has got the page for staff during a step.
     """
 
     def __init__(self, server: Server, shape: Shape, machine: Machine) -> None:
@@ -43,6 +47,7 @@ class Site:
         self.history = History()
         self.dumps: list[tuple[Path, State]] = []
         self.versions: list[int] = []
+        self.has_leaked = self._may_leak = False
         self.source = server.elsewhere / "sources" / shape.name
         self.directory = server.disk / "www" / shape.directory
         self.link_target = server.disk / "pictures" / shape.name
@@ -81,7 +86,7 @@ class Site:
     def _files(self, version: int, fault: str) -> dict[str, str]:
         if self.shape.static:
             data = json.dumps({"version": version, "stores": {}})
-            return {"index.html": "up", f"{self.name}/data": data}
+            return {"index.html": "up", f"{self.name}/data": data, f"{self.name}/staff": STAFF_PAGE}
         apps = {app: {"stores": stores} for app, stores in self.shape.apps.items()}
         damages = self.shape.database[1] if self.shape.database else None
         apps[list(apps)[-1]] |= {"fault": fault, "damages": damages}
@@ -141,6 +146,7 @@ class Site:
             options = [word for setting in settings.items() for word in ("-s", *setting)]
             if options := [*options, *self._server.placement(app, self.machine)]:
                 ood("config", "-a", app, *options)
+        ood("config", "-a", self.name, "-s", f"rules./{self.name}/staff", f"allow={OFFICE}")
         ood("start", self.name)
 
     def make_link_target(self) -> None:
@@ -162,6 +168,30 @@ class Site:
         :raises BrokenPromiseError: it doesn't answer.
         """
         return self._read(partial(self._server.ask, through or self.machine))
+
+    def leaks(self) -> list[str]:
+        """Describe how a stranger wasn't refused, during the last step or now."""
+        has_leaked, self.has_leaked = self.has_leaked, False
+        status = self._server.ask(self.machine, self.name, "staff").status
+        found = [f"a stranger got the staff page of {self.name}"] * has_leaked
+        if status != HTTPStatus.FORBIDDEN:
+            found.append(f"a stranger gets {status} for the staff page of {self.name}")
+        return found
+
+    @contextmanager
+    def opened(self) -> Iterator[None]:
+        """Allow that strangers get the page for staff during a block, which asks for that."""
+        self._may_leak = True
+        try:
+            yield
+        finally:
+            self._may_leak = False
+
+    def _trespass(self) -> None:
+        was_allowed = self._may_leak
+        answer = self._server.visit(self.name, "staff", None)
+        if answer.body == STAFF_PAGE.encode() and not (was_allowed or self._may_leak):
+            self.has_leaked = True
 
     def use_clone(self, clone: str) -> Data:
         """Return a clone's data; then write to it, which must never show in the site's."""
@@ -220,6 +250,7 @@ class Site:
                 number = next(self._numbers)
                 if self._write(self._server.visit, app, store, number):
                     written.add(Entry(f"{app}:{store}", number))
+                self._trespass()
                 pause *= PAUSE_GROWTH
                 if over.wait(pause):
                     return

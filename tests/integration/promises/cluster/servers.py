@@ -87,7 +87,7 @@ class Cluster(Server):
             self.wait_for_agreement()
         return done
 
-    def visit(self, app: str, path: str, body: bytes) -> Answer:
+    def visit(self, app: str, path: str, body: bytes | None) -> Answer:
         """Send a request to the floating address or to any machine, even a removed one."""
         machines = [*self.members, *filter(None, [self.address.barred])]
         address = self._random.choice(

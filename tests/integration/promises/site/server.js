@@ -4,6 +4,7 @@
 // GET  /APP/credentials     the variables for its databases
 // POST /APP/read-with?store=S   reads a database with the variables in the body
 // GET  /APP/dotenv          its .env file
+// GET  /APP/staff           a page that an access rule closes
 const fs = require("fs");
 const http = require("http");
 const { buffer } = require("stream/consumers");
@@ -31,6 +32,7 @@ const routes = {
     const read = stores.map(async (name) => [name, Object.fromEntries(await open(name).read())]);
     return JSON.stringify({ version, stores: Object.fromEntries(await Promise.all(read)) });
   },
+  [`/${app}/staff`]: async () => "for staff only",
   [`/${app}/dotenv`]: async () => (fs.existsSync(".env") ? fs.readFileSync(".env") : ""),
   [`/${app}/credentials`]: async () =>
     JSON.stringify(Object.entries(process.env).filter(([key]) => /^PG|^SITE_(?!APP)/.test(key))),

@@ -12,13 +12,12 @@ import yaml
 
 from tests.integration.promises.server import Server
 from tests.integration.promises.shapes import Shape
-from tests.integration.promises.sites import OWNER, Site
+from tests.integration.promises.sites import OFFICE, OWNER, Site
 from tests.support.http import Answer
 
 CWD = "cwd"
 """The name by which a rollback returns to the app's own directory."""
 DOTENV = "VENDOR_KEY=only-on-the-server\n"
-OFFICE = "192.0.2.0/24"
 ADMINS_RULES = {"staff": HTTPStatus.FORBIDDEN, "members": HTTPStatus.UNAUTHORIZED}
 PROJECTS_RULES = {"admin": HTTPStatus.FORBIDDEN}
 """Both have a stranger's status by path."""

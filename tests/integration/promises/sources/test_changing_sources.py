@@ -8,6 +8,7 @@ from tests.integration.promises.sources.playing import BETWEEN, SOURCES, SourceP
 ADDED = 14176
 IMPORTED, IMPORTED_STEPS = 7, 19
 """Applies an export from before the first release, and a file whose archive has no release left."""
+HAZARDOUS, HAZARDOUS_STEPS = 6, 14
 
 
 class PromiseTests(seeds.SeedCase):
@@ -18,6 +19,9 @@ class PromiseTests(seeds.SeedCase):
 
     def test_promises_are_kept_for_an_imported_app(self) -> None:
         self.assert_promises_kept(IMPORTED, IMPORTED_STEPS)
+
+    def test_script_loses_no_rule_and_no_write(self) -> None:
+        self.assert_promises_kept(HAZARDOUS, HAZARDOUS_STEPS)
 
     def test_fixed_seed_has_every_action(self) -> None:
         steps = self.player.plan(ADDED).steps[: seeds.STEPS]
