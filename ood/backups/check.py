@@ -142,6 +142,7 @@ async def _check(context: BackupContext, restic: Restic, snapshot: ResticSnapsho
             return False
         await fetch.fetch_copied_files()
         gaps = await context.gaps_in(snapshot, directory)
+        gaps += tuple(await context.data.restore_obstacles(snapshot.app))
         context.record.change(gaps={**context.record.record.gaps, snapshot.app: gaps})
         if snapshot.app:
             await context.data.check(directory)

@@ -330,6 +330,8 @@ class Backups(TaskService):
                 interval_ms=round(interval.length.total_seconds() * 1000),
                 interval_reason=interval.reason,
                 duration_ms=round(cost.seconds * 1000) if cost else 0,
+                directories=tuple(context.data.directories(name)),
+                exclusions=context.apps[name].backup_exclude,
             )
         return states
 

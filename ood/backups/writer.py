@@ -135,6 +135,8 @@ class BackupWriter:
             except PartlySavedError as error:
                 gaps, failure = await context.data.gaps(name), error
             self._note_gaps(name, saved, gaps)
+            # These aren't stored with the backup: a restore that succeeds has overcome them.
+            self.gaps[name] += tuple(await context.data.restore_obstacles(name))
             context.note_databases_elsewhere(name, saved)
             for file, text in restore_instructions(pieces.used).items():
                 (saved / file).write_text(text, "utf-8")

@@ -183,6 +183,13 @@ class IMeasuringEngine(Interface):
         """Return the bytes that a database takes in its server, with its indexes."""
 
 
+class IRestoreCheckingEngine(Interface):
+    """An engine that can tell whether an external database would accept a dump."""
+
+    def restore_obstacle(login: Login) -> Awaitable[str]:
+        """Return why a restore would be refused, without changing anything; empty if it won't."""
+
+
 class IFingerprintingEngine(Interface):
     """A database engine that can prove that a database is unchanged, without reading it."""
 
@@ -443,6 +450,12 @@ class IAppArchives(ISnapshotBase):
 
     def gaps(app: str) -> Awaitable[Sequence[DataGap]]:
         """Return what an archive would lack, except link targets, which only saving finds."""
+
+    def restore_obstacles(app: str) -> Awaitable[Sequence[DataGap]]:
+        """Return the external databases that would now refuse an archive's dumps."""
+
+    def directories(app: str) -> Sequence[str]:
+        """Return the directories that an archive contains."""
 
     def apps_sharing_data(app: str) -> Awaitable[Mapping[str, str]]:
         """Return the other apps that use data which moves with an app, each with that data."""

@@ -90,6 +90,12 @@ class Sites:
     async def gaps(self, app: str) -> tuple[DataGap, ...]:
         return ()
 
+    async def restore_obstacles(self, app: str) -> tuple[DataGap, ...]:
+        return ()
+
+    def directories(self, app: str) -> tuple[str, ...]:
+        return ()
+
     async def save(self, app: str, directory: Path, pieces: object) -> tuple[DataGap, ...]:
         if app in self.broken:
             raise OodError("can't read notes.txt")

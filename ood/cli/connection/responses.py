@@ -904,6 +904,8 @@ if TYPE_CHECKING:
         intervalMs: int
         intervalReason: str
         durationMs: int
+        directories: NotRequired[list[str]]
+        exclusions: NotRequired[list[str]]
 
     class LastBackup(TypedDict):
         backup: AppBackup | None

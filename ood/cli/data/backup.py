@@ -18,6 +18,7 @@ from ood.cli.connection.requests import ProgressRequest
 from ood.cli.console.input import STDIN, absolute_source, read_line, read_text
 from ood.cli.console.text import decimal_size, format_time, pluralize
 from ood.cli.data.backup_api import ask_with_key, run_with_progress
+from ood.cli.data.backup_coverage import coverage_limits
 from ood.cli.data.rollback import OVERWRITE
 from ood.cli.names import APP
 from ood.cli.omissions import gap_lines, report_gaps
@@ -96,6 +97,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         session.output.value(status)
         report_gaps(session.invocation, status.get("gaps", ()))
         return
+    limits = [*coverage_limits(status, await session.client.ask(routes.get_confinement()))]
     if status.get("gaps"):
         session.output.sentence(f"The backup is in {repository}, but it is incomplete:")
         report_gaps(session.invocation, status["gaps"])
@@ -107,9 +109,10 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
             "ood backup",
         )
     else:
-        session.output.sentence(
-            f"Everything is saved in {repository}. Backups will run every night."
-        )
+        saved = "The backup is in" if limits else "Everything is saved in"
+        session.output.sentence(f"{saved} {repository}. Backups will run every night.")
+    for limit in limits:
+        session.output.sentence(limit)
     if status.get("appendOnly"):
         session.output.advise(
             "The repository is append-only. To remove old backups, run this on the backup server",

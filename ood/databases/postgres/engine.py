@@ -62,6 +62,7 @@ from ood.interfaces.data import (
     ILimitingEngine,
     IMeasuringEngine,
     IPasswordRotationEngine,
+    IRestoreCheckingEngine,
     IRetainingEngine,
     ISessionSamplingEngine,
 )
@@ -97,6 +98,7 @@ DIFFERENCES_MAX = 5
     IFingerprintingEngine,
     ILimitingEngine,
     IPasswordRotationEngine,
+    IRestoreCheckingEngine,
     IRetainingEngine,
     IMeasuringEngine,
     IServerIdentityEngine,
@@ -311,6 +313,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     async def empty(self, login: Login) -> None:
         await self._query(login, sql.empty_database(LOCK_SECONDS))
+
+    async def restore_obstacle(self, login: Login) -> str:
+        return " ".join(await self._query(login, sql.LOAD_OBSTACLE))
 
     def can_stage(self, login: Login) -> bool:
         return not login.external

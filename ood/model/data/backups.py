@@ -59,6 +59,8 @@ class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar interval_reason: ``setting``, ``default`` (hourly), or why the default is nightly:
         ``slow``, ``delays`` (of requests) or ``unmeasured``.
     :ivar duration_ms: duration of its last backup; 0 until the second one.
+    :ivar directories: those that its backups contain.
+    :ivar exclusions: its ``backupExclude``.
     """
 
     state: str
@@ -69,6 +71,8 @@ class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     interval_ms: int = 0
     interval_reason: str = ""
     duration_ms: int = 0
+    directories: tuple[str, ...] = ()
+    exclusions: tuple[str, ...] = ()
 
 
 class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

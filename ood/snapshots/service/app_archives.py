@@ -13,13 +13,13 @@ from zope.interface import implementer
 from ood.common.atomic import unreserved_bytes
 from ood.common.reporting import append_error_to
 from ood.detect.variables.running import read_app_variables
-from ood.errors import ConflictError, DataLossRiskError, NotFoundError, Remedy
-from ood.interfaces.data import IAppArchives, IStagingEngine
+from ood.errors import ConflictError, DataLossRiskError, NotFoundError, OodError, Remedy
+from ood.interfaces.data import IAppArchives, IRestoreCheckingEngine, IStagingEngine
 from ood.model.apps.types import PROXY
 from ood.model.data.snapshots import AdaptationRemark, DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.logins import Login
 from ood.snapshots import referenced_files
-from ood.snapshots.inventory import service_files
+from ood.snapshots.inventory import app_trees, service_files
 from ood.snapshots.replaceable_directory import ReplaceableDirectory
 from ood.snapshots.restore_journal import RestoreJournal
 from ood.snapshots.restoring import selective
@@ -41,6 +41,22 @@ class AppArchives(PathRestorer):
 
     async def gaps(self, app: str) -> Sequence[DataGap]:
         return (await self._saver.inventory(app, self._store.document.app(app))).gaps
+
+    async def restore_obstacles(self, app: str) -> Sequence[DataGap]:
+        gaps = []
+        for login in (login for login in self._databases.of(app) if login.external):
+            engine = self._databases.engine_of(login)
+            with suppress(OodError):  # its dump reports a server that doesn't answer
+                if IRestoreCheckingEngine.providedBy(engine) and (
+                    reason := await engine.restore_obstacle(login)
+                ):
+                    text = f"a way to restore the database {login.database}: {reason}"
+                    hint = "correct that in the database, or register the URL of its owner"
+                    gaps.append(DataGap(app=app, text=text, hint=hint))
+        return gaps
+
+    def directories(self, app: str) -> Sequence[str]:
+        return [*app_trees(self._saver.apps, app, self._store.document.app(app)).values()]
 
     async def variables(self) -> Mapping[str, Mapping[str, str]]:
         """Return each program's variables, with those in its ``.env`` files."""

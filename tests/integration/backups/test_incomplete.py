@@ -101,6 +101,16 @@ class IncompleteTests(SynchronousTestCase):
         self.assert_status(DONE, *restoring)
         self.assertIn("saved", self.shell("TABLE notes"))
 
+    def test_database_given_by_url_that_would_refuse_a_restore_is_named(self) -> None:
+        self.add("owner")
+        self.service.ood("database", "add", "shop", "--url", self.url("owner", "postgres"))
+        self.shell(f"{TABLE} REVOKE CREATE ON DATABASE owner FROM CURRENT_USER;")
+        self.assertIn("a way to restore", self.assert_status(DEGRADED, *self.backing_up))
+        self.assertIn("a way to restore", self.service.run("backup", "check").stdout)
+        self.shell("GRANT CREATE ON DATABASE owner TO CURRENT_USER")
+        self.assert_status(DONE, "restore", "shop", "--yes", "--overwrite")
+        self.assert_status(DONE, *self.backing_up)
+
     def test_database_that_only_the_site_knows_is_named_by_each_command(self) -> None:
         url = "postgres://shop@localhost:1/shop"
         self.service.ood("config", "-a", "shop", "-s", "env.DATABASE_URL", url)

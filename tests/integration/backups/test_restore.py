@@ -95,7 +95,7 @@ class SameMachineTests(RestoreCase):
     def test_site_with_an_older_backup_is_told_apart(self) -> None:
         self.site("fresh")
         stale = self.site("stale")
-        self.assertIn("Everything is saved", self.back_up())
+        self.assertRegex(self.back_up(), f"(?s)^(?!.*Everything).*stale isn't .* covers {stale} ")
         (stale / "state").write_text("new")
         os.mknod(stale / "device", stat.S_IFCHR, os.makedev(1, 3))
         self.assertIn("stale: ", self.old.run("backup").stderr)
@@ -276,7 +276,7 @@ class NewMachineTests(RestoreCase):
         old.ood("config", "-a", "shop", "-s", "redirectsFile", str(named / "redirects.csv"))
         old.ood("config", "-s", "errorPages.503", str(named / "503.html"))
         old.ood("config", "-s", "notify", f'[{{"command": ["{named}/page"]}}]')
-        self.assertIn("Everything is saved", self.back_up())
+        self.assertNotIn("Not in the backup", self.back_up())
         old.stop()
         for path in (directory, named):
             shutil.rmtree(path)

@@ -69,6 +69,9 @@ REVOKE CREATE ON SCHEMA public FROM PUBLIC;
 """
 """Gives the app's role its schema, which the administrator owns before PostgreSQL 15."""
 
+_BOOTSTRAP_ROLE = 10
+"""The first superuser, which pg_shdepend doesn't record as an owner."""
+
 _KEPT = """\
 WITH RECURSIVE extensions(id) AS (
     SELECT oid FROM pg_extension WHERE extname <> 'plpgsql' AND NOT pg_has_role(extowner, 'USAGE')
@@ -93,6 +96,15 @@ SELECT format('%I.%I', nspname, relname) FROM pg_extension JOIN extensions ON oi
 """  # noqa: S608 - constants
 """The tables of those extensions for which dumps have rows."""
 
+_IN_KEPT = """\
+SELECT classid, objid, refobjid FROM pg_depend AS member
+    WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY({schemas}) AND deptype = 'n'
+    AND NOT (classid = 'pg_extension'::regclass AND objid = ANY({extensions}))
+    AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = member.classid
+        AND objid = member.objid AND deptype IN ('e', 'i')
+        AND (refclassid, refobjid) <> (classid, objid))"""
+"""The objects in those schemas, which a load in place drops one by one."""
+
 EMPTY = f"""\
 DO $$
 DECLARE entry record; kept_extensions oid[]; kept_schemas oid[];
@@ -103,13 +115,7 @@ BEGIN
     LOOP
         EXECUTE format('DROP SCHEMA IF EXISTS %I CASCADE', entry.nspname);
     END LOOP;
-    FOR entry IN SELECT classid, objid FROM pg_depend AS member
-        WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY(kept_schemas)
-        AND deptype = 'n'
-        AND NOT (classid = 'pg_extension'::regclass AND objid = ANY(kept_extensions))
-        AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = member.classid
-            AND objid = member.objid AND deptype IN ('e', 'i')
-            AND (refclassid, refobjid) <> (classid, objid))
+    FOR entry IN {_IN_KEPT.format(schemas="kept_schemas", extensions="kept_extensions")}
     LOOP
         CONTINUE WHEN NOT EXISTS (SELECT FROM pg_depend
             WHERE classid = entry.classid AND objid = entry.objid);
@@ -126,6 +132,28 @@ BEGIN
 END $$
 """  # noqa: S608 - constants
 """Removes all content but large objects."""
+
+LOAD_OBSTACLE = f"""{_KEPT}, members AS (
+{_IN_KEPT.format(schemas="ARRAY(TABLE schemas)", extensions="ARRAY(TABLE extensions)")}
+)
+SELECT 'its server is a read-only replica' WHERE pg_is_in_recovery()
+UNION ALL SELECT format('the role %I doesn''t own the %s %s', current_user, type, identity)
+    FROM members JOIN pg_namespace ON pg_namespace.oid = refobjid,
+        pg_identify_object(classid, objid, 0)
+    WHERE NOT pg_has_role(nspowner, 'USAGE') AND NOT pg_has_role(coalesce((
+        SELECT owner.refobjid FROM pg_shdepend AS owner JOIN pg_database ON pg_database.oid = dbid
+        WHERE (owner.classid, owner.objid) = (members.classid, members.objid)
+            AND datname = current_database() AND deptype = 'o'
+    ), {_BOOTSTRAP_ROLE}), 'USAGE')
+UNION ALL SELECT format('the role %I can''t create objects in the schema %s', current_user,
+    refobjid::regnamespace) FROM members WHERE NOT has_schema_privilege(refobjid, 'CREATE')
+UNION ALL SELECT format('the role %I can''t create the schema %I', current_user, nspname)
+    FROM pg_namespace WHERE oid NOT IN (TABLE schemas)
+    AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
+    AND NOT has_database_privilege(current_database(), 'CREATE')
+LIMIT 1;
+"""  # noqa: S608 - constants
+"""Why the role couldn't run :data:`EMPTY` and create the content again; no row if it could."""
 
 FULL_PATH = """\
 SELECT set_config('search_path', string_agg(quote_ident(nspname), ',' ORDER BY nspname <> 'public'),
