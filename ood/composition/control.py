@@ -134,6 +134,8 @@ class ControlSubsystem:
                 ),
                 inspect_storage=runtime.monitor.inspect_storage,
                 overlap_objection=runtime.monitor.overlap_objection,
+                rollback_objection=runtime.monitor.rollback_objection,
+                doubting=runtime.monitor.doubting,
                 commands=runtime.commands,
                 findings=(
                     self.audits.findings,

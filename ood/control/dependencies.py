@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -79,6 +79,8 @@ class Dependencies:
     :ivar amend_remedies: changes those of an app's refused workers since an RFC 3339 time.
     :ivar inspect_storage: brings ``overlap_objection`` up to date with an app's files.
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
+    :ivar rollback_objection: returns why an earlier release may not understand an app's files.
+    :ivar doubting: makes an app's switch in the block fail if such a reason arises.
     :ivar audits: scans apps for vulnerable packages.
     :ivar update_status: returns what an app follows, and any newer version.
     :ivar key_advice: yields advice on an app's signing keys.
@@ -128,6 +130,8 @@ class Dependencies:
     advise: Advise
     inspect_storage: Callable[[str], Awaitable[None]]
     overlap_objection: Callable[[str, App], str]
+    rollback_objection: Callable[[str], Awaitable[str]]
+    doubting: Callable[[str], AbstractContextManager[None]]
     audits: IAudits
     update_status: Callable[[str], UpdateStatus | None]
     key_advice: Callable[[str], Iterable[Finding]]

@@ -229,6 +229,9 @@ class NodeApp(BaseApp):
             self.errored = False
             self.spare.drop()
         surplus = [number for number in sorted(self.slots, reverse=True) if number >= self.wanted]
+        if surplus and self.wanted and (evidence := self.store_evidence()):
+            self.log(f"continuing with one worker: {evidence}")
+            self._outdate_all_but_the_writer()
         for number in surplus:
             self.slots.pop(number).retire()
         for slot in list(self.slots.values()) if surplus else ():
@@ -239,6 +242,14 @@ class NodeApp(BaseApp):
                 slot.fill()
         self.launcher.end_inherited(inherited_workers.take_rest(self.key))
         self.changed()
+
+    def _outdate_all_but_the_writer(self) -> None:
+        """Leave the app's data to the worker that has changed it, if one has."""
+        reports = [worker.files for worker in self.workers]
+        served = (report for report in reports if report.has_served and not report.is_outdated)
+        if writer := next((report for report in served if report.use.rewritten), None):
+            for report in reports:
+                report.is_outdated = report is not writer
 
     def _replace_candidates(self) -> None:
         """Replace workers that an interrupted deployment has left with another release."""
@@ -487,12 +498,26 @@ class NodeApp(BaseApp):
         self.check_data_files()
 
     def check_data_files(self) -> None:
-        """End the workers whose data another worker has changed."""
+        """Go down to one worker if several would lose data, and end those with outdated data."""
+        if self.worker_range() != self.size.range and self._converged:
+            self._reconcile(self.settings, self.hosts)
         for slot in list(self.slots.values()):
             if slot.worker is not None and slot.is_online and slot.worker.files.is_outdated:
-                why = "the old worker saved data after the new one had loaded it; replacing that"
+                why = "replacing a worker, because another has saved data after it had loaded it"
                 self.replace(slot.worker, why)
+        for worker in list(self.workers):
+            self._set_gate(worker)
         self._keep_spare()
+
+    def _set_gate(self, worker: Worker) -> None:
+        """Hold a worker's first rewrite while it has siblings; kill it if that undoes theirs."""
+        report, is_ending = worker.files, worker.state in {"stopping", "stopped"}
+        has_siblings = self.wanted > 1 and not (self.settings.overlap or self.task or is_ending)
+        is_undecided = has_siblings and not report.use.has_reached_gate
+        report.set_gate(closed=is_undecided or report.is_outdated)
+        if report.is_outdated and report.use.has_reached_gate and not is_ending:
+            killing = worker.tree.end(Signals.SIGKILL, self.context.clock.seconds(), lambda: True)
+            self.context.background.run(f"killing a worker of {self.name}", killing)
 
     def _keep_spare(self) -> None:
         if self._keeping_spare:

@@ -15,6 +15,8 @@ from twisted.internet.interfaces import IDelayedCall
 from ood.common.clock import Condition, wall_time
 from ood.common.waiting import UnavailableReason, Waiters
 from ood.common.worker_starts import WorkerStarts
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.scaling import scaling_limits
 from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
 from ood.model.apps.types import CRON
@@ -40,6 +42,7 @@ from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.joinlistener import socket_directory_name
 from ood.procmon.endpoints.node_ipc import SharedServers
 from ood.procmon.endpoints.pool import EndpointPool
+from ood.procmon.rewrites import RewriteHistory
 from ood.procmon.script_ports import ScriptPorts
 from ood.procmon.site_port import PortHistory
 from ood.procmon.upgrade import program_key
@@ -90,6 +93,7 @@ class BaseApp(ABC):
     :ivar uid: the user of the last worker.
     :ivar exclusive: whether a restart has shown that two workers can't run side by side.
     :ivar handing_over: whether requests wait for the old worker's exit, although a new one is up.
+    :ivar doubted: the release that is being rolled back automatically, if any.
     """
 
     def __init__(
@@ -119,6 +123,7 @@ class BaseApp(ABC):
         self.starts = WorkerStarts(self._file("starts"))
         self.data_files = DataFileDetector(
             self._file("datafiles"),
+            RewriteHistory(self._file("rewrites")),
             lambda: self._is_undecided(self.settings),
             self.log,
             lambda app, workers: context.find_storage(name, app, workers),
@@ -131,6 +136,8 @@ class BaseApp(ABC):
         self.uid: int | None = None
         self.exclusive = False
         self.handing_over = False
+        self.doubted: str | None = None
+        self._release_facts: dict[str, RuntimeFacts] = {}
         self._when_gone = when_gone
         self._unsupported: App | None = None
         self.script_ports = ScriptPorts(needs_new_workers)
@@ -180,7 +187,7 @@ class BaseApp(ABC):
             self.failure = None
         self.settings = settings
         self.port_history.follow(settings.observed_ports)
-        self.size.update_range(settings)
+        self.size.update_range(settings, self.worker_range())
         if hosts != self.hosts:
             self.hosts = hosts
             for endpoint in self.joined():
@@ -208,7 +215,32 @@ class BaseApp(ABC):
 
     def store_evidence(self) -> str:
         """Return why several workers would lose data, unless ``overlap`` overrules that."""
-        return "" if self.settings.overlap else self.data_files.evidence()
+        if self.settings.overlap or self.task:
+            return ""
+        self.data_files.refresh()
+        file, facts = self.data_files.rewrites.file, self._runtime_facts()
+        if file and (file.at_startup or (facts and not facts.writes_records)):
+            return f"it loads and rewrites {file.path}"
+        if facts and facts.rewritten_file:
+            return f"its code loads and rewrites {facts.rewritten_file}"
+        return scaling_limits(facts.packages).single_worker if facts else ""
+
+    def _runtime_facts(self) -> RuntimeFacts | None:
+        """Return the facts of the app's code; None while it is being analysed."""
+        release = self.settings.release
+        if release and release in self._release_facts:
+            return self._release_facts[release]
+        if (facts := self.context.known_facts(self.name, self.settings)) is None:
+            return None
+        if release and not facts.failure:
+            self._release_facts = {release: facts.runtime}
+        return facts.runtime
+
+    def worker_range(self) -> tuple[int, int]:
+        """Return the range of the settings, but at most one worker if several would lose data."""
+        least, most = self.settings.worker_range()
+        is_limited = most > 1 and self.settings.running and self.store_evidence()
+        return (min(least, 1), 1) if is_limited else (least, most)
 
     @property
     def wanted(self) -> int:

@@ -115,7 +115,11 @@ class MonitorContext:
 
     def facts(self, name: str, app: App) -> Facts:
         """Return an app's facts without delaying a restart; find missing ones for the next time."""
+        return self.known_facts(name, app) or Facts()
+
+    def known_facts(self, name: str, app: App) -> Facts | None:
+        """Like :meth:`facts`, but return None if they are missing."""
         facts = self.analyzer.latest(name, app)
         if facts is None:
             self.background.run(f"analysing {name}", self.analyzer.of(name, app))
-        return facts or Facts()
+        return facts

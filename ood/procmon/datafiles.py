@@ -18,6 +18,7 @@ from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
 from ood.procmon.core.fileuse import PATHS_MAX, FileUse
 from ood.procmon.crashes.evidence import read_worker_file
+from ood.procmon.rewrites import RewriteHistory
 from ood.system.open_files import writable_files
 from ood.system.processtree import ProcessTree
 
@@ -60,6 +61,17 @@ class FileUseReport:
         self.is_outdated = False
         self.held_at_start: frozenset[str] = frozenset()
         self._offset = 0
+        self._is_gated: bool | None = None
+
+    def set_gate(self, *, closed: bool) -> None:
+        """Set whether the worker has to wait before it first rewrites a file that it has loaded."""
+        if closed != self._is_gated:
+            self._is_gated, gate = closed, self.path.with_suffix(".gate")
+            with suppress(OSError):
+                if closed:
+                    gate.touch(exist_ok=False)  # follows no link
+                else:
+                    gate.unlink()
 
     def begin_serving(self, pids: Iterable[int]) -> None:
         self.has_served = True
@@ -93,6 +105,7 @@ class DataFileDetector:
     """Detects the data files that keep an app's workers from overlapping.
 
     :param path: keeps the findings between services.
+    :param rewrites: gets the workers' reports, too.
     :param is_enforced: whether a store makes the app single-instance.
     :param find_storage: inspects the disk and the processes of a worker with the given settings.
     """
@@ -100,19 +113,36 @@ class DataFileDetector:
     def __init__(
         self,
         path: Path,
+        rewrites: RewriteHistory,
         is_enforced: Callable[[], bool],
         log: Callable[[str], None],
         find_storage: Callable[[App, WorkerFiles], Awaitable[Storage]],
     ) -> None:
         self._kept = RecordFile(path, DataFileFindings, LIST_BYTES_MAX)
+        self.rewrites = rewrites
         self._is_enforced = is_enforced
         self._log = log
         self._find_storage = find_storage
         self._inspected = WorkerFiles()
         self._inspections = 0
         self._reports: list[FileUseReport] = []  # oldest first
-        self.add = self._reports.append
-        self.forget = self._kept.forget
+
+    def add(self, report: FileUseReport) -> None:
+        self._reports.append(report)
+        self.rewrites.starting(report.settings)
+
+    def forget(self) -> None:
+        self._kept.forget()
+        self.rewrites.forget()
+
+    def rollback_objection(self, settings: App) -> str:
+        """Return why an earlier release may not understand the app's files; empty if it will."""
+        self.refresh()
+        if path := self.rewrites.changed_by(settings):
+            return f"the new release has rewritten {path}"
+        storage = self._kept.record.storage
+        unseen = storage.held or (storage.file if self._has_unwatched() else "")
+        return unseen and f"ood can't see whether the new release has converted {unseen}"
 
     def evidence(self) -> str:
         """Describe the data file that the app loads and writes; empty if none is known."""
@@ -201,10 +231,11 @@ class DataFileDetector:
 
     def refresh(self) -> None:
         """Read what the workers have reported since the last call."""
-        if self._kept.record.store:
-            return
         for report in self._reports:
             report.refresh()
+            self.rewrites.observe(report.release, report.use)
+        if self._kept.record.store:
+            return
         serving = [report for report in self._reports if report.has_served]
         for report in self._reports:
             older = () if report.has_served else serving
@@ -228,9 +259,9 @@ class DataFileDetector:
 
         :param was_stopped: whether it had the chance to save its data.
         """
-        report.refresh()
         self.refresh()
         self._reports.remove(report)
+        report.set_gate(closed=False)
         with suppress(OSError):
             report.path.unlink()
         found, use = self._kept.record, report.use
@@ -239,10 +270,11 @@ class DataFileDetector:
             self._kept.change(written=tuple(written)[-WRITTEN_MAX:])
         if not (was_stopped and report.has_served and use.is_watched):
             return
+        self.rewrites.stopped(report.release, use)
         if not found.store:
             cleared = (*found.cleared, *sorted(use.suspects() - {*found.cleared}))
             self._kept.change(cleared=cleared[-CLEARED_MAX:])
         elif found.at_startup and found.release != report.release and not use.mentions(found.store):
-            self.forget()  # the app has moved its data elsewhere
+            self._kept.forget()  # the app has moved its data elsewhere
             if use.store:
                 self._found(use.store, report)

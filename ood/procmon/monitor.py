@@ -6,7 +6,8 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 from importlib import resources
@@ -238,6 +239,24 @@ class ProcessMonitor(Service):
     def store_evidence(self, name: str) -> str:
         """Return why several workers of an app would lose data; empty if nothing shows that."""
         return self.apps[name].store_evidence() if name in self.apps else ""
+
+    async def rollback_objection(self, name: str) -> str:
+        """Return why an earlier release may not understand an app's files; empty if it will."""
+        await self.inspect_storage(name)
+        app = self.apps.get(name)
+        return "" if app is None else app.data_files.rollback_objection(app.settings)
+
+    @contextmanager
+    def doubting(self, name: str) -> Iterator[None]:
+        """Make a switch in the block fail if a :meth:`rollback_objection` arises before it ends."""
+        app = self.apps.get(name)
+        if app is not None:
+            app.doubted = app.settings.release
+        try:
+            yield
+        finally:
+            if app is not None:
+                app.doubted = None
 
     def advise(
         self, name: str, remedies: tuple[Remedy, ...], began: str, *, has_worked: bool = False

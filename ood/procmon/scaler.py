@@ -32,14 +32,15 @@ class Autoscaler(PeriodicCall):
 
     def _check(self) -> None:
         awake = {app.name: app for app in list(self._apps()) if app.wanted}
+        for app in awake.values():
+            if app.settings.worker_count() > 1:  # a worker may be waiting at its gate
+                app.check_data_files()
         ranged = [app for app in awake.values() if _has_range(app)]
         if not ranged:
             return
         for app in ranged:
-            _, most = _range(app)
-            if app.wanted > most:
-                app.resize(most, app.store_evidence())
-            elif app.wanted < most and app.is_online and not _reports(app):
+            _, most = app.size.range
+            if app.wanted < most and app.is_online and not _reports(app):
                 app.resize(most, "ood can't measure the workers' load without its preload module")
         loads = [_load(app) for app in awake.values()]
         machine = self._machine()
@@ -48,14 +49,8 @@ class Autoscaler(PeriodicCall):
 
 
 def _has_range(app: NodeApp) -> bool:
-    least, most = app.settings.worker_range()
+    least, most = app.size.range
     return max(least, 1) < most
-
-
-def _range(app: NodeApp) -> tuple[int, int]:
-    """Return the range of the settings; an app with a store stays at its lower end."""
-    least, most = app.settings.worker_range()
-    return least, max(least, 1) if _has_range(app) and app.store_evidence() else most
 
 
 def _reports(app: NodeApp) -> bool:
@@ -65,7 +60,7 @@ def _reports(app: NodeApp) -> bool:
 def _load(app: NodeApp) -> AppLoad:
     """Return an app's load, with fixed limits while its number of workers is changing."""
     workers = app.wanted
-    least, most = _range(app)
+    least, most = app.size.range
     joined = [endpoint for endpoint in app.pool.sockets if isinstance(endpoint, JoinedEndpoint)]
     if not joined or not app.is_online or app.restarting:
         least = most = workers

@@ -6,10 +6,10 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from ood.errors import Remedy
+from ood.errors import LossyRemedy, Remedy
 from ood.model.apps.site_port import CHOOSING_KEY
 from ood.model.apps.types import NODE
-from ood.model.monitoring.findings import Finding, app_advice
+from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS, SEVERAL_PORTS
 from ood.model.remedies import setting_remedy
 from ood.model.status import AppStatus, WorkerStatus
@@ -179,7 +179,7 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         proxied_because=settings.proxied_because() or (("partOf",) if app.hosts.every else ()),
         workers=(*wanted, *rest),
     ).with_findings(
-        *_store_advice(app),
+        *_store_findings(app),
         *_exposure_advice(launcher),
         *(
             [app_advice(launcher.limits_fault, code="limits_not_applied")]
@@ -193,15 +193,20 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
     )
 
 
-def _store_advice(app: BaseApp) -> Iterator[Finding]:
-    """Yield a warning if an app with a store is set to run several workers."""
+def _store_findings(app: BaseApp) -> Iterator[Finding]:
+    """Yield the reason why an app that is set to run several workers gets only one."""
     least, most = app.settings.worker_range()
     if most > 1 and (evidence := app.store_evidence()):
-        effect = "its workers may lose each other's changes" if least > 1 else "it isn't scaled up"
-        remedy = setting_remedy(
-            "to run one worker", app.name, "instances", "1" if least else "0-1", then=""
+        accept = setting_remedy(
+            "to accept that", app.name, "instances", "1" if least else "0-1", then=""
         )
-        yield app_advice(f"{evidence}, so {effect}", remedy, code="needs_one_worker")
+        overrule = setting_remedy("", app.name, "overlap", "true", then="").command
+        yield (app_fault if least > 1 else app_advice)(
+            f"it runs one worker, because several would lose each other's changes: {evidence}",
+            accept,
+            LossyRemedy("to run several anyway, and risk losing changes", overrule),
+            code="needs_one_worker",
+        )
 
 
 def _exposure_advice(launcher: Launcher) -> Iterator[Finding]:

@@ -20,19 +20,22 @@ class WorkerCount:
 
     :param path: file of the history.
     :ivar count: the number of workers while the app is started; 0 means asleep.
+    :ivar range: its smallest and largest value.
     """
 
     def __init__(self, path: Path, settings: App) -> None:
         self._kept = RecordList(path, ScalingEvent, RESIZINGS_KEPT)
         self._settings: App | None = None
         self.forget = self._kept.forget
-        self.count = max(settings.worker_range()[0], 1)
+        self.range = settings.worker_range()
+        self.count = max(self.range[0], 1)
 
-    def update_range(self, settings: App) -> None:
-        """Keep the number within the range of ``settings``."""
+    def update_range(self, settings: App, allowed: tuple[int, int]) -> None:
+        """Keep the number within the range ``allowed``."""
         before, self._settings = self._settings, settings
-        least, most = settings.worker_range()
-        if not settings.running or settings is before:
+        is_unchanged = settings is before and allowed == self.range
+        least, most = self.range = allowed
+        if not settings.running or is_unchanged:
             return
         if least == most:
             self.count = most

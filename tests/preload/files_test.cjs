@@ -148,6 +148,13 @@ for (const [name, [startup, later]] of Object.entries(OTHERS)) {
   test(`${name} is no store`, () => assert.deepEqual(storesIn(reportOf(startup, later)), []));
 }
 
+test('only a write that replaces the content of a loaded file is a rewrite', () => {
+  const rewrites = (/** @type {string} */ later) =>
+    reportOf("await load('old.json')", later).includes('rewrote old.json');
+  assert.ok(rewrites("await save('old.json')"));
+  assert.ok(!rewrites("appendFileSync('old.json', '')"));
+});
+
 test('many other files neither fill the report nor hide a store', () => {
   const misses = 'for (let i = 0; i < 10000; i++) try { writeFileSync("no/" + i, "") } catch {}';
   const report = reportOf("await load('new')", `${misses}; await save('new')`);

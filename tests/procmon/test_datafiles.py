@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from msgspec.structs import replace
 from twisted.internet.defer import succeed
 
+from ood.errors import WorkerError
 from ood.model.data.persistent_files import Storage
 from ood.procmon.app import NodeApp
 from ood.procmon.core.scaling import SAMPLE_SECONDS
@@ -14,7 +16,8 @@ from ood.procmon.scaler import Autoscaler
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 
-STORE = "store db.json"
+STORE = "store db.json\nrewrote db.json"
+OLD, NEW = "20260102-030405-1a2b", "20260103-030405-1a2b"
 MAY_SAVE = ("loaded db.json", "traps")
 
 
@@ -92,9 +95,9 @@ class DataFileTests(RollTestCase):
         self.assertEqual((self.overlaps(), self.node_app.store_evidence()), (False, ""))
 
     def test_evidence_outlasts_the_worker_and_the_service(self) -> None:
-        self.leave(self.running(f"store {self.home}/data/db\x1b.json"))
+        self.leave(self.running(f"rewrote {self.home}/data/db\x1b.json"))
         again = NodeApp(self.context, "app", self.app, self.node_app.hosts)
-        self.assertEqual(again.store_evidence(), "it loads and writes data/db.json")
+        self.assertEqual(again.store_evidence(), "it loads and rewrites data/db.json")
 
     def test_first_write_during_the_overlap_discards_the_new_worker(self) -> None:
         old = self.running()
@@ -139,10 +142,76 @@ class DataFileTests(RollTestCase):
         self.leave(old)
         self.assertNotEqual(self.serving(), spare.pid)
 
-    def test_several_workers_keep_running_with_a_warning(self) -> None:
-        self.start(2)[0].report(STORE)
-        self.assertIn("db.json, so its workers may lose", self.node_app.status().advice[0].text)
-        self.assertTrue(self.overlaps())
+    def report(self, node: Node, *lines: str) -> None:
+        node.report(*lines)
+        self.node_app.check_data_files()
+
+    def is_gated(self, node: Node) -> bool:
+        return Path(f"{node.env['OOD_FILES']}.gate").exists()
+
+    def test_first_rewrite_leaves_one_worker_and_a_problem_unless_overlap_is_true(self) -> None:
+        writer, other = self.start(2)
+        self.assertTrue(self.is_gated(writer))
+        self.report(writer, STORE, "waits")
+        self.assertEqual((self.node_app.wanted, self.serving()), (1, writer.pid))
+        self.assertEqual((self.is_gated(writer), self.is_gated(other)), (False, True))
+        (finding,) = self.node_app.status().remarks
+        self.assertRegex(f"{finding.severity}: {finding.cause}", "problem: .*one worker.*db.json")
+        self.converge(overlap=True)
+        self.assertEqual((self.node_app.wanted, self.node_app.status().remarks), (2, ()))
+
+    def test_first_worker_starts_anew_once_a_surplus_one_that_wrote_has_ended(self) -> None:
+        outdated, writer = self.start(2)
+        self.report(writer, STORE, "waits")
+        self.done = self.node_app.settled()
+        self.leave(outdated)
+        self.assert_third_worker_follows(writer)
+
+    def test_logs_caches_and_records_keep_their_workers(self) -> None:
+        node, _ = self.start(2)
+        self.report(node, "store visits.txt", "rewrote cache.json", "rewrote app.pid", "waits")
+        self.report(node, "wrote orders/7.json", "edited orders/7.json")
+        self.assertEqual((self.node_app.wanted, self.is_gated(node)), (2, False))
+
+    def test_file_that_is_loaded_on_demand_leaves_one_worker(self) -> None:
+        self.report(self.start(2)[0], "edited db.json")
+        self.assertEqual(self.node_app.wanted, 1)
+
+    def roll_back(self, *report: str) -> Node:
+        """Begin to roll a worker of the new release back automatically."""
+        self.converge(release=NEW)
+        node = self.running(*report)
+        self.node_app.doubted = NEW
+        self.done = self.node_app.rolling_restart(replace(self.app, release=OLD))
+        return node
+
+    def assert_stays_on_the_new_release(self) -> None:
+        self.listen()
+        self.pause()
+        self.assertIn(
+            "rewritten db.json", self.failureResultOf(self.done, WorkerError).value.message
+        )
+        self.assertEqual([worker.settings.release for worker in self.node_app.workers], [NEW])
+
+    def test_rewrite_in_the_last_request_ends_an_automatic_rollback(self) -> None:
+        doubted, earlier = self.roll_back(), self.listen()
+        self.assertIsNone(self.serving())
+        doubted.report(f"rewrote /releases/{NEW}/db.json")
+        self.leave(doubted, earlier)
+        self.assert_stays_on_the_new_release()
+
+    def test_rewrite_at_shutdown_ends_an_automatic_rollback(self) -> None:
+        doubted = self.roll_back("store journal")
+        doubted.report(f"rewrote /releases/{NEW}/db.json")
+        self.leave(doubted)
+        self.assert_stays_on_the_new_release()
+
+    def test_uploads_and_logs_do_not_end_an_automatic_rollback(self) -> None:
+        doubted, earlier = self.roll_back(), self.listen()
+        doubted.report("wrote uploads/cat.png", "wrote app.log")
+        self.leave(doubted)
+        self.successResultOf(self.done)
+        self.assertEqual(self.serving(), earlier.pid)
 
     def test_autoscaling_returns_to_one_worker(self) -> None:
         node = self.running()

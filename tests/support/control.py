@@ -108,6 +108,8 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         amend_remedies=lambda *_: None,
         inspect_storage=lambda _: succeed(None),
         overlap_objection=lambda *_: "",
+        rollback_objection=lambda _: succeed(""),
+        doubting=lambda _: nullcontext(),
         audits=Unused(),
         key_advice=lambda _: (),
         pending_rebuild=lambda _: None,

@@ -56,11 +56,9 @@ class WorkerCommands:
         before, after = self._store.document.app(name), change(self._store.document).apps[name]
         advice: tuple[Finding, ...] = ()
         if before.worker_count() < 2 <= after.worker_count():
+            facts = await self._deps.facts(name, after)
             check_can_scale(name, after, self._deps.store_evidence(name))
-            facts, spread = (
-                await self._deps.facts(name, after),
-                self._machines.may_run_on_several(after),
-            )
+            spread = self._machines.may_run_on_several(after)
             advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
         warnings: list[str] = []
         loss_detection = self._deployments.restarting(name, before, warnings.append)

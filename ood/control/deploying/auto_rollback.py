@@ -11,6 +11,7 @@ from ood.common.background import with_timeout
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.snapshot_groups import conclude_snapshot, take_complete_snapshot
 from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
 from ood.control.deploying.verdicts import releases_with_verdicts, rolled_back_digests
 from ood.control.settings.provenance import configure_for_release, without_release
@@ -145,6 +146,24 @@ class AutoRollback:
             erases = app.is_program and (await deps.facts(name, earlier)).startup.erases
             if erases or app.snapshot_at_start:
                 return f"{name} may delete data when it starts"
+        return await self._file_objection(switch)
+
+    async def _file_objection(self, switch: Switch) -> str:
+        for name in switch.changed:
+            if reason := await self._deps.rollback_objection(name):
+                return reason
+        return ""
+
+    async def _take_snapshots(self, switch: Switch, note: Callable[[str], None]) -> str:
+        """Take a snapshot of each program that is to be rolled back; return why that failed."""
+        for name in switch.changed:
+            if not self._store.document.app(name).is_program:
+                continue
+            try:
+                occasion = await take_complete_snapshot(self._deps, name, "the rollback", note)
+            except OodError as error:
+                return f"the snapshot of {name} failed: {error.message}"
+            await conclude_snapshot(self._deps, name, occasion, note)
         return ""
 
     async def run(
@@ -156,33 +175,40 @@ class AutoRollback:
         :param cause: for the history.
         :param begin: called once all checks have passed.
         """
+        notes: list[str] = []
         try:
             async with self._deployments.locked(*switch.releases):
                 reason = self.later_migration(switch) or await self._intervention(switch, since)
-                # Settings aren't locked, so they are checked after the slow part.
-                if reason := reason or await self._data_objection(switch) or self.objection(switch):
+                reason = reason or await self._data_objection(switch)
+                reason = reason or await self._take_snapshots(switch, notes.append)
+                # Files and settings aren't locked, so they are checked after the slow part.
+                if reason := reason or await self._file_objection(switch) or self.objection(switch):
                     return RollbackResult("withheld", reason)
                 begin()
-                return await self._roll_back(switch, cause)
+                return await self._roll_back(switch, cause, notes)
         except OodError as error:
             return RollbackResult("withheld", error.message, is_final=False)
 
-    async def _roll_back(self, switch: Switch, cause: str) -> RollbackResult:
+    async def _roll_back(self, switch: Switch, cause: str, notes: list[str]) -> RollbackResult:
         text = f"Roll back {switch.name} automatically"
         action = self._actions.begin("rollback_app", text, switch.changed, ITSELF)
-        notes: list[str] = []
         done: list[str] = []
         try:
             for name in switch.changed:
-                notes += await self._deployments.roll_back_locked(
-                    name, switch.previous[name], overwrite=False, automatic=True
-                )
+                with self._deps.doubting(name):
+                    notes += await self._deployments.roll_back_locked(
+                        name, switch.previous[name], overwrite=False, automatic=True
+                    )
                 done.append(f"{name} was rolled back")
         except BaseException as error:
             self._actions.end(action, *outcome_of(error))
-            if isinstance(error, OodError):
-                return RollbackResult("failed", "; ".join((error.message, *done)))
-            raise
+            if not isinstance(error, OodError):
+                raise
+            if switch.is_current(self._store.document) and (
+                late := await self._file_objection(switch)
+            ):
+                return RollbackResult("withheld", late)
+            return RollbackResult("failed", "; ".join((error.message, *done)))
         self._readiness.note_version(switch.name)
         self._actions.end_everywhere(action, "; ".join((cause, *notes)), switch.name)
         return RollbackResult("done", "; ".join(notes))

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
-from ood.errors import NotFoundError, Remedy
+from ood.errors import NotFoundError, Remedy, SnapshotFailedError
 from ood.model.data.snapshots import Snapshot, SnapshotOccasion
 from ood.snapshots.core.retention import default_rollback_snapshot, more_complete_snapshot
 
@@ -72,6 +72,17 @@ async def take_snapshot(
         hint = f" ({gap.hint})" if gap.hint else ""
         note(f"not in the snapshot of {app}: {gap.text}{hint}")
     return snapshot
+
+
+async def take_complete_snapshot(
+    deps: Dependencies, app: str, reason: str, note: Callable[[str], None]
+) -> SnapshotOccasion:
+    """Like :func:`take_snapshot`, but fail if a file or database can't be read."""
+    occasion = deps.snapshots.occasion(reason, apps=(app,))
+    for gap in (await take_snapshot(deps, app, occasion, note)).failures:
+        await conclude_snapshot(deps, app, occasion, note, is_needed=False)
+        raise SnapshotFailedError(f"it lacks {gap.text}", gap.remedies)
+    return occasion
 
 
 async def conclude_snapshot(

@@ -17,15 +17,15 @@ from ood.control.deploying.snapshot_groups import (
     NO_SNAPSHOT,
     conclude_snapshot,
     list_snapshots,
-    take_snapshot,
+    take_complete_snapshot,
 )
 from ood.control.records.interruptions import BEFORE_START
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
-from ood.errors import DataLossRiskError, OodError, SnapshotFailedError, WorkerError
+from ood.errors import DataLossRiskError, OodError, WorkerError
 from ood.events.action_log import on_own_initiative
 from ood.events.consent import require_consent
-from ood.model.data.snapshots import SnapshotOccasion, rollback_command
+from ood.model.data.snapshots import rollback_command
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.deployment.side_effects import Loss
@@ -93,7 +93,9 @@ class StartupSnapshotPolicy:
         """Activate an earlier release whose server may drop the columns that it doesn't know."""
         remarks: list[str] = []
         try:
-            snapshot = await self._snapshot("the rollback", name, remarks.append)
+            snapshot = await take_complete_snapshot(
+                self._deps, name, "the rollback", remarks.append
+            )
         except OodError as error:
             if not overwrite:
                 raise DataLossRiskError(
@@ -152,7 +154,7 @@ class StartupSnapshotPolicy:
         snapshot, gaps = None, list[str]()
         if expected and app.snapshots != NEVER:
             try:
-                snapshot = await self._snapshot(BEFORE_START, name, gaps.append)
+                snapshot = await take_complete_snapshot(self._deps, name, BEFORE_START, gaps.append)
             except OodError as error:
                 warn(f"can't take a snapshot before starting the app: {error.message}")
                 require_consent([Loss(name, "snapshot", UNPROTECTED_START)])
@@ -187,15 +189,6 @@ class StartupSnapshotPolicy:
                     "from now on, ood takes a snapshot before it starts this app. If the deletion "
                     f"was intended: ood config -a {quote(name)} -s snapshotAtStart false"
                 )
-
-    async def _snapshot(
-        self, reason: str, name: str, note: Callable[[str], None]
-    ) -> SnapshotOccasion:
-        occasion = self._deps.snapshots.occasion(reason, apps=(name,))
-        for gap in (await take_snapshot(self._deps, name, occasion, note)).failures:
-            await conclude_snapshot(self._deps, name, occasion, note, is_needed=False)
-            raise SnapshotFailedError(f"it lacks {gap.text}", gap.remedies)
-        return occasion
 
 
 def _with_remarks(error: WorkerError, *remarks: str) -> WorkerError:

@@ -240,9 +240,8 @@ def scaling_advice(
     :param facts: the source analysis's findings, such as packages that keep state in memory.
     """
     found = scaling_limits(facts.packages)
-    losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
-    if after.serves_http and after.overlap is False and not losses:
-        losses = ["it may lose data: overlap is false, as for a single-instance app"]
+    is_single = after.serves_http and after.overlap is False
+    losses = ["it may lose data: overlap is false, as for a single-instance app"] * is_single
     advice = [app_advice(found.remark, code="scaling_remark")] if found.remark else []
     advice += (
         app_advice(

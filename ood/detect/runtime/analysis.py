@@ -9,11 +9,13 @@ from ood.detect.building.serving import detector_of, server_framework
 from ood.detect.core.framework import Framework
 from ood.detect.core.project import PACKAGE, Project
 from ood.detect.core.scripts import expand_command, start_command
+from ood.detect.databases.drivers import CLIENTS
 from ood.detect.detection import detectors
 from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.runtime.aliases import alias_aware_script, alias_prefixes
 from ood.detect.runtime.background_work import find_background_work
 from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.rewritten_files import rewritten_file, writes_records
 from ood.detect.runtime.sqlite_paths import sqlite_directories
 from ood.detect.source.imports import imported_packages
 from ood.detect.source.index import index_of
@@ -32,17 +34,19 @@ def analyse_runtime(project: Project, request: AnalysisRequest) -> RuntimeFacts:
     is_framework = isinstance(detector, Framework) and "node_modules/" in start.script
     is_node, script = start.interpreter == "node", "" if is_framework else start.script
     starts = _start_files(project, start)
-    above = {
-        str(path) for file in index.loaded(*starts) for path in PurePosixPath(file.path).parents
-    }
+    loaded = list(index.loaded(*starts))
+    above = {str(path) for file in loaded for path in PurePosixPath(file.path).parents}
     nested = sorted(path for path in above - {"."} if project.has(f"{path}/{PACKAGE}"))
     packages = {*project.table("dependencies"), *imported_packages(project, *starts)}
+    has_driver = not packages.isdisjoint(CLIENTS)  # a file may then be only a fallback
     return RuntimeFacts(
         worker=find_background_work(project, script) if is_node else "",
         is_server=bool(server_framework(project) or detector),
         packages=tuple(sorted(packages)[:NAMES_MAX]),
         package_directories=tuple(nested[:NAMES_MAX]),
         sqlite_directories=sqlite_directories(index)[:NAMES_MAX],
+        rewritten_file="" if has_driver else rewritten_file(loaded),
+        writes_records=writes_records(loaded),
         aliases=alias_prefixes(project)[:NAMES_MAX],
         alias_script=alias_aware_script(project.scripts),
         nextjs=_nextjs(project),

@@ -15,6 +15,8 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar packages: its declared dependencies, and whatever else the files that it loads import.
     :ivar package_directories: the directories of such files that have their own package.json.
     :ivar sqlite_directories: those in which its code names a SQLite file.
+    :ivar rewritten_file: a data file that its code loads and saves, if it has no database driver.
+    :ivar writes_records: whether its code computes the names of files that it writes.
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.
     :ivar alias_script: a script of package.json that starts it with a resolver for them.
     :ivar nextjs: the major version of Next.js if it uses the built-in cache; otherwise 0.
@@ -25,6 +27,8 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     packages: tuple[str, ...] = ()
     package_directories: tuple[str, ...] = ()
     sqlite_directories: tuple[str, ...] = ()
+    rewritten_file: str = ""
+    writes_records: bool = False
     aliases: tuple[str, ...] = ()
     alias_script: str = ""
     nextjs: int = 0

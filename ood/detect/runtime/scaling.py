@@ -23,9 +23,7 @@ SINGLE_WORKER: Mapping[str, str] = {
     "classic-level": "only one process can open a LevelDB database",
     "leveldown": "only one process can open a LevelDB database",
 }
-"""Packages that lose data, or fail, with a second process, and the reason. They serve warnings,
-and the choice of servers for an app that has never run.
-"""
+"""Packages that lose data, or fail, with a second process, and the reason."""
 NEEDS_STICKY: Mapping[str, str] = {
     "socket.io": "socket.io requires that all requests of a visitor reach the same worker",
     "engine.io": "engine.io requires that all requests of a visitor reach the same worker",

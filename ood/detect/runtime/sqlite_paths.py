@@ -24,14 +24,14 @@ def _written_path(expression: Node) -> str:
         "".join(
             part if isinstance(part, str) else places.get(part.text, "?") for part in each.parts
         )
-        for each in (node.arguments if _joins(node) else [node])
+        for each in (node.arguments if joins_paths(node) else [node])
     )
     path = "/".join(segments)
     normal = posixpath.normpath(path)
     return normal if "?" not in path and _INSIDE.fullmatch(normal) else ""
 
 
-def _joins(node: Node) -> bool:
+def joins_paths(node: Node) -> bool:
     return node.type in CALLS and node.name in {"join", "resolve"}
 
 
@@ -40,6 +40,6 @@ def sqlite_directories(index: SourceIndex) -> tuple[str, ...]:
     found = []
     for string in index.strings(_SQLITE_FILE):
         outer = string.passed_to or string.parent
-        whole = outer if outer and (_joins(outer) or outer.operator == "+") else string
+        whole = outer if outer and (joins_paths(outer) or outer.operator == "+") else string
         found.append(posixpath.dirname(_written_path(whole)))
     return tuple(dict.fromkeys(filter(None, found)))

@@ -16,8 +16,12 @@ TRAPS = "traps"
 """A process handles a stop signal, so it may save data when it stops."""
 STORE = "store"
 """A process has wanted the file at startup, and then rewritten it or appended to it."""
+REWROTE = "rewrote"
+"""It has rewritten such a file."""
 EDITED = "edited"
-"""Likewise for a text file that it first read later, which may be an expired cache entry."""
+"""It has rewritten a text file that it first read later, which may be an expired cache entry."""
+WAITS = "waits"
+"""It waits at its gate, to rewrite a file that it wanted at startup."""
 LOADED = "loaded"
 """Read during startup."""
 MISSED = "missed"
@@ -26,7 +30,7 @@ WROTE = "wrote"
 """Appended to, or written after startup."""
 INDEXED = "indexed"
 """Written after startup, into a directory that was listed during startup."""
-KINDS = (LISTENS, TRAPS, STORE, EDITED, LOADED, MISSED, WROTE, INDEXED)
+KINDS = (LISTENS, TRAPS, STORE, REWROTE, EDITED, WAITS, LOADED, MISSED, WROTE, INDEXED)
 
 PATHS_MAX = 1_000
 """Paths to keep of each kind: twice what one process reports."""
@@ -42,6 +46,9 @@ class FileUse:
     :param root: the end of the path of its release, or its directory if it has none.
     :ivar written: the files that it has written, except for logs and caches.
     :ivar records: those of which it may keep an index, whatever their directory is called.
+    :ivar changed: the first data file that it has loaded and rewritten.
+    :ivar rewritten: the first of those that it wanted at startup.
+    :ivar edited: the first of the others whose name has no number, as that of a record would.
     """
 
     def __init__(self, root: str) -> None:
@@ -49,6 +56,7 @@ class FileUse:
         self._paths: dict[str, set[str]] = {kind: set() for kind in KINDS}
         self.written: set[str] = set()
         self.records: set[str] = set()
+        self.changed = self.rewritten = self.edited = ""
 
     def feed(self, data: bytes) -> int:
         """Add the complete lines in ``data``; return their length."""
@@ -64,12 +72,25 @@ class FileUse:
         if is_list_of_logs(path) or (kind == EDITED and is_cache(path)):
             return
         self._paths[kind].add(path)
-        if kind == WROTE and may_be_data(path):
+        if kind in {REWROTE, EDITED} and may_be_data(path):
+            self._add_changed(kind, path)
+        elif kind == WROTE and may_be_data(path):
             self.written.add(path)
         # Frameworks list their caches too, which are hidden.
         elif kind == INDEXED and may_be_data(posixpath.basename(path)) and "/." not in f"/{path}":
             self.written.add(path)
             self.records.add(path)
+
+    def _add_changed(self, kind: str, path: str) -> None:
+        self.changed = self.changed or path
+        if kind == REWROTE:
+            self.rewritten = self.rewritten or path
+        elif not any(map(str.isdigit, posixpath.basename(path))):
+            self.edited = self.edited or path
+
+    @property
+    def has_reached_gate(self) -> bool:
+        return bool(self._paths[WAITS])
 
     @property
     def is_watched(self) -> bool:

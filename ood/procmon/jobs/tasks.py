@@ -43,10 +43,13 @@ class Task(Protocol):
     def deaths(self) -> DeathList: ...
 
 
+STATE_DIRECTORIES = ("deaths", "refusals", "resizings", "datafiles", "rewrites", "starts", "jobs")
+
+
 def state_files(run: Path, name: str, app: App) -> Iterator[Path]:
     """Yield the files with the stored state of an app and its tasks."""
     for task in ("", *dict(_task_settings(app))):
-        for directory in ("deaths", "refusals", "resizings", "datafiles", "starts", "jobs"):
+        for directory in STATE_DIRECTORIES:
             yield state_file_path(run, directory, program_key(name, task))
 
 

@@ -2,7 +2,7 @@
 /**
  * Preloaded into every Node process and thread of a worker: watches calls to `fs`, and appends what `fileuse.cjs` makes
  * of them to the file `OOD_FILES`. A write is reported before it happens, so ood knows of every acknowledged one.
- * Arguments, results and errors pass through untouched.
+ * Arguments, results and errors pass through untouched, but the first rewrite may have to wait at ood's gate.
  *
  * Use only syntax that Node 6 knows.
  */
@@ -23,6 +23,11 @@ const REPORTED_MAX = 500;
 const TOOL_MILLISECONDS = 3000;
 /** Startup ends with the first connection, or after this time. */
 const STARTUP_MILLISECONDS = 30000;
+/** Exists while another worker may have changed what this one has loaded. */
+const GATE = `${REPORT}.gate`;
+/** Longest wait at the gate: ood looks every second, unless it is being upgraded. */
+const GATE_MILLISECONDS = 5000;
+const GATE_POLL_MILLISECONDS = 20;
 const STOP_SIGNAL = /^SIG(TERM|INT|HUP|QUIT|USR2)$/;
 /** Modules are most of what a process reads, and would crowd out its data. */
 const MODULE = /(\.([cm]?[jt]sx?|map|node)|\/package\.json)$/;
@@ -40,6 +45,7 @@ const reported = new Map();
 const ignored = [`${path.dirname(REPORT)}/`];
 /** @type {string[] | null} the lines held back while this process may be a tool */
 let held = [];
+let hasWaited = false;
 
 /**
  * Leave out a directory that ood itself makes safe for several processes.
@@ -79,12 +85,23 @@ function send(lines, bytesMax) {
  */
 function report(kind, file) {
   const files = reported.get(kind) || new Set();
-  if (files.has(file) || files.size >= REPORTED_MAX || (kind !== 'store' && MODULE.test(file)))
-    return;
+  const isStore = kind === 'store' || kind === 'rewrote' || kind === 'waits';
+  if (files.has(file) || files.size >= REPORTED_MAX || (!isStore && MODULE.test(file))) return;
   reported.set(kind, files.add(file));
   const line = `${kind} ${file.replace(/\n/g, ' ')}\n`;
   if (held) held.push(line);
-  else send(line, kind === 'store' ? 2 * REPORT_BYTES_MAX : REPORT_BYTES_MAX);
+  else send(line, isStore ? 2 * REPORT_BYTES_MAX : REPORT_BYTES_MAX);
+}
+
+/** Block until ood has chosen the worker that may rewrite loaded files. It kills the others that try. */
+function waitAtGate() {
+  if (hasWaited || !existsSync(GATE)) return;
+  hasWaited = true;
+  report('waits', '');
+  const sleeper = new Int32Array(new SharedArrayBuffer(4));
+  for (let left = GATE_MILLISECONDS; left > 0 && existsSync(GATE); left -= GATE_POLL_MILLISECONDS) {
+    Atomics.wait(sleeper, 0, 0, GATE_POLL_MILLISECONDS);
+  }
 }
 
 function beginReporting() {
@@ -146,8 +163,11 @@ function opened(name, flags) {
   const updates = letters.includes('+') || bits & O_RDWR;
   if (use.starting && !appends && !replaces && !updates) read(name);
   const file = (appends || replaces || updates) && fileOf(name);
-  if (file && appends) use.append(asLoaded(file));
-  else if (file) use.write(asLoaded(file));
+  if (!file) return;
+  const loaded = asLoaded(file);
+  if (appends) return use.append(loaded);
+  use.write(loaded);
+  if (!use.starting && !held && use.early.has(loaded)) waitAtGate();
 }
 
 /** @type {Record<string, Call>} Streams and `require` use these functions too. */

@@ -57,15 +57,24 @@ class FileUse {
     if (this.early.has(file)) this.report('store', file);
     this.remember(file, 'appended');
     this.report('wrote', file);
-    this.write(file);
+    this.changed(file);
   }
 
   /** @param {string} file */
   write(file) {
     const early = this.early.get(file);
     // A missing file that is created during startup is only a default, such as a secret.
-    if (early === 'loaded' || (early && !this.starting)) this.report('store', file);
-    else if (this.late.get(file) === 'read' && this.exists(file)) this.report('edited', file);
+    if (early === 'loaded' || (early && !this.starting)) {
+      this.report('store', file);
+      this.report('rewrote', file);
+    } else if (this.late.get(file) === 'read' && this.exists(file)) {
+      this.report('edited', file);
+    }
+    this.changed(file);
+  }
+
+  /** @param {string} file */
+  changed(file) {
     if (this.starting) return;
     this.report('wrote', file);
     const isListed = this.listed.has(file.slice(0, file.lastIndexOf('/')));

@@ -235,6 +235,7 @@ class RollingRestart:
         app = self._app
         await self._until(lambda: self._has_headroom(ONE_MORE))
         await app.data_files.inspect(target)
+        self._check_may_leave(self._settings_of(slot))
         if not self._overlaps(target):
             await self._stop_first(slot, target, probation)
             return
@@ -264,6 +265,14 @@ class RollingRestart:
         app.context.found_exclusive(app.name)
         if new.death is not None and not overlap.died_of_conflict(app.name, new.death):
             app.crashes.blame_overlap(new.death)
+
+    def _is_doubted(self, settings: App) -> bool:
+        return settings.release is not None and settings.release == self._app.doubted
+
+    def _check_may_leave(self, ending: App) -> None:
+        """End an automatic rollback once the release that it leaves has rewritten a data file."""
+        if self._is_doubted(ending) and (reason := self._app.data_files.rollback_objection(ending)):
+            raise WorkerError(f"{self._app.name}: {reason}")
 
     def _overlaps(self, target: App) -> bool:
         """Whether a worker may start before the old one has ended, which needs its files."""
@@ -330,7 +339,7 @@ class RollingRestart:
             raise
         old = slot.worker
         if old is not None and not fresh.files.is_outdated and fresh.state == "online":
-            if data_files.is_suspect(old.files, new.settings):
+            if self._is_doubted(old.settings) or data_files.is_suspect(old.files, new.settings):
                 await self._watch_exit(slot, old, fresh)
             elif self._lacks_connections:
                 await self._free_connections(slot, old, fresh)
@@ -365,13 +374,15 @@ class RollingRestart:
         app = self._app
         app.handing_over = True
         is_due = app.data_files.expects_first_save(old.files, fresh.settings)
-        seconds = self._stop_seconds() if is_due else overlap.HOLD_SECONDS
+        is_final = is_due or self._is_doubted(old.settings)
+        seconds = self._stop_seconds() if is_final else overlap.HOLD_SECONDS
         try:
             with app.pool.queue_timeout(seconds + start_timeout_seconds(fresh.settings)):
                 slot.vacate()
                 old.stop(drain=True)
                 await self._until(lambda: old.state == "stopped", seconds)
             await self._check_data(fresh, old.files)
+            self._check_may_leave(old.settings)
         except BaseException:
             fresh.stop(drain=False)
             slot.fill()
@@ -393,6 +404,7 @@ class RollingRestart:
             self._report_progress(f"stopping the old worker {slot.instance}")
             await self._empty(slot, drain=True)
             try:
+                self._check_may_leave(ending)
                 await self._hand_over(ending, target)
                 fresh = await self._start(
                     ReplacementWorker(self._launcher, slot.instance, target), 0
@@ -468,10 +480,7 @@ class RollingRestart:
         old = slot.vacate()
         if old is not None:
             old.stop(drain=drain)
-        await self._until(
-            lambda: all(worker.instance != slot.instance for worker in self._launcher.leaving),
-            self._stop_seconds(),
-        )
+        await self._until(lambda: not slot.has_predecessor, self._stop_seconds())
 
     async def _hand_over(self, ended: App, following: App) -> None:
         app = self._app

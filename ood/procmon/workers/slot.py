@@ -208,8 +208,14 @@ class Slot(WorkerOwner):
         """Whether an earlier worker is left, beside which the next can't run."""
         leaving = self._launcher.leaving
         self._rivals = [worker for worker in self._rivals if worker in leaving]
-        has_predecessor = any(worker.instance == self.instance for worker in leaving)
-        return bool(self._rivals) or (has_predecessor and not self._app.overlaps(self.settings()))
+        is_early = self.has_predecessor and not self._app.overlaps(self.settings())
+        return bool(self._rivals) or is_early
+
+    @property
+    def has_predecessor(self) -> bool:
+        """Whether a worker is left whose visitors this slot takes over."""
+        is_only = self._app.wanted == 1
+        return any(is_only or worker.instance == self.instance for worker in self._launcher.leaving)
 
     def retry_after_surplus(self) -> None:
         """If workers fail here, start the next once surplus ones have released their locks."""

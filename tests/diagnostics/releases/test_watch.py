@@ -27,6 +27,7 @@ from ood.traffic.queues import Flood, QueueReport
 from ood.traffic.routes.samples import RequestSample
 from ood.traffic.routes.statistics import RouteStatistics, SavedRoutes
 from tests.control.test_controller import ControllerCase
+from tests.support.memory_snapshots import MemorySnapshots
 
 APP = "example.com"
 
@@ -37,7 +38,8 @@ class WatchCase(ControllerCase):
         self.clock, self.steps, self.unanswered = Clock(), [], []
         self.tables = TableStats({"orders": 5, "migrations": 1}, {("orders", "id"): "int"})
         self.databases = Databases(self.directory / "databases.json", self.directory, dict)
-        self.queue, self.errors = QueueReport(), []
+        self.queue, self.errors, self.rewrite = QueueReport(), [], ""
+        self.snapshots = MemorySnapshots(self.store)
         for module in (monitor, watch):
             self.patch(module, "wall_time", self.now)
         self.start_service()
@@ -63,6 +65,8 @@ class WatchCase(ControllerCase):
             clock=self.clock,
             builds=self.builds,
             databases=self.databases,
+            snapshots=self.snapshots,
+            rollback_objection=lambda _: succeed(self.rewrite),
             watch_tables=lambda *_: succeed(LossWatch(before={"shop": self.tables})),
         )
         deps = WatchDependencies(
@@ -241,6 +245,22 @@ class WatchTests(WatchCase):
             self.visit(200) if is_visited else self.clock.pump([30, 30])
             ends = [trouble.has_expired for trouble in self.watcher.troubles()]
             self.assertEqual(ends, [] if is_visited else [True])
+
+    def test_rollback_takes_a_snapshot_of_the_failing_release(self):
+        release = self.successResultOf(self.deploy()).release
+        self.visit(500)
+        newest = self.snapshots.list_snapshots(APP)[0]
+        self.assertEqual((self.app().release, newest.release), (self.good, release))
+
+    def test_failed_snapshot_prevents_the_rollback(self):
+        self.deploy()
+        self.snapshots.full = True
+        self.assert_withheld("there is no room")
+
+    def test_rewritten_data_file_prevents_the_rollback(self):
+        self.deploy()
+        self.rewrite = "the new release has rewritten db.json"
+        self.assert_withheld("db.json")
 
     def test_migration_prevents_the_rollback(self):
         self.releases.migrates = True

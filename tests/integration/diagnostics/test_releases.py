@@ -29,6 +29,9 @@ require('http').createServer((request, response) => {
   response.end();
 }).listen(process.env.PORT);
 """
+LOADS = """const fs = require('fs');
+const data = fs.existsSync('db.json') && JSON.parse(fs.readFileSync('db.json'));
+"""
 
 
 class CheckoutCase(WatchedTests):
@@ -101,6 +104,29 @@ class RollbackTests(CheckoutCase):
         self.assertEqual(len(alerts), 1, alerts)
         self.assertIn("deployed again", self.failure_of("deploy"))
         self.assertEqual(self.check_out(), {500})
+
+
+class DataFileTests(CheckoutCase):
+    def update(self, cart: str, saves: str) -> None:
+        write_sources(self.site, {"server.js": LOADS + saves + SERVER.replace("CART", cart)})
+        self.service.ood("update", HOST)
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.update("(fs.writeFileSync('db.json', JSON.stringify({ orders: [1] })), {})", "")
+        for _ in range(5):
+            self.check_out()
+
+    def test_release_that_has_converted_the_file_stays(self) -> None:
+        self.update("undefined", "fs.writeFileSync('db.json', JSON.stringify(data.orders));")
+        self.told("POST /checkout/:id", "rewritten db.json", meanwhile=self.check_out)
+        self.assertEqual(self.check_out(), {500})
+
+    def test_release_that_only_adds_uploads_is_rolled_back_after_a_snapshot(self) -> None:
+        self.update("fs.writeFileSync(`upload-${Date.now()}.png`, '')", "")
+        self.told("POST /checkout/:id", "rolled back", meanwhile=self.check_out)
+        self.assertEqual(self.check_out(), {200})
+        self.assertIn("the rollback", self.service.ood("snapshots", HOST))
 
 
 class ReleaseWatchTests(CheckoutCase):
