@@ -133,7 +133,7 @@ class RollingUpgradeTests(MachinesCase):
         self.new.ood("init", "notes", str(site), *settings)
         self.new.ood("start", "notes")
         self.new.ood("deploy", "notes")
-        self.assertIn("before an update", self.new.ood("copies", "notes"))
+        self.assertIn("before the update", self.new.ood("snapshots", "notes"))
         self.new.ood("rollback", "notes", "--data", "--yes")
         self.new.ood("delete", "notes")
 
