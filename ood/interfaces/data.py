@@ -183,13 +183,6 @@ class IMeasuringEngine(Interface):
         """Return the bytes that a database takes in its server, with its indexes."""
 
 
-class IRestoreCheckingEngine(Interface):
-    """An engine that can tell whether an external database would accept a dump."""
-
-    def restore_obstacle(login: Login) -> Awaitable[str]:
-        """Return why a restore would be refused, without changing anything; empty if it won't."""
-
-
 class IFingerprintingEngine(Interface):
     """A database engine that can prove that a database is unchanged, without reading it."""
 

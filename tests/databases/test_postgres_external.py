@@ -28,11 +28,11 @@ class RestoreObstacleTests(PostgresCase):
         await self.sql(CONTENT)
 
     async def assert_restorable(self) -> None:
-        self.assertEqual(await self.engine.restore_obstacle(self.external), "")
+        await self.engine.check_privileges(self.external)
         await self.engine.load(self.external, await self.dumped(self.external))
 
     async def assert_refused(self, reason: str) -> None:
-        self.assertIn(reason, await self.engine.restore_obstacle(self.external))
+        self.assertIn(reason, await self.refusal(self.engine.check_privileges(self.external)))
         await self.refusal(self.engine.load(self.external, await self.dumped(self.external)))
 
     async def administer(self, statements: str) -> None:

@@ -24,6 +24,7 @@ from ood.databases.clients import (
     DatabaseExistsError,
     IDumpCommandEngine,
     IEmptyingEngine,
+    IPrivilegeCheckEngine,
     IServerIdentityEngine,
     client_user,
     undo_on_failure,
@@ -62,7 +63,6 @@ from ood.interfaces.data import (
     ILimitingEngine,
     IMeasuringEngine,
     IPasswordRotationEngine,
-    IRestoreCheckingEngine,
     IRetainingEngine,
     ISessionSamplingEngine,
 )
@@ -98,7 +98,7 @@ DIFFERENCES_MAX = 5
     IFingerprintingEngine,
     ILimitingEngine,
     IPasswordRotationEngine,
-    IRestoreCheckingEngine,
+    IPrivilegeCheckEngine,
     IRetainingEngine,
     IMeasuringEngine,
     IServerIdentityEngine,
@@ -314,8 +314,17 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def empty(self, login: Login) -> None:
         await self._query(login, sql.empty_database(LOCK_SECONDS))
 
-    async def restore_obstacle(self, login: Login) -> str:
-        return " ".join(await self._query(login, sql.LOAD_OBSTACLE))
+    async def check_privileges(self, login: Login) -> None:
+        try:
+            obstacle = " ".join(await self._query(login, sql.LOAD_OBSTACLE))
+        except DatabaseError:  # it may only speak PostgreSQL's protocol
+            return
+        if obstacle:
+            raise DatabaseError(
+                f"dumps can't be loaded into the database {login.database} on {login.host}, "
+                f"because {obstacle}",
+                "have the server's administrator change that, or register the URL of its owner",
+            )
 
     def can_stage(self, login: Login) -> bool:
         return not login.external

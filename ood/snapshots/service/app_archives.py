@@ -12,9 +12,10 @@ from zope.interface import implementer
 
 from ood.common.atomic import unreserved_bytes
 from ood.common.reporting import append_error_to
+from ood.databases.clients import DatabaseError, IPrivilegeCheckEngine
 from ood.detect.variables.running import read_app_variables
 from ood.errors import ConflictError, DataLossRiskError, NotFoundError, OodError, Remedy
-from ood.interfaces.data import IAppArchives, IRestoreCheckingEngine, IStagingEngine
+from ood.interfaces.data import IAppArchives, IStagingEngine
 from ood.model.apps.types import PROXY
 from ood.model.data.snapshots import AdaptationRemark, DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.logins import Login
@@ -43,16 +44,18 @@ class AppArchives(PathRestorer):
         return (await self._saver.inventory(app, self._store.document.app(app))).gaps
 
     async def restore_obstacles(self, app: str) -> Sequence[DataGap]:
-        gaps = []
-        for login in (login for login in self._databases.of(app) if login.external):
+        gaps: list[DataGap] = []
+        for login in self._databases.of(app):
             engine = self._databases.engine_of(login)
-            with suppress(OodError):  # its dump reports a server that doesn't answer
-                if IRestoreCheckingEngine.providedBy(engine) and (
-                    reason := await engine.restore_obstacle(login)
-                ):
-                    text = f"a way to restore the database {login.database}: {reason}"
-                    hint = "correct that in the database, or register the URL of its owner"
-                    gaps.append(DataGap(app=app, text=text, hint=hint))
+            if not (login.external and IPrivilegeCheckEngine.providedBy(engine)):
+                continue
+            with suppress(OodError):  # a server that doesn't answer fails its dump instead
+                await engine.check(login)
+                try:
+                    await IPrivilegeCheckEngine(engine).check_privileges(login)
+                except DatabaseError as error:
+                    text = f"a way to restore its database: {error.message}"
+                    gaps.append(DataGap(app=app, text=text, remedies=error.remedies))
         return gaps
 
     def directories(self, app: str) -> Sequence[str]:
