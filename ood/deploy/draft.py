@@ -40,6 +40,7 @@ from ood.deploy.releases.inherited_state import (
     build_settings_digest,
     deployed_version,
 )
+from ood.deploy.releases.keys_in_use import find_keys_in_use
 from ood.deploy.releases.npm import (
     LOCK,
     chooses_version,
@@ -327,6 +328,7 @@ class Draft:
         )
         facts = await deps.analyzer.analyse(request, steps.context.account)
         situation = replace(self._situation, facts=facts)
+        situation = replace(situation, keys_in_use=await find_keys_in_use(deps, situation))
         self._situation = situation = with_known_database(situation)
         self._free_bytes = free_bytes()
         self._build = BuildStage(deps, situation, steps)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import secrets
 import shutil
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 from shlex import quote
 
@@ -16,6 +17,7 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core.releases import GitSource, is_ssh, parse_source
 from ood.deploy.releases.deploykeys import key_path
 from ood.errors import StoreError
+from ood.model.apps.secret_values import new_secret_value
 from ood.model.deployment.pushes import PushSecret, derive_push_secret
 from ood.model.document import App
 
@@ -26,6 +28,8 @@ KEY_FILES = ("", ".pub")
 """Suffixes of a key's files."""
 ROTATED, UNFINISHED = "renewed", "unfinished"
 """Directory with each app's previous variables, and the mark of a rotation in progress."""
+RETIRED = "retired"
+"""Lists a hash of each secret that a rotation has replaced. Like backups, it outlasts a purge."""
 PUSH_SECRET_BYTES = 20
 
 
@@ -86,6 +90,15 @@ class AppSecrets:
                 "this older backup lacks the URL and secret of its webhook, which differ on a new "
                 f"server; to show them: ood deploy {quote(name)} --on-push"
             )
+        elif push is not None and self._is_retired(push.secret):
+            present = self.webhook_secret(name)
+            if present.address != push.address or self._is_retired(present.secret):
+                self.set_webhook_secret(name, _with_new_secret(push))
+                if app.has_webhook:
+                    yield (
+                        "its webhook has a new secret, because the saved one was rotated; to show "
+                        f"it: ood deploy {quote(name)} --on-push"
+                    )
         elif push is not None:
             self.set_webhook_secret(name, push)
         if key is None:
@@ -107,8 +120,32 @@ class AppSecrets:
 
     def rotate_webhook_secret(self, name: str) -> None:
         """Give an app's webhook a new secret; its URL stays."""
-        secret = secrets.token_hex(PUSH_SECRET_BYTES)
-        self.set_webhook_secret(name, PushSecret(self.webhook_secret(name).address, secret))
+        previous = self.webhook_secret(name)
+        self.retire([previous.secret])
+        self.set_webhook_secret(name, _with_new_secret(previous))
+
+    def retire(self, values: Iterable[str]) -> None:
+        """Keep restores from bringing back secrets that are being replaced."""
+        hashes = sorted({*self._retired(), *map(_hash, values)})
+        replace_file(self._directory / RETIRED, "\n".join(hashes).encode())
+
+    def _retired(self) -> list[str]:
+        with suppress(FileNotFoundError):
+            return (self._directory / RETIRED).read_text("ascii").split()
+        return []
+
+    def _is_retired(self, value: str) -> bool:
+        return _hash(value) in self._retired()
+
+    def successors(self, env: Mapping[str, str], latest: Mapping[str, str]) -> dict[str, str]:
+        """Return other values for the saved variables that have been rotated since.
+
+        :param latest: the variables that the app had when it was deleted, if they are known.
+        """
+        retired = {*self._retired()}
+        names = [name for name, value in env.items() if _hash(value) in retired]
+        usable = {name: value for name, value in latest.items() if _hash(value) not in retired}
+        return {name: usable.get(name) or new_secret_value(name) for name in names}
 
     def begin_rotation(self, name: str) -> None:
         """Record that an app's secrets are being rotated.
@@ -148,6 +185,14 @@ class AppSecrets:
         self._push_file(name).unlink(missing_ok=True)
         shutil.rmtree(self._directory / ROTATED / name, ignore_errors=True)
         self.interrupted.pop(name, None)
+
+
+def _hash(secret: str) -> str:
+    return sha256(secret.encode(errors="surrogatepass")).hexdigest()
+
+
+def _with_new_secret(push: PushSecret) -> PushSecret:
+    return PushSecret(push.address, secrets.token_hex(PUSH_SECRET_BYTES))
 
 
 def _read(path: Path) -> PushSecret | None:

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.settings.generated_secrets import generated_variables, new_secret_value
+from ood.control.settings.generated_secrets import generated_variables
+from ood.model.apps.secret_values import new_secret_value
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.document import FOUND, App
 from ood.snapshots.app_secrets import AppSecrets
@@ -31,3 +32,17 @@ class SecretTests(SynchronousTestCase):
         after = AppSecrets(directory, b"key").webhook_secret("shop")
         self.assertEqual((after.address, files.webhook_secret("blog")), (before.address, other))
         self.assertNotEqual(after.secret, before.secret)
+
+    def test_restore_does_not_revive_a_rotated_webhook_secret(self) -> None:
+        files, saved = AppSecrets(Path(self.mktemp()), b"key"), Path(self.mktemp())
+        app, stolen = App(on_push=True), files.webhook_secret("shop")
+        saved.mkdir()
+        files.save("shop", app, saved)
+        files.begin_rotation("shop")
+        files.rotate_webhook_secret("shop")
+        rotated = files.webhook_secret("shop")
+        self.assertEqual([*files.restore("shop", app, saved)], [])
+        self.assertEqual(files.webhook_secret("shop"), rotated)
+        files.forget("shop")
+        self.assertIn("new secret", next(files.restore("shop", app, saved)))
+        self.assertNotEqual(files.webhook_secret("shop").secret, stolen.secret)

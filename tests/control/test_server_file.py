@@ -17,10 +17,10 @@ from ood.common.paths import UPLOADS_DIRECTORY
 from ood.control.server_file.export import export_server
 from ood.control.server_file.planner import Planner
 from ood.control.server_file.state import AppState, ServerState, stored_values
-from ood.control.settings.generated_secrets import new_secret_value
 from ood.deploy.core.releases import is_from_source
 from ood.errors import InvalidError, OodError
 from ood.events.action_log import ITSELF
+from ood.model.apps.secret_values import new_secret_value
 from ood.model.deployment.release import Release
 from ood.model.http.passwords import make_hash, verify
 from ood.model.schema import check_document

@@ -7,12 +7,12 @@ from typing import Any, NamedTuple
 
 import msgspec
 
-from ood.control.settings.generated_secrets import new_secret_value
 from ood.control.settings.provenance import PERSISTENT_KEY, SCRIPT
 from ood.detect.building.facts import START_COMMAND
 from ood.errors import Fault, InvalidError
 from ood.model.access.privacy import with_password_hint
 from ood.model.apps.recipes import RECIPE
+from ood.model.apps.secret_values import new_secret_value
 from ood.model.data.engines import REDIS, SQLITE
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App

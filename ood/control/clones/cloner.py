@@ -19,7 +19,8 @@ from ood.control.apps.new_app import NewAppTarget
 from ood.control.clones.conversion import convert_to_clone
 from ood.control.clones.envfiles import keep_env_files
 from ood.control.clones.rewriting import AddressRewriter
-from ood.control.clones.settings import CloneBlueprint, source_digest
+from ood.control.clones.settings import CloneBlueprint, source_digest, with_file_variables
+from ood.control.clones.signing_keys import AppKeys, keys_for_clones
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline
@@ -32,6 +33,7 @@ from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins
 from ood.model.app_mail import mail_passwords
+from ood.model.apps.secret_values import with_own_variables
 from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.env_references import SYSTEM_DIRECTORIES
 from ood.model.data.tables import abbreviate_names
@@ -82,6 +84,13 @@ class Cloner:
             paths=await self.deps.in_thread(self._paths, apps, names),
             passwords=self.databases.withheld_passwords(next(iter(names))),
         )
+        files = {
+            original: await self.deps.in_thread(self._from_files, original, app)
+            for original, app in apps.items()
+        }
+        keys = keys_for_clones(
+            {each: await self._keys(each, names[each], files[each]) for each in apps}
+        )
         return [
             CloneBlueprint(
                 original=original,
@@ -89,13 +98,26 @@ class Cloner:
                 order=order,
                 names=names,
                 addresses=addresses,
-                from_files=await self.deps.in_thread(self._from_files, original, app),
+                from_files=files[original],
                 logins=self.databases.of(original),
                 password_hashes=visitors,
                 mail_passwords=mail_passwords(self.deps.releases.placed(original, app)),
+                signing_keys=keys[original],
             )
             for original, app in apps.items()
         ]
+
+    async def _keys(self, original: str, name: str, from_files: Mapping[str, str]) -> AppKeys:
+        document = self.deps.store.document
+        app, clone = document.app(original), document.apps.get(name)
+        if not app.is_program:
+            return AppKeys(keys=(), env={})
+        own = await self.deps.in_thread(self._from_files, name, clone) if clone else {}
+        return AppKeys(
+            keys=(await self.deps.facts(original, app)).variables.signing_keys,
+            env=with_file_variables(app, from_files),
+            of_clone=with_file_variables(clone or App(), own),
+        )
 
     def _from_files(self, name: str, app: App) -> Mapping[str, str]:
         return read_app_variables(self.apps, name, replace(app, env={}, source=None, root=""))
@@ -245,11 +267,12 @@ def _with_inherited_source(blueprint: CloneBlueprint, document: Document) -> Doc
 def _with_new_variables(
     blueprint: CloneBlueprint, withheld: Collection[str], document: Document
 ) -> Document:
-    """Give a clone its values for the variables that are removed from its env files.
+    """Give a clone its values for signing keys, and for the variables removed from its env files.
 
     :param withheld: the variables in the files that it doesn't get.
     """
-    own = document.app(blueprint.name).env
-    names = blueprint.overrides.keys() & blueprint.from_files.keys() - {"PORT", *own, *withheld}
-    env = {**own, **{name: blueprint.overrides[name] for name in sorted(names)}}
-    return with_app_values(document, blueprint.name, env=env)
+    clone, keys = document.app(blueprint.name), blueprint.signing_keys
+    names = blueprint.overrides.keys() & blueprint.from_files.keys()
+    names -= {"PORT", *clone.env, *withheld}
+    values = {**{name: blueprint.overrides[name] for name in sorted(names)}, **keys}
+    return document.with_app(blueprint.name, with_own_variables(clone, values))

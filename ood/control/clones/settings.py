@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from dataclasses import replace as changed
 from functools import cached_property
 from hashlib import sha256
@@ -17,11 +17,12 @@ from ood.control.clones.rewriting import (
     passwords_in,
     rewrite_database_variables,
 )
-from ood.control.settings.generated_secrets import generated_variables, new_secret_value
+from ood.control.settings.generated_secrets import generated_variables
 from ood.control.settings.provenance import without_release
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
 from ood.model.access.grants import NO_GRANT
+from ood.model.apps.secret_values import new_secret_value
 from ood.model.apps.types import BUILT, NODE
 from ood.model.apps.variables import is_credential
 from ood.model.deployment.clones import CloneOrder, PreviewOrder
@@ -46,6 +47,11 @@ def source_digest(app: App) -> str:
     return sha256(repr((app.source or app.cwd, app.ref)).encode()).hexdigest()
 
 
+def with_file_variables(app: App, from_files: Mapping[str, str]) -> dict[str, str]:
+    """Return an app's variables and those of its env files, all as a setting has them."""
+    return {**{name: placeholders.escape(value) for name, value in from_files.items()}, **app.env}
+
+
 @dataclass(frozen=True, kw_only=True)
 class CloneBlueprint:
     """Derives a clone's settings, variables and release record from the original app's.
@@ -59,6 +65,7 @@ class CloneBlueprint:
     :ivar logins: the credentials of the original's databases.
     :ivar password_hashes: the clone's own logins for HTTP basic authentication, by user name.
     :ivar mail_passwords: those of the original's mail server, which no clone gets.
+    :ivar signing_keys: the variables with the clone's own keys.
     """
 
     original: str
@@ -70,6 +77,7 @@ class CloneBlueprint:
     logins: Sequence[Login]
     password_hashes: Mapping[str, str]
     mail_passwords: Collection[str] = ()
+    signing_keys: Mapping[str, str] = field(default_factory=dict, repr=False)
 
     @property
     def name(self) -> str:
@@ -77,8 +85,7 @@ class CloneBlueprint:
 
     @cached_property
     def _env(self) -> dict[str, str]:
-        escaped = {name: placeholders.escape(value) for name, value in self.from_files.items()}
-        return {**escaped, **self.app.env}
+        return with_file_variables(self.app, self.from_files)
 
     @cached_property
     def _databases(self) -> dict[str, str]:
@@ -91,9 +98,10 @@ class CloneBlueprint:
 
     @property
     def traces(self) -> list[str]:
-        """The strings that reveal the original's addresses or logins in a build."""
+        """The strings that reveal the original's addresses, logins or keys in a build."""
         passwords = filter(None, (login.password for login in self.logins))
-        return [*self.addresses.traces(), *passwords, *self.mail_passwords]
+        keys = filter(RANDOM.search, (self._env.get(name, "") for name in self.signing_keys))
+        return [*self.addresses.traces(), *passwords, *self.mail_passwords, *keys]
 
     @cached_property
     def rewriter(self) -> AddressRewriter:
@@ -126,7 +134,8 @@ class CloneBlueprint:
         } | self._databases
         if not (self.order.secrets and self.order.data):  # data may be encrypted with them
             env |= {name: new_secret_value(name) for name in generated_variables(self.app)}
-        return {name: value for name, value in env.items() if value != self._env[name]}
+        env |= self.signing_keys
+        return {name: value for name, value in env.items() if value != self._env.get(name)}
 
     @cached_property
     def _private(self) -> set[str]:

@@ -20,6 +20,7 @@ from ood.common.clock import to_rfc3339
 from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
+from ood.control.settings.generated_secrets import new_lasting_keys
 from ood.deploy.core.releases import build_start_ns, release_id
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, Remedy
@@ -98,12 +99,14 @@ class CheckoutSwitcher:
         running = [
             each for each in (name, *document.in_checkout_of(name)) if document.app(each).running
         ]
+        keys = new_lasting_keys(before, release) if build else {}
         async with AsyncExitStack() as paused:
             for each in running:
                 await deps.snapshots.pause(each)
                 paused.push_async_callback(deps.snapshots.release, each, None)
             try:
                 await self.run(change.apply)
+                await deps.change_app(name, env={**self.app.env, **keys})
                 await self._start(running, release, verification)
                 await deps.change_app(
                     name, installed=release.name, rolled_back=self._skipped(release)
@@ -111,7 +114,8 @@ class CheckoutSwitcher:
             except BaseException:
                 await self._set_running(running, running=False)
                 await self.run(change.transaction.revert)
-                await deps.change_app(name, node_choice=before.node_choice)
+                env = {key: value for key, value in self.app.env.items() if key not in keys}
+                await deps.change_app(name, node_choice=before.node_choice, env=env)
                 raise
         with warn_on_error("can't keep the previous version for a rollback", note):
             await self.run(change.conclude)

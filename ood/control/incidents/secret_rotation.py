@@ -11,14 +11,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from shlex import quote
 
-import msgspec
-
 from ood.control.controller import Controller
-from ood.control.settings.generated_secrets import generated_variables, new_secret_value
-from ood.control.settings.provenance import with_user_changes
+from ood.control.settings.generated_secrets import generated_variables
 from ood.databases.service import Databases
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IStore
+from ood.model.apps.secret_values import new_secret_value, with_own_variables
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.document import Document
 from ood.model.logins import Login
@@ -29,11 +27,7 @@ from ood.snapshots.inventory import has_login
 
 
 def _with_variables(document: Document, name: str, values: Mapping[str, str]) -> Document:
-    """Set variables as a user would, so that no release, not even an earlier one, changes them."""
-    app = document.app(name)
-    app = msgspec.structs.replace(app, env={**app.env, **values})
-    changes = {f"env.{variable}": value for variable, value in values.items()}
-    return document.with_app(name, with_user_changes(app, changes))
+    return document.with_app(name, with_own_variables(document.app(name), values))
 
 
 @dataclass
@@ -142,8 +136,12 @@ class SecretRotation:
     async def _rotate_variables(
         self, name: str, variables: Collection[str], progress: _Progress
     ) -> None:
-        env = self._store.document.app(name).env
-        file = self._files.keep_previous(name, {variable: env[variable] for variable in variables})
+        app = self._store.document.app(name)
+        previous = {variable: app.env[variable] for variable in variables}
+        file = self._files.keep_previous(name, previous)
+        # A backup can't be read without the keys that have encrypted its data or its build.
+        needed = {*(await self._controller.deps.facts(name, app)).variables.protecting_data}
+        self._files.retire(previous[each] for each in previous.keys() - needed - {ACTIONS_KEY})
         values = {variable: new_secret_value(variable) for variable in variables}
         await self._store.update(lambda document: _with_variables(document, name, values))
         progress.stale.append(name)

@@ -13,6 +13,7 @@ from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
 from ood.detect.hosting.facts import HOSTING_FILES
+from ood.model.apps.types import STATIC
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import App, to_plain
@@ -25,6 +26,22 @@ class DeclaredSetting(NamedTuple):
 
     value: Any
     evidence: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class KeysInUse:
+    """What depends on the signing keys that an app has run with.
+
+    :ivar variables: those that its code has read so far; None if that isn't known.
+    :ivar files: the values in its present env files.
+    :ivar protecting_data: the keys with which that code encrypts or hashes data.
+    :ivar of_other_apps: the values with which other apps may exchange tokens with it.
+    """
+
+    variables: frozenset[str] | None = None
+    files: Mapping[str, str] = field(default_factory=dict, repr=False)
+    protecting_data: frozenset[str] = frozenset()
+    of_other_apps: frozenset[str] = field(default=frozenset(), repr=False)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,6 +65,7 @@ class Situation:
     current_facts: Facts | None = None
     records: Sequence[Release] = ()
     engines: Sequence[str] = ()
+    keys_in_use: KeysInUse = KeysInUse()
 
     @cached_property
     def _own(self) -> Mapping[str, Any]:
@@ -92,6 +110,12 @@ class Situation:
     def is_first(self) -> bool:
         """Whether the app has never run, so that an inference may supply what it needs."""
         return self.app.release is None and not self.app.cwd
+
+    @property
+    def is_fresh(self) -> bool:
+        """Whether the app is new, and takes over no deleted app's data."""
+        has_run = any(release.found.get("type") != STATIC for release in self.records)
+        return self.is_first and not (has_run or self.engines)
 
     @property
     def applies_hosting_files(self) -> bool:

@@ -1,8 +1,8 @@
 """Decides which environment variables ood gives an app.
 
 An app keeps those that ood has set. Declared ones are added when they appear. An inferred one is
-only supplied at the first deployment, and only if the app can't work without it, or signs its own
-sessions or tokens with it.
+only supplied at the first deployment, and only if the app can't work without it. Any deployment
+replaces a public signing key.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from shlex import join
 from msgspec.structs import replace
 
 from ood.deploy.planning.recorded_plan import recorded_plan
+from ood.deploy.planning.signing_keys import keys_to_replace
 from ood.deploy.planning.situation import Situation
 from ood.detect.core.project import string_entries
 from ood.detect.facts import Facts
 from ood.detect.variables.advice import public_key_advice
 from ood.detect.variables.facts import OWN_CHOICE, Variable
-from ood.model.apps.types import STATIC
 from ood.model.apps.variables import ACTIONS_KEY, GENERATED, is_app_variable, is_build_time_variable
 from ood.model.deployment.release import Release
 from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Plan, PlanEntry
@@ -39,10 +39,12 @@ class SuppliedVariables:
 
     :ivar values: to record with the release, with placeholders.
     :ivar generated: the variables that get a new random value.
+    :ivar lasting: those of them that are to outlast a rollback.
     """
 
     values: Mapping[str, str] = field(default_factory=dict, repr=False)
     generated: tuple[str, ...] = ()
+    lasting: tuple[str, ...] = ()
     plan: Plan = field(default_factory=Plan)
 
 
@@ -62,9 +64,15 @@ def plan_variables(situation: Situation) -> SuppliedVariables:
             entries[variable.name] = _entry(variable)
             if value := variable.value or _earlier_secret(situation, variable.name):
                 values[variable.name] = value
-    for key in _keys_to_generate(situation):
-        if not key.is_set({*given, *entries}) and not _is_declined(situation, key.name):
-            entries[key.name] = _entry(key)
+    replaced = []
+    for key in keys_to_replace(situation):
+        others = (entries.keys() & key.alternatives) | (given.keys() & key.names)
+        is_secret = not key.is_public(values.get(key.name, ""))
+        if not (others or is_secret or _is_declined(situation, key.name)):
+            random = Variable(name=key.name, evidence=key.evidence, secret=True)
+            if values.pop(key.name, "") or key.name not in entries:
+                entries[key.name] = _entry(random)
+            replaced.append(key.name)
     # A secret that has been replaced must not return, and the app's data may depend on the new one.
     secrets = {variable.name for variable in variables if variable.secret}
     values |= {name: value for name, value in app.env.items() if name in secrets or name in entries}
@@ -74,19 +82,12 @@ def plan_variables(situation: Situation) -> SuppliedVariables:
         entries=tuple(entries[name] for name in used),
         findings=(*_public_keys(situation, env), *_findings(situation, env, used)),
     )
-    return SuppliedVariables(values, tuple(name for name in entries if name not in values), plan)
-
-
-def _keys_to_generate(situation: Situation) -> Iterator[Variable]:
-    """Yield a new app's own signing keys. One that takes over a deleted app's data isn't new."""
-    has_run = any(release.found.get("type") != STATIC for release in situation.records)
-    if situation.is_first and not (has_run or situation.engines):
-        keys = situation.facts.variables.signing_keys
-        for key in sorted(keys, key=lambda key: len(key.alternatives)):
-            if key.is_replaceable:
-                yield Variable(
-                    name=key.name, evidence=key.evidence, alternatives=key.alternatives, secret=True
-                )
+    return SuppliedVariables(
+        values=values,
+        generated=tuple(name for name in entries if name not in values),
+        lasting=() if situation.is_first else tuple(replaced),
+        plan=plan,
+    )
 
 
 def has_random_key(situation: Situation, name: str) -> bool:

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import posixpath
-import secrets
-from base64 import b64encode
 from collections.abc import Mapping
 
 from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import plan_variables
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
-from ood.model.apps.variables import ACTIONS_KEY, SECRET_BYTES
+from ood.model.apps.secret_values import first_secret_value, new_secret_value
 from ood.model.values.placeholders import DATA
 
 MKDIR_SECONDS_MAX = 60.0
@@ -32,7 +30,13 @@ class VariableStage:
 
     async def provision(self) -> None:
         situation, steps, supply = self._situation, self._steps, self._supply
-        self.env = {**supply.values, **{name: _new_secret(name) for name in supply.generated}}
+        self.env = {
+            **supply.values,
+            **{name: first_secret_value(name) for name in supply.generated},
+            **{name: new_secret_value(name) for name in supply.lasting},
+        }
+        for name in supply.lasting:
+            steps.notes.add(f"the signing key {name} is now random; logins with an earlier one end")
         used = {entry.name: self.env[entry.name] for entry in self.plan.entries}
         # The build needs these whether ood supplies them or the project's own settings do.
         needed = (
@@ -50,11 +54,6 @@ class VariableStage:
         if paths and situation.is_first:
             await steps.run(("mkdir", "-p", "--", *map(_directory_of, paths)), MKDIR_SECONDS_MAX)
         steps.context = steps.context.with_variables(resolved)
-
-
-def _new_secret(name: str) -> str:
-    secret = secrets.token_bytes(SECRET_BYTES)
-    return b64encode(secret).decode() if name == ACTIONS_KEY else secret.hex()
 
 
 def _directory_of(path: str) -> str:

@@ -19,8 +19,7 @@ def public_key_advice(
     :param env: the variables that ood starts the app with.
     """
     for key in keys:
-        given = next(filter(None, map(env.get, (key.name, *key.alternatives))), "")
-        value = key.default if key.is_fixed else given or key.default
+        value = key.default if key.is_fixed else key.value_in(env) or key.default
         if key.hard_coded and value not in key.hard_coded:
             places = ", ".join(key.hard_coded.values())
             cause = f"logins may fail, because {key.name} differs from the signing key in {places}"

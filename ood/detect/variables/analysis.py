@@ -37,7 +37,7 @@ from ood.detect.variables.needs import fails_without
 from ood.detect.variables.sessions import find_signing
 from ood.detect.variables.signing_keys import KeySurvey
 from ood.detect.variables.usage import VariableUsage, find_usages
-from ood.model.apps.variables import PLACEHOLDER, is_app_variable, is_plain_value
+from ood.model.apps.variables import ACTIONS_KEY, PLACEHOLDER, is_app_variable, is_plain_value
 from ood.model.values.placeholders import DATA, URL
 from ood.model.variable_table import VariableRow
 
@@ -86,6 +86,7 @@ def analyse_variables(
         of_commands=tuple(islice(command_variables(project), VARIABLES_MAX)),
         actions_key=read_server_actions_key(project) if request.stage == RUNNING else "",
         signing_keys=tuple(survey.keys.signing_keys()) if index.reads_code else (),
+        protecting_data=tuple(survey.protecting_data()) if index.reads_code else (),
         listed=tuple(islice(listed, VARIABLES_MAX)),
     )
 
@@ -129,6 +130,10 @@ class _Survey:
                 if row.name not in rows or rows[row.name].evidence == row.evidence:
                     rows[row.name] = row
         return rows.values()
+
+    def protecting_data(self) -> Iterable[str]:
+        names = {*self._secrets, *self.keys.names} - {ACTIONS_KEY}
+        return sorted(filter(self.keys.protects_data, names))
 
     def variables(self, *, has_frontend: bool) -> Iterator[Variable]:
         for name, usage in self._usages.items():

@@ -2,17 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Container, Mapping
 from enum import Enum
 
 import msgspec
 
+from ood.model.apps.variables import PLACEHOLDER
+from ood.model.secrecy.values import RANDOM
 from ood.model.variable_table import VariableRow
 
 ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 """Files from which apps read variables; later ones take precedence."""
 OWN_CHOICE = "ood's own choice"
 """The evidence for a value that the project doesn't state."""
+_TRIVIAL = re.compile(r"(?i)keyboard.?cat|\bdev|default|example|insecure|placeholder|test")
+
+
+def is_placeholder_key(value: str) -> bool:
+    return bool(PLACEHOLDER.fullmatch(value) or _TRIVIAL.search(value)) and not RANDOM.search(value)
 
 
 class Variable(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +73,8 @@ class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
     :ivar is_fixed: whether its env file overrides the variable.
     :ivar is_replaceable: whether a random value would take effect, and do no more than end logins.
     :ivar hard_coded: the keys in the code that it must match, and where each is.
+    :ivar is_foreign: whether another service evidently chooses it.
+    :ivar only_signs: whether the app verifies no tokens, so that another service must.
     """
 
     name: str
@@ -76,6 +86,19 @@ class SigningKey(msgspec.Struct, frozen=True, kw_only=True):
     is_fixed: bool
     is_replaceable: bool
     hard_coded: Mapping[str, str] = {}
+    is_foreign: bool = False
+    only_signs: bool = False
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return (self.name, *self.alternatives)
+
+    def value_in(self, env: Mapping[str, str]) -> str:
+        return next(filter(None, map(env.get, self.names)), "")
+
+    def is_public(self, value: str) -> bool:
+        """Whether a value is in the source code, a placeholder or empty."""
+        return value in self.public or is_placeholder_key(value)
 
 
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,6 +110,7 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar switches: names and values in its examples that are switches or command lines.
     :ivar of_commands: names and values that its own start commands set.
     :ivar actions_key: the key for Server Actions that Next.js has put into a build.
+    :ivar protecting_data: the secrets and keys with which its code encrypts or hashes data.
     :ivar listed: the rows of its table of variables, with unmasked values.
     """
 
@@ -97,6 +121,7 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     of_commands: tuple[tuple[str, str], ...] = ()
     actions_key: str = ""
     signing_keys: tuple[SigningKey, ...] = ()
+    protecting_data: tuple[str, ...] = ()
     listed: tuple[VariableRow, ...] = ()
 
     def missing(self, known: Container[str]) -> tuple[Variable, ...]:

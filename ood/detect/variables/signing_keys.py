@@ -19,11 +19,10 @@ from ood.detect.variables.ciphers import variables_protecting_data
 from ood.detect.variables.declarations import library_secrets, script_variables
 from ood.detect.variables.envfiles import dotenv_overrides
 from ood.detect.variables.examples import find_examples
-from ood.detect.variables.facts import KeyUse, SigningKey
+from ood.detect.variables.facts import KeyUse, SigningKey, is_placeholder_key
 from ood.detect.variables.sessions import SigningSettings
 from ood.detect.variables.usage import VariableUsage
-from ood.model.apps.variables import PLACEHOLDER, is_build_time_variable
-from ood.model.secrecy.values import RANDOM
+from ood.model.apps.variables import is_build_time_variable
 
 _GENERIC_WORD = re.compile(
     r"ACCESS|ADMIN|API|APP|AUTH|BASE|COOKIES?|CSRF|EMAIL|HMAC|JWT|KEYS?|LOGIN|NEXTAUTH|NUXT|PASSWORD"
@@ -37,9 +36,10 @@ _SESSION_KEY_NAME = re.compile(
 _SHARED_WORDS = frozenset({"SHARED", "SSO", "WEBHOOK", "SERVICE", "CLIENT", "SDK", "EMBED"})
 _OF_ACCOUNT = r"_(?:(?:API_|SERVER_)?URL|ENDPOINT|(?:API|ANON)_KEY|(?:APP|CLIENT)_ID)\Z"
 """Ends the other variables of a service that the app is a client of."""
+_VERIFY = ("verify", "verifyAsync", "jwtVerify", "createVerifier")
+_ENCRYPTING_PLUGINS = ("twoFactor(", "jwt(", "encryptOAuthTokens")
 _KEEP_TEXT = frozenset({"default", "encode", "from"})
 _STAGE = re.compile(r"(?i)NODE_ENV|prod|dev(?!ice)")
-_TRIVIAL = re.compile(r"(?i)keyboard.?cat|\bdev|default|example|insecure|placeholder|test")
 
 
 @dataclass
@@ -88,13 +88,30 @@ class KeySurvey:
                 name=name,
                 evidence=self._place(name),
                 alternatives=self._alternatives(name),
-                use=use,
+                use=KeyUse.DATA if self.protects_data(name) else use,
                 default=written or (default.text if default and not usage.is_enforced else ""),
                 public=self._public_values(name),
                 is_fixed=is_fixed,
                 is_replaceable=use is KeyUse.OWN and not is_fixed and self._is_replaceable(usage),
                 hard_coded=self._hard_coded(name),
+                is_foreign=self.is_foreign(name),
+                only_signs=self._only_signs(name),
             )
+
+    def protects_data(self, name: str) -> bool:
+        """Whether the data that an app has stored may be unreadable without a variable's value."""
+        return name in self._protecting_data or self._is_key_of_plugins(name)
+
+    def _only_signs(self, name: str) -> bool:
+        signing = self.signing
+        signs_tokens = name in signing.secrets.keys() - signing.of_sessions - self._of_libraries
+        return signs_tokens and not signing.verifying and not any(self.index.calls(*_VERIFY))
+
+    def _is_key_of_plugins(self, name: str) -> bool:
+        """Whether Better Auth also encrypts what it stores with a key. A new app has no data."""
+        is_its_key = name in {*self._of_libraries, *self.signing.of_sessions}
+        files = self.index.files("better-auth") if self.index.project.uses("better-auth") else ()
+        return is_its_key and any(file.mentions(*_ENCRYPTING_PLUGINS) for file in files)
 
     def is_foreign(self, name: str) -> bool:
         """Whether another service evidently chooses a key, so that no random one can work."""
@@ -207,7 +224,7 @@ class KeySurvey:
         )
         container = parse_dockerfile(project.text("Dockerfile"))
         listed += ((*pair, project.path("Dockerfile")) for pair in container.env.items())
-        if _is_placeholder(written := self.files.get(name, "")):
+        if is_placeholder_key(written := self.files.get(name, "")):
             listed.append((name, written, "the app's env file"))
         if default := self._default(name):
             listed.append((name, default.text, default.place))
@@ -239,10 +256,6 @@ class KeySurvey:
     @cached_property
     def _protecting_data(self) -> set[str]:
         return variables_protecting_data(self.index)
-
-
-def _is_placeholder(value: str) -> bool:
-    return bool(PLACEHOLDER.fullmatch(value) or _TRIVIAL.search(value)) and not RANDOM.search(value)
 
 
 def _is_used_as_written(text: Node) -> bool:

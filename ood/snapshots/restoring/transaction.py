@@ -26,6 +26,7 @@ from ood.databases.clients import InterruptedLoadError
 from ood.databases.logins import includes_database
 from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
 from ood.events.consent import require_consent
+from ood.model.apps.secret_values import with_own_variables
 from ood.model.data.env_references import is_within
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.deployment.side_effects import asked_by_rollback, find_losses, holdings_of
@@ -290,6 +291,8 @@ class RestoreTransaction:
             plan = await deps.planner.plan(name, saved, target.directory, target.notes)
         if saved is not None:
             plan = replace(plan, app=with_database_variables(plan.app, saved, target.loads))
+            if is_new_here(before):
+                plan = replace(plan, app=self._without_rotated_secrets(target, plan.app))
             if target.spent and not is_new_here(before):
                 target.notes += unrestored_settings(name, plan.app, saved)
         if before is not None and not (is_new_here(before) or before.clone_of):
@@ -397,6 +400,14 @@ class RestoreTransaction:
         if saved_app.exclusions:
             paths = ", ".join(saved_app.exclusions)
             target.notes.append(f"not restored, because backupExclude left them out: {paths}")
+
+    def _without_rotated_secrets(self, target: RestoreTarget, app: App) -> App:
+        deleted = self._deps.snapshots.former_settings(target.name) or App()
+        values = self._saver.secrets.successors(app.env, deleted.env)
+        if values:
+            names = ", ".join(values)
+            target.notes.append(f"not restored, because they were rotated since: {names}")
+        return with_own_variables(app, values)
 
     def _restore_extras(
         self,

@@ -153,6 +153,20 @@ class CloneTests(ShopCase):
         self.ood("delete", self.staging, "--purge", "--yes")
         self.assertEqual(self.shop.users(), ["ada"])
 
+    def test_clone_has_its_own_signing_keys_also_after_a_refresh(self) -> None:
+        signs = "const sign = (cookie) => crypto.createHmac('sha256', process.env.%s || 'dev');\n"
+        names = ("SESSION_KEY", "COOKIE_KEY")
+        code = "".join(f"{{ {signs % name} }}" for name in names)
+        self.open_shop({"server.js": FILES["server.js"] + code}, "--env", "COOKIE_KEY=mine")
+        live = [self.shop.do("env", name) for name in names]
+        clone = self.clone()
+        own = [clone.do("env", name) for name in names]
+        self.assertEqual(len({*live, *own, None}), 5)
+        self.ood("env", self.staging, "COOKIE_KEY=mine")
+        self.ood("clone", self.name, self.staging, "--refresh")
+        self.assertEqual(clone.do("env", "SESSION_KEY"), own[0])
+        self.assertNotIn(clone.do("env", "COOKIE_KEY"), ("mine", None))
+
     def test_clone_without_data_or_secrets_starts_empty(self) -> None:
         self.open_shop({}, "--env", "STRIPE_KEY=live")
         self.shop.do("write", "uploads/a.txt", "first")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 from typing import Any
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
@@ -20,6 +21,10 @@ from tests.support.sources import write_sources
 NAME = "site.example"
 INIT_SECONDS = 600
 LISTEN = "require('http').createServer(%s).listen(process.env.PORT)\n"
+SIGNS = (
+    "const key = process.env.SESSION_KEY || 'known'\n"
+    "const cookie = require('crypto').createHmac('sha256', key)\n"
+) + LISTEN % "(_, out) => out.end(key)"
 ROOMS = """
 const { SERVIDOR, PUERTO, USUARIO, CLAVE } = process.env
 const pool = new (require('pg').Pool)({ host: SERVIDOR, port: PUERTO, user: USUARIO,
@@ -68,24 +73,48 @@ class SiteVariableTests(SynchronousTestCase):
     def page(self, path: str = "/") -> str:
         return get(self.service.http_port, NAME, path).body.decode()
 
-    def test_new_app_gets_a_signing_key_and_an_existing_one_advice(self) -> None:
-        server = (
-            "const key = process.env.SESSION_KEY || 'known'\n"
-            "const cookie = require('crypto').createHmac('sha256', key)\n"
-        ) + LISTEN % "(_, out) => out.end(key)"
-        self.assertNotIn("forge", self.init({"server.js": server}))
-        self.said("start", NAME)
-        self.assertRegex(self.page(), "^[0-9a-f]{64}$")
-        self.said("delete", NAME, "--purge")
-
-        self.init({}, "-s", "skipDetected", "secret:SESSION_KEY")
-        self.said("delete", NAME)
-        self.assertIn("SESSION_KEY has the value from server.js:1", self.init({}))
+    def test_signing_key_of_an_update_is_random_and_outlasts_a_rollback(self) -> None:
+        self.init({"server.js": SIGNS}, "-s", "skipDetected", "secret:SESSION_KEY")
         self.said("start", NAME)
         self.assertEqual(self.page(), "known")
         self.assertIn("forge", self.said("status", NAME))
-        self.said("env", NAME, "SESSION_KEY=mine")
+        self.said("config", "-a", NAME, "--unset", "skipDetected")
+        self.assertIn("SESSION_KEY is now random", self.said("update", NAME))
+        key = self.page()
+        self.assertRegex(key, "^[0-9a-f]{64}$")
+        for command in ("deploy",):
+            self.said(command, NAME)
+            self.assertEqual(self.page(), key)
         self.assertNotIn("forge", self.said("status", NAME))
+
+    def test_app_from_a_directory_keeps_its_fallback_only_while_another_app_needs_it(self) -> None:
+        self.write({"server.js": SIGNS})
+        for name in (NAME, "mailer"):
+            self.addCleanup(self.service.run, "delete", name, "--purge")
+            self.said("init", name, "--cwd", str(self.source), *AS)
+        self.said("start", NAME)
+        self.said("deploy", NAME)
+        self.assertEqual(self.page(), "known")
+        self.said("delete", "mailer", "--purge")
+        self.said("deploy", NAME)
+        self.assertRegex(self.page(), "^[0-9a-f]{64}$")
+
+    def test_app_that_stays_in_its_checkout_gets_a_key_with_its_next_update(self) -> None:
+        origin, checkout = str(self.source), str(self.service.directory / "checkout")
+        git = ("git", "-c", "user.name=a", "-c", "user.email=a@example.org", "-C", origin)
+        self.write({"server.js": SIGNS, "package.json": {}})
+        for words in (("init",), ("add", "."), ("commit", "-m", "one"), ("clone", ".", checkout)):
+            subprocess.run((*git, *words), check=True, capture_output=True)
+        subprocess.run((*git, "commit", "-qm", "two", "--allow-empty"), check=True)
+        if AS:
+            subprocess.run(("chown", "-R", "nobody", origin, checkout), check=True)
+        self.addCleanup(self.service.run, "delete", NAME, "--purge")
+        self.said("init", NAME, "--cwd", checkout, *AS)
+        self.said("config", "-a", NAME, "-s", "checkout", checkout, "-s", "source", origin)
+        self.said("start", NAME)
+        self.assertEqual(self.page(), "known")
+        self.said("update", NAME)
+        self.assertRegex(self.page(), "^[0-9a-f]{64}$")
 
     def test_failed_build_and_update_name_their_variables(self) -> None:
         server = LISTEN % "(_, out) => out.end(process.env.MAP_ID)"

@@ -107,6 +107,28 @@ class VariableTests(RenewalCase):
         service.ood("deploy", "wiki")
         self.assertEqual(service.json("config", "-a", "wiki")["env"]["SALT"], renewed)
 
+    def test_restore_revives_only_the_rotated_key_that_encrypts_its_data(self) -> None:
+        service = self.service
+        cipher = "const seal = (iv) => crypto.createCipheriv('aes-256-gcm', env.APP_KEY, iv)"
+        (service.directory / "source/server.js").write_text(SERVER + cipher)
+        service.ood("deploy", "wiki")
+        first = self.ask()["env"]
+        (key := service.directory / "key").write_text("correct horse battery staple")
+        service.ood("backup", "--to", str(service.directory / "backups"), "--key-file", str(key))
+        service.ood("rotate-secrets", "wiki", "--yes")
+        rotated = self.ask()["env"]
+        self.assertNotEqual(rotated["APP_KEY"], first["APP_KEY"])
+
+        service.ood("restore", "wiki", "--yes")
+        self.assertEqual(self.ask()["env"]["SALT"], rotated["SALT"])
+        service.ood("delete", "wiki", "--yes")
+        service.ood("restore", "wiki", "--yes")
+        env = service.json("config", "-a", "wiki")["env"]
+        self.assertEqual((env["SALT"], env["APP_KEY"]), (rotated["SALT"], first["APP_KEY"]))
+        service.ood("delete", "wiki", "--purge", "--yes")
+        self.assertIn("rotated since: SALT", service.ood("restore", "wiki", "--yes"))
+        self.assertNotEqual(service.json("config", "-a", "wiki")["env"]["SALT"], first["SALT"])
+
     def test_interrupted_renewal_is_told_until_it_is_repeated(self) -> None:
         service = self.service
         self.hold.touch()
