@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext, suppress
 from pathlib import Path
 from pwd import getpwnam
 from shlex import quote
@@ -230,23 +230,25 @@ class DatabaseAdmin:
     async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> ReplacementResult:
         """Remove an app's database, after taking a snapshot; an external one is only forgotten."""
         login = self._find(app, engine)
-        async with self._locked(app) if app in self._store.document.apps else nullcontext():
-            result = await self._snapshot_before_removal(app, login, overwrite=overwrite)
+        async with (
+            self._locked(app) if app in self._store.document.apps else nullcontext(),
+            AsyncExitStack() as paused,
+        ):
+            result = await self._snapshot_before_removal(app, login, paused, overwrite=overwrite)
             await self._databases.remove(app, engine)
-        settings = self._store.document.apps.get(app)
-        if (
-            settings is not None
-        ):  # a release's variables, once unset, wouldn't serve a later database
-            keys = (f"env.{name}" for name in _login_variables(settings, engine))
-            if gone := [key for key in keys if settings.origins.get(key) != FOUND]:
-                await self._configure(app, dict.fromkeys(gone))
+            if (settings := self._store.document.apps.get(app)) is not None:
+                keys = (f"env.{name}" for name in _login_variables(settings, engine))
+                # A release's variables, once unset, wouldn't serve a later database.
+                if gone := [key for key in keys if settings.origins.get(key) != FOUND]:
+                    await self._configure(app, dict.fromkeys(gone))
         return result
 
     async def _snapshot_before_removal(
-        self, app: str, login: Login, *, overwrite: bool
+        self, app: str, login: Login, paused: AsyncExitStack, *, overwrite: bool
     ) -> ReplacementResult:
-        """Take a snapshot, so that a database's removal can be undone.
+        """Pause the apps that use a database, and take a snapshot to undo its removal.
 
+        :param paused: resumes them.
         :raises DataLossRiskError: there is none for an existing app, or other apps use the
             database.
         """
@@ -258,6 +260,9 @@ class DatabaseAdmin:
         if app not in self._store.document.apps:
             return ReplacementResult(notes=(DELETED,))
         try:
+            for name in dict.fromkeys((app, *others)):
+                await self._snapshots.pause(name)
+                paused.push_async_callback(self._snapshots.release, name, None)
             return await self._snapshots.snapshot_database(app, login.engine)
         except OodError as error:
             if not overwrite:

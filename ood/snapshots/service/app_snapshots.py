@@ -33,21 +33,18 @@ class AppSnapshots(SnapshotTaker):
 
     @shielded
     async def snapshot_database(self, name: str, engine: str) -> ReplacementResult:
-        async with self._locked(name):
-            self._recovery.require_complete(name)
-            login = DatabaseLoads(self._databases, name).require(engine)
-            sharers = tuple(await self.sharing(name, login))
-            inventory = Inventory(trees={}, databases=[login], sharers=sharers)
-            app = self._store.document.app(name)
-            snapshot = await self._take(
-                name, app, inventory, self.occasion("the database's removal")
-            )
-            self._snapshots.prune(name)
-            (database,) = (
-                SavedAppDirectory(self._snapshots.find(name, snapshot.name)).read_info().databases
-            )
-            undo = rollback_command(name, snapshot.name)
-            return ReplacementResult(copy=snapshot.name, undo=undo, notes=tuple(database.remarks()))
+        self._recovery.require_complete(name)
+        login = DatabaseLoads(self._databases, name).require(engine)
+        sharers = tuple(await self.sharing(name, login))
+        inventory = Inventory(trees={}, databases=[login], sharers=sharers)
+        app = self._store.document.app(name)
+        snapshot = await self._take(name, app, inventory, self.occasion("the database's removal"))
+        self._snapshots.prune(name)
+        (database,) = (
+            SavedAppDirectory(self._snapshots.find(name, snapshot.name)).read_info().databases
+        )
+        undo = rollback_command(name, snapshot.name)
+        return ReplacementResult(copy=snapshot.name, undo=undo, notes=tuple(database.remarks()))
 
     @shielded
     async def roll_back(

@@ -10,16 +10,29 @@ import re
 import shlex
 import shutil
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.plugins.ood_databases import SYSTEMD
 from tests.support.databases import NO_POSTGRES, NO_REDIS
+from tests.support.http import get
 from tests.support.ood import OOD, RunningOod
 
 IS_ROOT = os.geteuid() == 0
 THIS_MACHINES = "root's databases would be in this machine's own server"
 SERVER = "require('http').createServer((_, response) => response.end()).listen(process.env.PORT)"
+COUNTER = """
+require('http').createServer((request, response) => {
+  const end = (status) => response.writableEnded || response.writeHead(status).end();
+  if (request.url !== '/add') return end(200);
+  if (!process.env.COUNTER) return end(503);
+  const { port, hostname, password } = new URL(process.env.COUNTER);
+  const redis = require('net').connect(port, hostname).on('error', () => {});
+  redis.write(`AUTH ${password}\\r\\nINCR count\\r\\nQUIT\\r\\n`);
+  redis.on('data', (reply) => /^:\\d/m.test(reply) && end(200)).on('close', () => end(503));
+}).listen(process.env.PORT);
+"""
 
 
 class CommandTests(SynchronousTestCase):
@@ -139,6 +152,19 @@ class CommandTests(SynchronousTestCase):
         self.assertEqual(self.shell("SET text 'ERR is a word'\nGET text\nPING").returncode, 0)
         for wrong in ("LPUSH text 1", "NONSENSE", "GET 'text"):
             self.assertEqual(self.shell(f"{wrong}\nPING").returncode, 1, wrong)
+
+    def test_snapshot_of_a_removed_database_has_every_acknowledged_write(self) -> None:
+        service, acknowledged = self.service, 0
+        (self.site / "server.js").write_text(COUNTER)
+        service.ood("database", "add", "shop", "redis")
+        service.ood("config", "-a", "shop", "-s", "env.COUNTER", "{redis.url}")
+        service.ood("start", "shop")
+        with ThreadPoolExecutor() as pool:
+            removal = pool.submit(service.ood, "database", "remove", "shop", "--yes")
+            while not removal.done():
+                acknowledged += get(service.http_port, "shop", "/add").status == 200
+        self.undo(removal.result())
+        self.assertEqual(self.shell("GET count").stdout, f"{acknowledged}\n")
 
     def test_printed_undo_of_a_load_and_of_a_removal_brings_the_data_back(self) -> None:
         service, dump = self.service, self.service.directory / "shop.rdb"
