@@ -6,6 +6,7 @@
  *
  * Use only syntax that Node 6 knows.
  */
+/* global Atomics, SharedArrayBuffer */
 const fs = require('fs');
 const net = require('net');
 const path = require('path');
