@@ -92,7 +92,7 @@ def varnish(origin: int, directory: Path) -> Iterator[int]:
 def ood(origin: int, _directory: Path) -> Iterator[int]:
     with RunningOod() as service:
         service.ood("init", "tests", "--upstream", f"http://127.0.0.1:{origin}")
-        service.ood("config", "-a", "tests", "-s", "cache", "true")
+        service.ood("config", "-a", "tests", "-s", "cache", "true", "-s", "default", "true")
         service.ood("start", "tests")
         yield service.http_port
 

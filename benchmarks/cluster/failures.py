@@ -198,7 +198,7 @@ def begin(machines: Machines, directory: Path) -> None:
     directory.chmod(0o755)
     machines.start()
     first = next(iter(machines.values()))
-    first.ood("init", SITE, "--static", str(directory))
+    first.ood("init", SITE, "--static", str(directory), "--default")
     first.ood("start", SITE)
     first.ood("config", "--app", SITE, "--set", "machines", ",".join(machines))
     first.ood("cluster", "address", ADDRESS)

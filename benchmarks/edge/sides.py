@@ -91,7 +91,7 @@ class OodSide:
         if not (directory / "node_modules").exists():  # keep ood out of the checkout
             directory = shutil.copytree(directory, self._site, dirs_exist_ok=True)
         self._service.start()
-        self._service.add("bench", directory, "--instances", str(self._app.workers))
+        self._service.add("bench", directory, "--instances", str(self._app.workers), "--default")
         if self._setting:
             self._service.ood("config", "-a", "bench", "-s", *self._setting)
         wait_until(lambda: answers(self.ports.http), "ood answers")

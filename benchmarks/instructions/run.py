@@ -84,7 +84,7 @@ class CountedOod(RunningOod):
         self.start()
         (site := self.directory / "site").mkdir()
         shutil.copy(HERE / "server.js", site)
-        self.ood("init", "bench", "--cwd", str(site), "--instances", "1")
+        self.ood("init", "bench", "--cwd", str(site), "--instances", "1", "--default")
         settings = (word for pair in SETTINGS.items() for word in ("-s", *pair))
         self.ood("config", "-a", "bench", *settings)
         self.ood("start", "bench")

@@ -186,6 +186,7 @@ class _Backup:
         policy = RetentionPolicy(
             settings.backup_daily, settings.backup_weekly, settings.backup_monthly
         )
+        own = [found._replace(is_last=True) if found.id in last else found for found in own]
         expired += surplus_backups(own, policy, self._time)
         expired += superseded_extras(own) if self._is_full else ()
         await self._restic.forget(sorted({*expired} - last))

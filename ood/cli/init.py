@@ -179,11 +179,11 @@ def _with_deciding_settings(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _warn_of_project_config(output: Output, app: str, directory: Path) -> None:
-    """Warn that a project's settings file, including any access rules, is ignored."""
+    """Warn that most of a project's settings file is ignored."""
     if os.path.lexists(directory / OWN_FILE):
         output.remark(
-            f"Warning: {OWN_FILE} is ignored, including any password in it, while the app "
-            "runs in its own directory. To use it",
+            f"Warning: while the app runs in its own directory, only the access rules that are now "
+            f"in {OWN_FILE} apply. To use all of it",
             f"ood deploy {quote(app)}",
         )
 

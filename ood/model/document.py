@@ -116,11 +116,6 @@ class App(AppSettings, frozen=True, dict=True):
         return self.type in HTTP_TYPES
 
     @property
-    def may_be_only_app(self) -> bool:
-        """Whether it gets unknown hosts if it is alone. That must not lead around nginx."""
-        return not (self.clone_of or self.port_addresses or self.direct_port)
-
-    @property
     def env_port(self) -> int:
         """The app's ``PORT``."""
         own_address = self.env.get("PORT", "")

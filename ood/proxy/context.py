@@ -146,7 +146,7 @@ class ProxyContext:
     def converge(self, document: Document) -> None:
         apps = document.apps
         self.repeated.forget()
-        self.routes = HostTable(apps, document.settings.web_domain)
+        self.routes = HostTable(apps)
         self.statics = static_sites(document, self.opener)
         self.frontends = frontend_sites(document, self.opener)
         self.with_files = {*self.statics, *self.frontends}

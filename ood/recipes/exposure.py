@@ -52,11 +52,8 @@ def _is_routed(document: Document, name: str) -> bool:
 
 
 def _has_way_in(document: Document, name: str) -> bool:
-    """Whether a route or a host name leads to an app; the only web app has all names."""
-    if has_public_name(name, document.apps[name]) or _is_routed(document, name):
-        return True
-    apps = document.apps.items()
-    return [other for other, app in apps if app.serves_http and not app.clone_of] == [name]
+    """Whether a route or a host name leads to an app."""
+    return has_public_name(name, document.apps[name]) or _is_routed(document, name)
 
 
 def check_stays_protected(before: Document, after: Document) -> None:

@@ -72,6 +72,10 @@ class RetentionTests(SynchronousTestCase):
         days = [-hours // 24 for hours in self.kept(own, 2, 3, 3)]
         self.assertEqual(days, [0, 1, 3, 4, 10, 32])
 
+    def test_new_app_displaces_no_backup_of_a_deleted_namesake(self) -> None:
+        own = [full("shop", -24 * days, is_last=days == 3) for days in range(7)]
+        self.assertEqual(self.kept(own, 2, 0, 0), [0, -24, -72, -96])
+
     def test_newest_data_is_kept_however_old(self) -> None:
         own = [full("shop", -96), extra("shop", -95), extra("shop", -94)]
         own += [extra("shop", -93, is_partial=True), full("blog", 0)]

@@ -38,7 +38,6 @@ EXPOSING = {
     "parent's rule": (apps(FRONT, part_of="front"), apps(App(routes=ROUTES), part_of="front")),
     "private parent": (apps(App(private=True), part_of="front"), apps(App(private=True))),
     "second route": (apps(FRONT), apps(FRONT).with_app("other", App(routes=ROUTES))),
-    "only app left": (apps(FRONT), apps()),
     "public name": (apps(FRONT), apps(App(), "wiki.example", former_names=("wiki",))),
     "login page for a password": (apps(basic_auth=USERS), apps(forward_auth=LOGIN_PAGE)),
     "login page remains": (
@@ -57,6 +56,7 @@ HARMLESS = {
     "already open": (apps(), apps(domains=("wiki.example",))),
     "already broken": (apps(forward_auth=LOGIN_PAGE), apps(forward_auth=LOGIN_PAGE, running=True)),
     "last route": (apps(FRONT), apps(replace(FRONT, routes={}))),
+    "only app left": (apps(FRONT), apps()),
     "deleted": (apps(private=True), Document()),
     "parent deleted first": (apps(FRONT, part_of="front"), apps(part_of="front")),
     "restored": (Document(), apps()),

@@ -400,9 +400,9 @@ class HostsTests(SynchronousTestCase):
     def hosts_of(name: str, document: Document) -> RoutingConfig:
         return HostsByApp(document).of(name)
 
-    def test_only_app_is_the_default(self) -> None:
+    def test_only_app_is_not_the_default(self) -> None:
         hosts = self.hosts_of("a", self.document(a=App(cwd="/", port=1, domains=("a.example",))))
-        self.assertEqual((hosts.own, hosts.default), (("a.example", "a.localhost"), True))
+        self.assertEqual((hosts.own, hosts.default), (("a.example", "a.localhost"), False))
 
     def test_only_the_default_app_is_told_the_names_of_others(self) -> None:
         """The default app is told all other apps' names; other apps are told none."""

@@ -42,9 +42,6 @@ class TableTests(SynchronousTestCase):
         self.assertEqual(name, self.table[host])
         self.assertEqual(name, self.table[host], "remembered")
 
-    def test_only_app_stays_the_default_beside_its_clone(self) -> None:
-        self.assertEqual(HostTable({"b": App(port=2, clone_of="a"), "a": app()})[b"x.test"], "a")
-
     def test_app_named_like_a_host_gets_that_host_and_its_domains(self) -> None:
         self.check(b"example.com", "example.com")
         self.check(b"WWW.example.com:81", "example.com")
@@ -73,9 +70,10 @@ class TableTests(SynchronousTestCase):
         self.assertEqual("b", table[None])
         self.assertEqual("a", table[b"a.localhost"])
 
-    def test_the_only_app(self) -> None:
-        """A single app is the default implicitly."""
-        self.assertEqual("a", HostTable({"a": app()})[b"203.0.113.9"])
+    def test_only_app_gets_no_unknown_hosts(self) -> None:
+        table = HostTable({"a": app()})
+        self.assertIsNone(table[b"203.0.113.9"])
+        self.assertIsNone(table.for_client(b"a.localhost", "198.51.100.7", b""))
 
     def test_empty_table_matches_nothing(self) -> None:
         self.assertIsNone(HostTable({})[b"a"])

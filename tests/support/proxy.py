@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from ood.common.background import Background
@@ -54,6 +55,10 @@ class ProxyAlone(ReverseProxy):
         )
 
     def converge(self, document: Document) -> None:
+        """Make a lone app the default one, so that tests can send any Host."""
+        if len(document.apps) == 1:
+            ((name, app),) = document.apps.items()
+            document = document.with_app(name, replace(app, default=True))
         super().converge(document)
         self.files.converge(document)
         self.ports.converge(document)

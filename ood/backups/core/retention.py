@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
-from itertools import groupby, islice
+from itertools import groupby, islice, pairwise
 from typing import NamedTuple
 
 from ood.backups.core.restic_snapshots import ResticSnapshot, newest_complete_backup
@@ -36,9 +36,20 @@ def surplus_backups(
             by_app.setdefault(found.app, []).append(found)
     surplus: list[str] = []
     for snapshots in by_app.values():
-        kept = {found.id for found in _kept(snapshots, policy, now)}
+        lives = _lives(snapshots)
+        kept = {found.id for life in lives for found in _kept(life, policy, now)}
         surplus += (found.id for found in snapshots if found.id not in kept)
     return surplus
+
+
+def _lives(newest_first: Sequence[ResticSnapshot]) -> list[list[ResticSnapshot]]:
+    """Split a name's snapshots where an app was deleted, so that its successor displaces none."""
+    lives = [[newest_first[0]]]
+    for later, found in pairwise(newest_first):
+        if found.is_last and not later.is_partial:  # else it has only lost its directory
+            lives.append([])
+        lives[-1].append(found)
+    return lives
 
 
 def superseded_extras(own: Sequence[ResticSnapshot]) -> list[str]:

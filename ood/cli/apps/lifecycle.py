@@ -8,7 +8,6 @@ from shlex import quote
 
 import click
 
-from ood.cli.apps.last_app import warn_of_last_web_app
 from ood.cli.apps.privacy import show_private_status
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
@@ -26,7 +25,6 @@ from ood.cli.status.describe import (
 from ood.cli.status.problems import ask_findings, remedies_in
 from ood.cli.status.steps import show_steps, steps_of
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
-from ood.model.apps.types import HTTP_TYPES
 from ood.model.remarks import (
     EXPOSED,
     NO_PASSWORD,
@@ -283,15 +281,8 @@ async def _confirm_delete(
 
 
 async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:
-    from ood.model.document import HIDING_KEYS
-
     query, changed = {"purge": "true"} if purge else {}, True
-    access_rules: list[str] = []
-    served_http = False
     try:
-        settings = await session.client.ask(routes.get_app_config(app))
-        served_http = settings["type"] in HTTP_TYPES
-        access_rules = [key for key in sorted(HIDING_KEYS) if settings.get(key)]
         with session.waiting(f"stopping {app}"):
             await session.client.ask(routes.delete_app(app).with_query(query))
     except ApiError as error:
@@ -301,10 +292,3 @@ async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: 
     rest = " with its releases, data and logs" if purge else "; its files were kept"
     done = f"{app} was deleted{rest}." if changed else f"There is no app {app}."
     session.output.result({"deleted": app, "changed": changed}, done)
-    if access_rules and changed and not purge:
-        session.output.remark(
-            "A new app with this name inherits the data, but not the access rules: "
-            f"{', '.join(access_rules)}."
-        )
-    if changed and served_http:
-        await warn_of_last_web_app(session)

@@ -24,6 +24,7 @@ from ood.control.settings.checks import (
     with_crawler_names,
 )
 from ood.control.settings.generated_secrets import with_rotated_secrets
+from ood.control.settings.inherited_rules import with_rules_of_deleted_app, with_rules_of_directory
 from ood.control.settings.openings import unasked_openings
 from ood.control.settings.provenance import (
     editable_rules,
@@ -106,6 +107,12 @@ class ConfigCommands:
         user = await choose_user(self._deps.data, name, planned(self._store.document))
         former = self._deps.snapshots.former_settings(name)
 
+        def with_rules(document: Document) -> tuple[App, list[str]]:
+            app, notes = with_rules_of_deleted_app(
+                document, name, planned(document), values, self._deps.snapshots.former_settings
+            )
+            return with_rules_of_directory(name, app), notes
+
         def change(document: Document) -> Document:
             if name in document.apps:
                 raise ConflictError(
@@ -113,7 +120,7 @@ class ConfigCommands:
                     Remedy("change it with", f"ood config --app {quote(name)} --set KEY VALUE"),
                 )
             app = with_rotated_secrets(
-                msgspec.structs.replace(planned(document), user=user), former
+                msgspec.structs.replace(with_rules(document)[0], user=user), former
             )
             check_user(app)
             check_files(app)
@@ -121,14 +128,14 @@ class ConfigCommands:
                 app = self._machines.pinned(app)  # other machines don't have its files
             return self.checked(document.with_app(name, app))
 
-        app = change(self._store.document).apps[name]
+        app, notes = change(self._store.document).apps[name], with_rules(self._store.document)[1]
         await self._provide(name, app, values)
         node = await self._machines.choose_node(name, app)
         await self._store.update(
             lambda document: with_app_values(change(document), name, node_choice=node)
         )
         shown, added = self.show(name), self._store.document.app(name)
-        warnings = [*opened_path_warnings(name, App(), added)]
+        warnings = [*notes, *opened_path_warnings(name, App(), added)]
         if former is not None and former.is_program and former.release and added.is_program:
             warnings.append(
                 f"the persistent files of the deleted app {name} are not in {added.cwd}, because "

@@ -22,6 +22,7 @@ from ood.control.deploying.progress import DeploymentProgress
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_same_settings, check_user, normalize_new_app
 from ood.control.settings.generated_secrets import with_rotated_secrets
+from ood.control.settings.inherited_rules import with_rules_of_deleted_app
 from ood.control.settings.provenance import complete_order
 from ood.control.settings.users import NEW
 from ood.deploy.planning.frontend_api import ApiAddress
@@ -145,6 +146,9 @@ class AppCreator:
             self._check_databases(name, order)
             progress.note(f"{name} already exists, from the same source")
             return False
+        app, notes = with_rules_of_deleted_app(
+            self._store.document, name, app, values, self._snapshots.former_settings
+        )
         self._configuration.checked(self._store.document.with_app(name, app))
         async with self._set_up(name, app, values, progress, "creating the app's user") as app:
             await self._data.prepare(name, app)
@@ -161,8 +165,8 @@ class AppCreator:
                 free_port="port" not in values,
             )
             await Pipeline(self._releases, target, progress).run()
-        if note:
-            progress.note(note.replace("{app}", shlex.quote(name)))
+        for text in filter(None, (*notes, note.replace("{app}", shlex.quote(name)))):
+            progress.note(text)
         return True
 
     def _completed(self, name: str, order: DeployOrder, values: Mapping[str, Any]) -> NewApp:

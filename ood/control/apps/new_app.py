@@ -26,9 +26,11 @@ from ood.control.settings.provenance import (
 )
 from ood.control.verification.start_failures import start_command_hint
 from ood.detect.runtime.facts import RuntimeFacts
+from ood.events.consent import require_consent
 from ood.model.apps.types import STATIC
 from ood.model.data.snapshots import FAILED, UPDATE, SnapshotOccasion, rollback_command
 from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder, Release
+from ood.model.deployment.side_effects import Holdings, find_losses
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
 from ood.model.settings.snapshots import NEVER
@@ -72,8 +74,12 @@ class NewAppTarget:
     async def fetched(self, _: Release) -> None:
         """Do nothing: a first deployment has no rehearsal."""
 
-    async def compare(self, _: Release, *, is_built: bool) -> None:
-        """Do nothing: a new app has nothing to lose."""
+    async def compare(self, release: Release, *, is_built: bool) -> None:  # noqa: ARG002
+        """Stop if the release lacks access rules that a deleted app's project had."""
+        final, _ = configure_for_release(self.name, self.app, release, self.order)
+        if self.app.origins and final.serves_http:
+            has, gets = Holdings(access=self.app), Holdings(access=final)
+            require_consent(find_losses(self.name, has, gets))
 
     async def validate(self, release: Release) -> None:
         final, _ = configure_for_release(self.name, self.app, release, self.order)

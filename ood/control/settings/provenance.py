@@ -108,8 +108,9 @@ def with_release(
     ):  # the app's data is in both, and neither may be lost
         value, _ = supplied.pop(PERSISTENT_KEY)
         plain[PERSISTENT_KEY] = list(dict.fromkeys((*app_paths, *value)))
-    if base.basic_auth_paths and release.config.get("basicAuth"):
-        supplied.setdefault("basicAuthPaths", (["/"], release.config_file))
+    users = [origin for key, (_, origin) in supplied.items() if key.startswith("basicAuth.")]
+    if base.basic_auth_paths and users:  # without paths, they are for the whole app
+        supplied.setdefault("basicAuthPaths", (["/"], users[0]))
     for key, (value, origin) in supplied.items():
         if adds_up(key) and (own := _get(plain, key)):
             wanted = unset_keys(own, value) if isinstance(value, Mapping) else value
@@ -138,6 +139,22 @@ def with_release(
 def _kept_rules(app: App) -> dict[str, Any]:
     kept = (added_to(key) or key for key, origin in app.origins.items() if origin == KEPT)
     return {key: _get(to_plain(app), key) for key in kept}
+
+
+def supplied_rules(app: App) -> dict[str, Any]:
+    """Return the settings that restrict visitors, and that a release has supplied or added to."""
+    parts = (part for part, origin in app.origins.items() if origin != BY_HAND)
+    heads, plain = {part.partition(".")[0] for part in parts}, to_plain(app)
+    return {key: plain[key] for key in plain if key in heads and APP_KEYS[key].restricts_visitors}
+
+
+def with_kept_rules(name: str, app: App, rules: Mapping[str, Any]) -> App:
+    """Give an app without a release a project's access rules, until a release declares its own.
+
+    :raises InvalidError: they conflict with its settings.
+    """
+    kept = _kept_rules(app) | dict(_entries(rules, KEPT))
+    return with_release(name, app, _OWN_DIRECTORY, kept)[0] if rules else app
 
 
 def _rules_to_keep(name: str, app: App, target: App, release: Release) -> dict[str, Any]:

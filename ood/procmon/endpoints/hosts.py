@@ -40,9 +40,6 @@ class HostsByApp:
         self._public = tuple(
             port for port in document.settings.ports(root=os.geteuid() == 0) if port
         )
-        self._one_http_app = (
-            sum(app.serves_http and app.may_be_only_app for app in document.apps.values()) == 1
-        )
         self._hosts = [
             (host, name) for name, app in document.apps.items() for host in app.hosts(name)
         ]
@@ -60,12 +57,11 @@ class HostsByApp:
         document, app = self._document, self._document.apps[name]
         redirected = app.redirected_hosts
         own = tuple(host for host in app.hosts(name) if host not in redirected)
-        default = app.default or (self._one_http_app and app.may_be_only_app)
         reserved = self._reserved(name)
         return RoutingConfig(
             own=own,
-            foreign=(*redirected, *self._foreign(name, own, default=default)),
-            default=default,
+            foreign=(*redirected, *self._foreign(name, own, default=app.default)),
+            default=app.default,
             port=app.port,
             log=access_format(name, document) != OFF,
             every=_returns_every(document, name),

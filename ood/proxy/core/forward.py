@@ -96,6 +96,8 @@ class Peer(msgspec.Struct, frozen=True):
         :data:`UNCERTIFIED`.
     :ivar socket_address: on a transparent port, the client's address as the app's own socket would
         report it. The app then gets the request's forwarding headers, and no others.
+    :ivar claimed: if an untrusted local proxy has relayed the request, the client that it names,
+        or else its own address. Anybody may have written that, so it can only refuse access.
     """
 
     address: str
@@ -109,6 +111,7 @@ class Peer(msgspec.Struct, frozen=True):
     sender: str = ""
     certified: str = ""
     socket_address: str = ""
+    claimed: str = ""
 
 
 def client_key(address: str) -> bytes:

@@ -44,10 +44,6 @@ class RoutedApp(Protocol):
     def domains(self) -> tuple[str, ...]:
         """The host names that its administrator has added."""
 
-    @property
-    def may_be_only_app(self) -> bool:
-        """Whether it serves unknown hosts if it is the only such app."""
-
     def hosts(self, name: str) -> tuple[str, ...]:
         """Return the host names of the app called ``name``."""
 
@@ -58,18 +54,17 @@ class HostTable:
     ``table[host]`` is the app for a Host as sent; None if there is none.
 
     An exact name wins over ``*.example.com``, a longer wildcard over a shorter one, and unknown
-    hosts go to the default app: the one with this setting, or the only one.
+    hosts go to the default app: the one with this setting.
 
     Anybody can send any Host, so names below ``localhost`` are only for clients on this machine,
     unless they are among an app's ``domains``, or of the default app, which any Host reaches.
     Use :meth:`for_client` to route a visitor.
 
-    :param web_domain: the app of ood's web interface, which doesn't count as the only app.
     :ivar apps: the names of all apps.
     :ivar default: the app for unknown hosts.
     """
 
-    def __init__(self, apps: Mapping[str, RoutedApp], web_domain: str | None = None) -> None:
+    def __init__(self, apps: Mapping[str, RoutedApp]) -> None:
         self.apps = tuple(apps)
         self._exact: dict[str, str] = {}
         self._wild: dict[str, str] = {}
@@ -79,9 +74,7 @@ class HostTable:
                     (self._wild, host[2:]) if host.startswith("*.") else (self._exact, host)
                 )
                 names.setdefault(key, name)
-        chosen = [name for name, app in apps.items() if app.default]
-        others = [name for name, app in apps.items() if name != web_domain and app.may_be_only_app]
-        self.default = chosen[0] if chosen else others[0] if len(others) == 1 else None
+        self.default = next((name for name, app in apps.items() if app.default), None)
         self._added = {host for app in apps.values() for host in app.domains}
         self._public = {
             name

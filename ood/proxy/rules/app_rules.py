@@ -26,7 +26,7 @@ from ood.proxy.core.rules.basicauth import (
     without_credentials,
 )
 from ood.proxy.core.rules.bypath import ExtensionHeaders, PathSettings
-from ood.proxy.core.rules.forwarded import real_peer
+from ood.proxy.core.rules.forwarded import possible_addresses, real_peer
 from ood.proxy.core.rules.headers import (
     FieldChange,
     HeaderChange,
@@ -248,20 +248,21 @@ class AppRules:
 
         :param counted: the rate limit has already counted this request.
         """
-        has_address = peer.address != NO_ADDRESS
-        if has_address and self._access is not None and not self._access.allows(peer.address):
+        has_address, addresses = peer.address != NO_ADDRESS, possible_addresses(peer)
+        access = self._access
+        if has_address and access is not None and not all(map(access.allows, addresses)):
             return self.customize_page(localreply.forbidden())
         if self.app.client_ca and not peer.local and peer.certified != self.certification:
             asked = peer.certified == UNCERTIFIED + self.certification
             return self.customize_page(localreply.no_client_certificate(asked=asked))
         if self.by_address and not (has_address and peer.sender in ("", self.name)):
             return localreply.misdirected()  # don't trust another app's report of the client
-        if self.rate is not None and not counted and not self._unlimited.find(peer.address):
+        if self.rate is not None and not counted and not all(map(self._unlimited.find, addresses)):
             late = self.rate.take(peer.address, now)
             if late:
                 return self.customize_page(localreply.rate_limited(math.ceil(late)))
         maintenance = self.app.maintenance
-        if maintenance is None or self._bypass.find(peer.address):
+        if maintenance is None or all(map(self._bypass.find, addresses)):
             return None
         page = self.customize_page(localreply.maintenance(maintenance.message, RETRY_SECONDS))
         if maintenance.hold:

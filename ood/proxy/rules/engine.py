@@ -26,7 +26,7 @@ from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.route import normalise_host
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.core.rules.basicauth import PasswordCache, PasswordCheck
-from ood.proxy.core.rules.forwarded import real_peer, tunnelled_peer
+from ood.proxy.core.rules.forwarded import real_peer, relayed_peer, tunnelled_peer
 from ood.proxy.core.rules.networks import network_matcher
 from ood.proxy.core.static.paths import FileName
 from ood.proxy.ipc.state import COMMON, NO_FILES, RuleFiles
@@ -200,6 +200,7 @@ class RuleEngine:
         )
         if uniform is not None:
             return uniform
+        peer = relayed_peer(peer, request.fields)
         if app not in self.private.concerned:
             return self._apply(app, request, peer, again)
         link = self.private.answer_link(app, request, peer)

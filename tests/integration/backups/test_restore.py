@@ -120,7 +120,7 @@ class SameMachineTests(RestoreCase):
         assert undo is not None, "no undo was printed"
         self.old.ood(*undo[1].split(), "--yes")
         self.old.ood("start", "shop")
-        self.assertEqual(get(self.old.http_port, "shop").body, b"old")
+        self.assertEqual(get(self.old.http_port, "shop.localhost").body, b"old")
 
     def test_failed_init_keeps_the_data_of_a_deleted_site(self) -> None:
         self.site("shop")
@@ -283,8 +283,8 @@ class NewMachineTests(RestoreCase):
 
         new = self.machine()
         self.assertIn("shop", new.ood(*self.from_backup()))
-        self.assertEqual(get(new.http_port, "shop").body, b"old")
-        self.assertEqual(get(new.http_port, "shop", "/old").status, 301)
+        self.assertEqual(get(new.http_port, "shop.localhost").body, b"old")
+        self.assertEqual(get(new.http_port, "shop.localhost", "/old").status, 301)
         self.assertEqual((directory / "state").read_text(), "old")
         self.assertTrue((named / "503.html").exists())
         self.assertIn(f"{named}/page can be run", new.run("doctor").stdout)

@@ -87,6 +87,16 @@ class LocalNameTests(WaysTestCase):
         self.set("inner", {"domains": "inner.localhost"})
         self.assertEqual(200, self.status("inner.localhost", address=outer))
 
+    def test_request_through_an_untrusted_local_proxy_is_not_local(self) -> None:
+        self.service.add_script("shop.example", NAMED)
+        self.set("shop.example", {"allow": "127.0.0.1"})
+        self.assertEqual(200, self.status("shop.example"))
+        for client in ("192.0.2.1", "127.0.0.1", "unknown"):
+            self.assertEqual(403, self.status("shop.example", X_Forwarded_For=client))
+        self.set("shop.example", {"allow": "", "deny": "192.0.2.1"})
+        self.assertEqual(403, self.status("shop.example", X_Forwarded_For="192.0.2.1"))
+        self.assertEqual(200, self.status("shop.example", X_Forwarded_For="192.0.2.2"))
+
 
 class PartTests(WaysTestCase):
     def test_guards_of_a_site_cover_its_part(self) -> None:
@@ -213,7 +223,7 @@ class RuleTests(WaysTestCase):
         if shutil.which("curl") is None:
             raise SkipTest("curl is not installed")
         self.service.add_script("shop", TALKATIVE)
-        self.set("shop", {"basicAuth.ann": HASH})
+        self.set("shop", {"basicAuth.ann": HASH, "default": "true"})
 
         def answer(*options: str) -> str:
             url = f"http://127.0.0.1:{self.service.http_port}/"
@@ -259,7 +269,6 @@ class RuleTests(WaysTestCase):
         self.set("files", {"basicAuthPaths": "/api/admin"})
         self.assertEqual(401, self.status("files.localhost", "/api/admin"))
         self.assertEqual(404, self.status("files.localhost", "/api/other"))
-        self.assertIn("not the access rules: basicAuth", self.service.run("delete", "files").stderr)
 
     def test_change_opens_nothing_that_it_does_not_ask_to_open(self) -> None:
         for name in ("shop.example", "panel"):
@@ -299,6 +308,33 @@ class OwnerTests(WaysTestCase):
         user = ("--user", "root") if os.geteuid() == 0 else ()
         self.service.ood("init", name, str(source), "--port", str(*free_ports(1)), *user)
         return source
+
+    def test_app_that_is_added_again_has_its_access_rules(self) -> None:
+        source = self.add_project("notes", {"rules": {"/office": "allow=192.0.2.1"}})
+        self.set("notes", {"basicAuth.ann": HASH})
+        (source / "ood.json").write_text("{}")
+        port = ("--port", str(*free_ports(1)))
+        from_source = (str(source), *(("--user", "root") if os.geteuid() == 0 else ()))
+        self.service.ood("delete", "notes")
+        done = self.service.run("init", "notes", *from_source, *port)
+        self.assertIn("/office is now open", " ".join(done.stderr.split()))
+        self.assertEqual(1, done.returncode)
+        (source / "ood.json").unlink()
+        for place in (from_source, ("--static", str(source))):
+            self.service.ood("init", "notes", *place, *port)
+            self.service.ood("start", "notes")
+            self.assertEqual(401, self.status("notes.localhost"))
+            self.assertEqual(200, self.status("notes.localhost", Authorization=ANN))
+            self.assertEqual(403, self.status("notes.localhost", "/office", Authorization=ANN))
+            self.service.ood("delete", "notes")
+
+    def test_access_rules_of_the_project_apply_in_its_own_directory(self) -> None:
+        (self.service.directory / "ood.json").write_text(json.dumps({"basicAuth": {"ann": HASH}}))
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.service.ood("start", "files")
+        self.set("files", {"rateLimit": "100/s"})
+        self.assertEqual(401, self.status("files.localhost"))
 
     def test_release_that_conflicts_with_the_administrator_is_refused(self) -> None:
         users = {"basicAuth": {"ann": HASH}}
@@ -447,16 +483,6 @@ class OwnerTests(WaysTestCase):
         self.assertEqual(200, self.status("docs.localhost"))
         for path in ("/ood.json", "/%6fod.json", "/link.json"):
             self.assertEqual(404, self.status("docs.localhost", path), path)
-
-    def test_init_says_that_it_leaves_the_guards_in_a_directory_unread(self) -> None:
-        site = self.service.directory / "site"
-        site.mkdir()
-        (site / "index.html").write_text("secret")
-        (site / "ood.json").write_text(json.dumps({"basicAuth": {"ann": HASH}}))
-        done = self.service.run(
-            "init", "docs", "--static", str(site), "--port", str(*free_ports(1))
-        )
-        self.assertIn("ood.json is ignored", done.stderr)
 
     def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
         if os.geteuid() != 0:

@@ -65,6 +65,7 @@ class VarnishTests(SynchronousTestCase):
         self.service.start()
         self.addCleanup(self.service.close)
         self.service.add_script("site", APP)
+        self.service.ood("config", "-a", "site", "-s", "default", "true")
 
     def run_scripts(self) -> None:
         for script in sorted(SCRIPTS.glob("*.vtc")):

@@ -4,7 +4,7 @@ import { appPath, followSteps, request } from "./api.js";
 import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { tryAction } from "./failures.js";
-import { apps, isSite, redraw } from "./live.js";
+import { apps, redraw } from "./live.js";
 import { findingView } from "./remedies.js";
 import { field, textInput, toast } from "./ui.js";
 
@@ -126,23 +126,13 @@ export function maintain(name, on) {
   });
 }
 
-/** Return a warning if deleting a site leaves only one, which has no public name. */
-function lastSiteWarning(name) {
-  const gone = [name, ...(apps.get(name)?.parts ?? [])];
-  const sites = [...apps.values()].filter((app) => isSite(app) && !app.cloneOf);
-  const [last, ...more] = sites.filter((app) => !gone.includes(app.name));
-  if (!last || more.length || sites.length === 1) return "";
-  const isInternal = last.urls.every((url) => [`${last.name}.localhost`, "127.0.0.1"].includes(new URL(url).hostname));
-  return isInternal ? ` ${last.name} will be the only app, so anybody can reach it, under any host name.` : "";
-}
-
 export function remove(name) {
   const confirmation = field("name", `Type ${name} to confirm`, textInput());
   const purge = field("purge", "Also remove its releases, data and logs", h("input", { type: "checkbox" }),
     "This includes its databases. ood takes no snapshot, so it can't be undone.");
   dialog({
     title: `Delete ${name}?`, ok: "Delete", tone: "danger", fields: [confirmation, purge],
-    body: h("p", "This stops the app and removes its settings. The files in its directory are kept. So are its releases, data, databases and logs, unless you remove them too: add it again under this name to get them back.", h("strong", lastSiteWarning(name))),
+    body: h("p", "This stops the app and removes its settings. The files in its directory are kept. So are its releases, data, databases and logs, unless you remove them too: add it again under this name to get them back, with its access rules."),
     allowed: () => confirmation.control.value === name,
     submit: async () => {
       await request("DELETE", `${appPath(name)}${purge.control.checked ? "?purge=true" : ""}`);

@@ -6,8 +6,9 @@ import re
 
 import msgspec
 
-from ood.proxy.core.forward import Peer
+from ood.proxy.core.forward import NO_ADDRESS, Peer
 from ood.proxy.core.grammar import collect_fields
+from ood.proxy.core.route import is_forwarded, is_loopback
 from ood.proxy.core.rules.networks import NetworkTable, read_address
 
 HOPS_MAX = 32
@@ -25,6 +26,7 @@ _PORT = re.compile(rb"[0-9]{1,5}")
 _PREFIX = re.compile(rb"(?:/[A-Za-z0-9._~!$&'()*+;=:@%-]+){1,32}")
 
 _DEFAULT_PORTS = {b"http": 80, b"https": 443}
+_NOBODY = NetworkTable(())
 
 
 def real_peer(peer: Peer, fields: bytes, trusted: NetworkTable) -> Peer:
@@ -62,6 +64,19 @@ def real_peer(peer: Peer, fields: bytes, trusted: NetworkTable) -> Peer:
         prefix=prefix if _PREFIX.fullmatch(prefix) else b"",
         from_proxy=True,
     )
+
+
+def relayed_peer(peer: Peer, fields: bytes) -> Peer:
+    """Mark the client of a request that an untrusted proxy on this machine has forwarded."""
+    if peer.from_proxy or not (is_loopback(peer.address) and is_forwarded(fields)):
+        return peer
+    claimed = real_peer(peer, fields, _NOBODY).address
+    return msgspec.structs.replace(peer, claimed=claimed)
+
+
+def possible_addresses(peer: Peer) -> tuple[str, ...]:
+    """Return the addresses that a rule has to admit. Behind a proxy, a client may have any."""
+    return (peer.address, peer.claimed, NO_ADDRESS) if peer.claimed else (peer.address,)
 
 
 def tunnelled_peer(peer: Peer) -> Peer:

@@ -187,8 +187,7 @@ class AccessTests(TranslationCase):
         paths = f"location /api {{ {API} }} location /api/auth {{ {PASS} }}"
         self.take(f"{TLS} {LOGIN} {ROOT} {paths}", CERTBOT)
         apps = {name: rules.app for name, rules in self.sites.items()}
-        self.assertTrue(apps[HostTable(apps).default].deny)
-        self.assertIsNone(HostTable({"relay": apps["nginx-to-site"]}).default)
+        self.assertIsNone(HostTable(apps).default)
 
     def test_new_rule_is_refused_until_the_second_site_has_it(self) -> None:
         app = self.take(f"{TLS} {ROOT}", f"server {{ server_name b.example; {ROOT} }}")

@@ -93,14 +93,6 @@ class _Translator:
                 except InvalidError as error:
                     reason = f"can't be translated for {name}: {error.message}"
                     raise UnsupportedError(site.locations[0].source, reason) from None
-        self._close_other_names()
-
-    def _close_other_names(self) -> None:
-        """Keep unknown names from an app that would get them for being the only one."""
-        apps = [app for app in self._document.apps.values() if app.serves_http]
-        if sum(app.may_be_only_app for app in apps) == 1 and not any(app.default for app in apps):
-            closed = {"type": "static", "cwd": NO_FILES, "default": True, "deny": "all"}
-            self._change(self._new_name("default"), closed)
 
     def _app_behind(self, site: Site) -> str:
         proxy = main_proxy(site)
