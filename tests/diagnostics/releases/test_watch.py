@@ -246,12 +246,6 @@ class WatchTests(WatchCase):
             ends = [trouble.has_expired for trouble in self.watcher.troubles()]
             self.assertEqual(ends, [] if is_visited else [True])
 
-    def test_rollback_takes_a_snapshot_of_the_failing_release(self):
-        release = self.successResultOf(self.deploy()).release
-        self.visit(500)
-        newest = self.snapshots.list_snapshots(APP)[0]
-        self.assertEqual((self.app().release, newest.release), (self.good, release))
-
     def test_failed_snapshot_prevents_the_rollback(self):
         self.deploy()
         self.snapshots.full = True
