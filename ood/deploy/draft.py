@@ -85,7 +85,12 @@ from ood.model.deployment.source_errors import UnknownRefError
 from ood.model.document import App, to_plain
 from ood.model.plan import NONE, Plan, merge_plans
 from ood.model.plan_findings import plan_advice
-from ood.model.project_config import OWN_FILE, ProjectConfig, read_project_config
+from ood.model.project_config import (
+    OWN_FILE,
+    ProjectConfig,
+    read_project_config,
+    with_access_rules_of,
+)
 from ood.model.values.revisions import ResolvedRef
 from ood.model.values.tags import TAGS
 from ood.model.variable_table import new_unset_variables
@@ -183,7 +188,7 @@ class Draft:
             await inherit_registries(self._deps, app, steps)
         project = ProjectConfig()
         if not await self._is_dependency():
-            project = _read_config(name, DiskFiles(self._target, inside_only=True))
+            project = _read_config(name, app, DiskFiles(self._target, inside_only=True))
         if self._resolved is not None and not (inherited.order.repeat or inherited.order.security):
             if checked is None:
                 self._on_resolved(self._resolved)
@@ -328,6 +333,13 @@ class Draft:
         )
         facts = await deps.analyzer.analyse(request, steps.context.account)
         situation = replace(self._situation, facts=facts)
+        if below := facts.build.directory:
+            files = DiskFiles(self._target, inside_only=True)
+            inner = read_project_config(
+                situation.name, lambda file: files.text(f"{below}/{file}"), situation.app
+            )
+            project = with_access_rules_of(situation.project, inner, below)
+            situation = replace(situation, project=project)
         situation = replace(situation, keys_in_use=await find_keys_in_use(deps, situation))
         self._situation = situation = with_known_database(situation)
         self._free_bytes = free_bytes()
@@ -530,7 +542,7 @@ def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping
     return {**found, "env": {**env, **found.get("env", {})}}
 
 
-def _read_config(name: str, files: DiskFiles) -> ProjectConfig:
+def _read_config(name: str, app: App, files: DiskFiles) -> ProjectConfig:
     """Read the project's own settings file.
 
     It may hold access rules, so an unreadable file is an error rather than a missing one.
@@ -540,7 +552,7 @@ def _read_config(name: str, files: DiskFiles) -> ProjectConfig:
             f"{OWN_FILE} is not a readable file of the project",
             "if it is a symbolic link, replace it with the file itself",
         )
-    return read_project_config(name, files.text)
+    return read_project_config(name, files.text, app)
 
 
 def _with_project_config(

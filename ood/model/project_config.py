@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from shlex import quote
 from typing import Any
 
@@ -71,6 +71,17 @@ def read_project_config(
     if content is not None and f'"{PACKAGE_KEY}"' in content:
         return _read(app, PACKAGE_FILE, content, PACKAGE_KEY, present)
     return ProjectConfig()
+
+
+def with_access_rules_of(project: ProjectConfig, inner: ProjectConfig, below: str) -> ProjectConfig:
+    """Add the access rules from the settings file in the app's directory, ``below`` the top."""
+    rules = {key: inner.config[key] for key in inner.config if APP_KEYS[key].restricts_visitors}
+    if not rules:
+        return project
+    name = project.name or f"{below}/{inner.name}"
+    carried = {key: where for key, where in project.carried.items() if key not in rules}
+    own = {key: value for key, value in project.config.items() if key not in project.carried}
+    return replace(project, name=name, config={**project.config, **rules, **own}, carried=carried)
 
 
 def _read(app: str, name: str, content: str, within: str, present: App) -> ProjectConfig:

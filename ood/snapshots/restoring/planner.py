@@ -29,6 +29,7 @@ from ood.model.data.persistent_files import UNWATCHED
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.prebuilt import new_artifact_remedy
 from ood.model.deployment.release import Release, SecurityFixOrder, data_directory
+from ood.model.deployment.side_effects import Holdings, Loss, find_losses
 from ood.model.document import BY_HAND, KEPT, App, Document, free_port, to_plain
 from ood.model.schema.checks import parse_document
 from ood.model.security.vulnerabilities import PackageFix
@@ -475,6 +476,18 @@ def unwritable_directory_gaps(
                     text=f"write permission for {path}, which another app serves",
                     remedies=(Remedy("", chown_command(str(app.user), path)),),
                 )
+
+
+def unprotected_data(
+    name: str, app: App, saved: SavedAppDirectory, releases: IReleases
+) -> list[Loss]:
+    """Return the access rules that an app lacks for a backup which may be of a deleted namesake."""
+    then = saved.read_settings(saved.read_info().name)
+    is_own = any(release.name == then.release for release in releases.listed(name, None))
+    if is_own or app.private or app.clone_of or not (then.hides_content and app.serves_http):
+        return []
+    losses = find_losses(name, Holdings(access=then), Holdings(access=app))
+    return [loss._replace(text=f"unlike in the backup, {loss.text}") for loss in losses]
 
 
 def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterator[str]:

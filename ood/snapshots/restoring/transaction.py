@@ -45,6 +45,7 @@ from ood.snapshots.restoring.directory_ownership import has_content
 from ood.snapshots.restoring.planner import (
     AppRestorePlan,
     is_new_here,
+    unprotected_data,
     unrestored_settings,
     unwritable_directory_gaps,
     with_database_variables,
@@ -294,6 +295,7 @@ class RestoreTransaction:
             if is_new_here(before):
                 plan = replace(plan, app=self._without_rotated_secrets(target, plan.app))
             if target.spent and not is_new_here(before):
+                require_consent(unprotected_data(name, plan.app, saved, deps.planner.releases))
                 target.notes += unrestored_settings(name, plan.app, saved)
         if before is not None and not (is_new_here(before) or before.clone_of):
             asked = asked_by_rollback(is_undo=(plan.app.release or "") > (before.release or ""))

@@ -122,6 +122,17 @@ class SameMachineTests(RestoreCase):
         self.old.ood("start", "shop")
         self.assertEqual(get(self.old.http_port, "shop.localhost").body, b"old")
 
+    def test_backup_does_not_return_to_a_namesake_that_lacks_its_access_rules(self) -> None:
+        self.site("shop")
+        self.old.ood("config", "-a", "shop", "-s", "allow", "192.0.2.1")
+        self.back_up()
+        self.old.ood("delete", "shop", "--purge", "--yes")
+        directory = self.site("shop")
+        (directory / "state").write_text("new")
+        refused = self.old.run("restore", "shop", "--yes", "--overwrite")
+        self.assertIn("open to all addresses", " ".join(refused.stderr.split()))
+        self.assertEqual((refused.returncode, (directory / "state").read_text()), (1, "new"))
+
     def test_failed_init_keeps_the_data_of_a_deleted_site(self) -> None:
         self.site("shop")
         orders = self.old.home / "apps/shop/data/orders"

@@ -336,6 +336,16 @@ class OwnerTests(WaysTestCase):
         self.set("files", {"rateLimit": "100/s"})
         self.assertEqual(401, self.status("files.localhost"))
 
+    def test_access_rules_in_the_directory_of_the_app_apply(self) -> None:
+        source = self.add_project("site", {})
+        (source / "web").mkdir()
+        (source / "index.html").rename(source / "web" / "index.html")
+        (source / "ood.json").write_text(json.dumps({"directory": "web"}))
+        (source / "web" / "ood.json").write_text(json.dumps({"basicAuth": {"ann": HASH}}))
+        self.service.ood("update", "site")
+        self.service.ood("start", "site")
+        self.assertEqual(401, self.status("site.localhost"))
+
     def test_release_that_conflicts_with_the_administrator_is_refused(self) -> None:
         users = {"basicAuth": {"ann": HASH}}
         source = self.add_project("shop.example", users)
