@@ -16,11 +16,11 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.types import PROXY
 from ood.model.document import App
 from ood.model.plan import Declaration
 from ood.model.schema import APP_KEYS, parse_value
+from ood.model.schema.path_patterns import check_new_access_rules
 from ood.model.secrecy.settings import secrets_in
 from ood.model.settings.key import Holds
 from ood.text.encoding import Position, TextError, position

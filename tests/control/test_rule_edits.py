@@ -17,9 +17,9 @@ from ood.control.settings.provenance import (
 )
 from ood.errors import InvalidError
 from ood.model.access.effective import access_at
-from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.document import App, Document, to_plain
 from ood.model.schema import changed_app
+from ood.model.schema.path_patterns import check_new_access_rules
 from ood.model.schema.rule_edits import with_whole_rules
 from tests.control.test_provenance import release
 from tests.model.test_tightening import CLIENTS, HASH, admitted, deployed, lists, networks

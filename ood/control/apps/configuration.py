@@ -39,7 +39,6 @@ from ood.events.consent import require_consent
 from ood.model.access.auth_servers import auth_server_findings
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.other_sites import check_other_sites
-from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change, check_listeners
@@ -60,6 +59,7 @@ from ood.model.schema.changes import with_entries_nested
 from ood.model.schema.conditions import OVERWRITE, REPLACE, check_unchanged, split_conditions
 from ood.model.schema.key import values_with_defaults
 from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
+from ood.model.schema.path_patterns import check_new_access_rules
 from ood.model.schema.rule_edits import with_whole_rules
 from ood.model.schema.settings import effective_settings
 from ood.model.settings.dns_options import DNS_KEYS

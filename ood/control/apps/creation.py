@@ -28,7 +28,6 @@ from ood.control.settings.users import NEW
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API, DIRECTORY
 from ood.errors import ConflictError, Fault, FrontendWithApi, InvalidError, QuestionError, Remedy
-from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.recipes import RECIPE
 from ood.model.apps.types import PROXY, STATIC
 from ood.model.deployment.release import DeployOrder
@@ -37,6 +36,7 @@ from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.plan import Plan
 from ood.model.schema import check_app, check_settable
 from ood.model.schema.apptypes import STATIC_KEYS
+from ood.model.schema.path_patterns import check_new_access_rules
 from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.model.values import semver
 

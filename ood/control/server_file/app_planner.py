@@ -22,7 +22,6 @@ from ood.control.settings.users import NEW
 from ood.deploy.core.releases import Source, check_artifact, parse_source
 from ood.errors import Fault, InvalidError
 from ood.model.access.changes import admits_more
-from ood.model.access.weak_rules import check_new_access_rules
 from ood.model.apps.types import PROXY
 from ood.model.data.engines import REDIS
 from ood.model.deployment.forges import forge_server
@@ -33,6 +32,7 @@ from ood.model.logins import DATABASE, NONE
 from ood.model.schema import APP_KEYS, Key, changed_app, check_app, parse_value
 from ood.model.schema.changes import with_entries_nested
 from ood.model.schema.needs import FILE_KEYS, OWNER_KEYS
+from ood.model.schema.path_patterns import check_new_access_rules
 from ood.model.server_file import (
     ADD_DATABASE,
     ANSWERS,

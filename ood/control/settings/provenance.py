@@ -27,7 +27,6 @@ from ood.model.access.additions import (
 )
 from ood.model.access.changes import admits_more
 from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
-from ood.model.access.weak_rules import weak_rule_warnings
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.data.engines import DIALECTS
 from ood.model.deployment.release import DeployOrder, Release
@@ -37,6 +36,7 @@ from ood.model.project_config import CLIENT_CA
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.apptypes import STATIC_KEYS
 from ood.model.schema.key import stored_key
+from ood.model.schema.path_patterns import weak_rule_warnings
 from ood.model.settings.cloning import clone_takes_from_release
 from ood.model.values import placeholders
 from ood.recipes.revisions import with_recipe

@@ -63,7 +63,7 @@ class TunnelTests(SynchronousTestCase):
         service.add_script(BLOG, APP)
         rules = ("-s", "allow", "127.0.0.1,10.0.0.0/8")
         service.ood("config", "-a", SHOP, *rules, "-s", "env.URL", "{url}")
-        self.assertEqual(visit(self.connect()).status, 200)
+        self.assertEqual(visit(self.connect()).status, 403)
         wait_until(lambda: self.listed("problems"), "the tunnel is reported")
         service.stop()
         service.start()
