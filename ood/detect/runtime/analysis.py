@@ -15,6 +15,7 @@ from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.runtime.aliases import alias_aware_script, alias_prefixes
 from ood.detect.runtime.background_work import find_background_work
 from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.known_package import known_package
 from ood.detect.runtime.rewritten_files import rewritten_file, writes_records
 from ood.detect.runtime.sqlite_paths import sqlite_directories
 from ood.detect.source.imports import imported_packages
@@ -50,6 +51,7 @@ def analyse_runtime(project: Project, request: AnalysisRequest) -> RuntimeFacts:
         aliases=alias_prefixes(project)[:NAMES_MAX],
         alias_script=alias_aware_script(project.scripts),
         nextjs=_nextjs(project),
+        known_package=known_package(project, start),
     )
 
 

@@ -20,6 +20,7 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.
     :ivar alias_script: a script of package.json that starts it with a resolver for them.
     :ivar nextjs: the major version of Next.js if it uses the built-in cache; otherwise 0.
+    :ivar known_package: the package with a recipe that it is, or that it starts.
     """
 
     worker: str = ""
@@ -32,3 +33,4 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     aliases: tuple[str, ...] = ()
     alias_script: str = ""
     nextjs: int = 0
+    known_package: str = ""

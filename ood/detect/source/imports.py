@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from itertools import islice
 
 from ood.detect.core.project import Project
 from ood.detect.source.file import package_of
@@ -24,6 +25,12 @@ def imported_packages(project: Project, *starts: str) -> set[str]:
     """Return the packages and built-in modules that the files import, directly or not."""
     files = index_of(project).loaded(*starts)
     return {package_of(name) for file in files for name in file.specifiers} - {""}
+
+
+def imported_directly(project: Project, *starts: str) -> set[str]:
+    """Return the packages and built-in modules that the files themselves import."""
+    firsts = (file for start in starts for file in islice(index_of(project).loaded(start), 1))
+    return {package_of(name) for file in firsts for name in file.specifiers}
 
 
 def _own_files(start: str) -> Iterator[str]:

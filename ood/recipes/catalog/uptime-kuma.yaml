@@ -1,4 +1,6 @@
 title: Uptime Kuma
 package: uptime-kuma
+settings:
+  setupPath: /setup
 detected:
   args: [--run]
