@@ -12,7 +12,7 @@ import click
 
 from ood.cli.connection import responses, routes
 from ood.cli.console.output import Output
-from ood.cli.console.prompts import ROOT, choose_user, confirm_root, is_interactive
+from ood.cli.console.prompts import ROOT, confirm_root, is_interactive
 from ood.cli.deploying.source_options import commit_option, source_options, variables_from_options
 from ood.cli.names import NEW_APP
 from ood.cli.root import command
@@ -87,11 +87,11 @@ DECIDING_SETTINGS = ("script", "cwd", "ref", "directory")
 @click.option(
     "--user",
     metavar="U",
-    help="User to run the app as (default: a new user, if ood runs as root and there is a SOURCE).",
+    help="User to run the app as (default: a new user, or the owner of --cwd unless that is root).",
 )
 @click.option("--port", metavar="N", help="The app's own port on 127.0.0.1.")
 @click.option("--default", "default", is_flag=True, help="Receive requests for unknown hosts.")
-@click.option("--yes", is_flag=True, help="Accept the plan, and allow running as root.")
+@click.option("--yes", is_flag=True, help="Accept the plan, and confirm --user root.")
 @click.option(
     "--upstream",
     "upstreams",
@@ -144,7 +144,9 @@ def add_app(invocation: Invocation, app: str, options: Mapping[str, Any]) -> Non
     portless = not decided and bool(runtime_facts(app, values).worker)
     if portless:
         values["type"] = "worker"
-    _confirm_user(invocation.output, values, confirmed=options["yes"])
+    wants_root = values.get("user") in ROOT and os.geteuid() == 0
+    if wants_root and is_interactive(invocation.output) and not options["yes"]:
+        confirm_root(invocation.output)
 
     async def work(session: CommandContext) -> None:
         new = await _init(
@@ -186,32 +188,6 @@ def _warn_of_project_config(output: Output, app: str, directory: Path) -> None:
             f"in {OWN_FILE} apply. To use all of it",
             f"ood deploy {quote(app)}",
         )
-
-
-def _confirm_user(output: Output, values: dict[str, Any], *, confirmed: bool) -> None:
-    """Ask whether an app should really run as root.
-
-    Scripts aren't prompted: for them, an app in a root-owned directory has always run as root.
-    They get a warning.
-
-    :raises RootRefusedError: the user declined.
-    """
-    if os.geteuid() != 0:
-        return
-    asks = is_interactive(output) and not confirmed
-    root_owned = "user" not in values and Path(values["cwd"]).stat().st_uid == 0
-    if root_owned and not asks:
-        values["user"] = "root"
-        if not confirmed:
-            output.remark(
-                f"Warning: this app runs as root, because root owns {values['cwd']}. Pass "
-                "--user new to give it a user of its own, or --user root if it needs root."
-            )
-    elif asks:
-        if root_owned:
-            values["user"] = choose_user(output)
-        elif values.get("user") in ROOT:
-            confirm_root(output)
 
 
 def _check_one_kind(options: Mapping[str, Any]) -> None:
@@ -340,12 +316,24 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
             session.output.say(f"  {label:<10} {text}")
     for warning in configuration.get("warnings", ()):
         session.output.remark(warning)
+    if changed and runs and "user" not in values:
+        _explain_ownership(session.output, configuration)
     if changed and configuration["type"] == NODE:
         from ood.cli.deploying.first_deployment import offer_scale_to_zero
 
         await offer_scale_to_zero(session, name, await session.client.ask(routes.get_app(name)))
     warn_of_unverified_upstreams(session, configuration)
     return changed
+
+
+def _explain_ownership(output: Output, configuration: responses.App) -> None:
+    """Say how an app that has got a new user can write in its directory."""
+    user, directory = configuration["user"], configuration["cwd"]
+    if user and os.stat(directory).st_uid == 0:
+        output.advise(
+            f"{directory} belongs to root. If the app writes there, give it each such path",
+            f"chown -R {quote(user)}: {quote(f'{directory}/PATH')}",
+        )
 
 
 def _node(choice: Mapping[str, object] | None) -> str:

@@ -70,7 +70,15 @@ def wait_until(condition: Callable[[], Any], what: str, seconds: float = PATIENC
 
 def as_root(arguments: tuple[str, ...]) -> tuple[str, ...]:
     """Run apps in root's directories as root: per-app users would outlive the test."""
-    return (*arguments, "--yes") if os.geteuid() == 0 and "init" in arguments[:2] else arguments
+    if os.geteuid() != 0 or "init" not in arguments[:2]:
+        return arguments
+    options = arguments[arguments.index("init") + 2 :]
+    has_source = bool(options) and not options[0].startswith("-")
+    directory = Path(options[options.index("--cwd") + 1] if "--cwd" in options else ".")
+    is_decided = has_source or {"--user", "user", "--static", "--upstream"} & {*options}
+    if is_decided or (directory.exists() and directory.stat().st_uid != 0):
+        return (*arguments, "--yes")
+    return (*arguments, "--user", "root", "--yes")
 
 
 def _title(process: psutil.Process) -> str:

@@ -181,8 +181,6 @@ def read_password(user: str) -> str:
 
 ROOT = frozenset({"root", "0"})
 """Ways to specify root as an app's user."""
-NEW = "new"
-"""Value of ``user`` that requests a new account."""
 ROOT_WARNING = (
     "As root, the app and all its dependencies can read and change everything on this server, "
     "and so can anyone who exploits a vulnerability in them."
@@ -201,20 +199,10 @@ def confirm_root(output: Output) -> None:
     :raises RootRefusedError: the user declined, or can't be prompted.
     """
     if is_interactive(output):
-        if _warn_and_confirm(output, "Run it as root anyway?"):
+        for line in sentence_lines(output.err, ROOT_WARNING, 0):
+            output.remark(line)
+        if confirm("Run it as root anyway?"):
             return
         raise RootRefusedError("nothing was changed", "without --user, it gets its own user")
     hint = "omit --user to give it its own user, or confirm with --yes"
     raise RootRefusedError(f"--user root must be confirmed: {ROOT_WARNING}", hint)
-
-
-def choose_user(output: Output) -> str:
-    """Ask whether to run an app as root; return ``root``, or ``new`` for a user of its own."""
-    question = "Run it as root? Otherwise it gets its own user."
-    return "root" if _warn_and_confirm(output, question) else NEW
-
-
-def _warn_and_confirm(output: Output, question: str) -> bool:
-    for line in sentence_lines(output.err, ROOT_WARNING, 0):
-        output.remark(line)
-    return confirm(question)

@@ -18,6 +18,7 @@ from ood.model.document import App, Document
 
 NEW = "new"
 """Value of the setting ``user`` that creates a user for the app."""
+START_FILES = ("package.json", ".env", ".env.local", ".env.production")
 
 
 async def choose_user(data: IAppData, name: str, app: App) -> str | None:
@@ -43,6 +44,8 @@ async def choose_user(data: IAppData, name: str, app: App) -> str | None:
         if not userfiles.is_directory(app.cwd):
             return None  # the caller rejects a missing directory
         _check_accessible(name, Path(app.cwd))
+        if app.user is None:
+            _check_readable(name, app)
     return await data.make_user(name)
 
 
@@ -54,8 +57,23 @@ def _check_accessible(name: str, directory: Path) -> None:
     for one in (*reversed(directory.parents), directory):
         if not one.stat().st_mode & stat.S_IXOTH:
             problem = f"is inaccessible to the app's own user: {one} is closed to other users"
-            command = shlex.join(("ood", "init", name, str(directory)))
-            raise InvalidError([Fault("cwd", problem)], Remedy("to run a copy", command))
+            raise InvalidError([Fault("cwd", problem)], _run_copy(name, str(directory)))
+
+
+def _check_readable(name: str, app: App) -> None:
+    """Check that a new user can read what an app starts with; without ``.env`` it may not fail.
+
+    :raises InvalidError: a file is unreadable.
+    """
+    for path in (Path(app.cwd, file) for file in (app.script or "", *START_FILES)):
+        if path.is_file() and not path.stat().st_mode & stat.S_IROTH:
+            problem = f"is inaccessible to the app's own user: {path} is closed to other users"
+            own = Remedy("or set its user to new, and then make that user the file's owner")
+            raise InvalidError([Fault("cwd", problem)], (_run_copy(name, app.cwd), own))
+
+
+def _run_copy(name: str, directory: str) -> Remedy:
+    return Remedy("to run a copy", shlex.join(("ood", "init", name, directory)))
 
 
 def with_default_users(

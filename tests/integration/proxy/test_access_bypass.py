@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import os
+import pwd
 import shutil
 import socket
 import subprocess
@@ -17,11 +18,13 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.model.http.passwords import make_hash
 from ood.net.interfaces import machine_addresses
+from tests.support import forks
 from tests.support.apps import nodes
 from tests.support.http import ANSWER_SECONDS, Client, get
-from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
+from tests.support.ood import COMMAND_SECONDS, wait_until
 from tests.support.ports import free_ports
 from tests.support.sharedservice import shared_service
+from tests.support.sources import write_sources
 
 NAMED = """
 const server = require('http').createServer((request, response) => {
@@ -494,18 +497,23 @@ class OwnerTests(WaysTestCase):
         for path in ("/ood.json", "/%6fod.json", "/link.json"):
             self.assertEqual(404, self.status("docs.localhost", path), path)
 
-    def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
+    def test_app_in_a_directory_of_root_gets_its_own_user_in_a_script(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("this needs root")
-        (self.service.directory / "server.js").write_text(NAMED)
-        place = ("--cwd", str(self.service.directory), "--port", str(*free_ports(1)))
-        for options in ((), ("--json",)):
-            done = subprocess.run(
-                [*OOD, *options, "init", "shop", *place, "--script", "server.js"],
-                env=self.service.environment,
-                stdin=subprocess.DEVNULL,
-                capture_output=True,
-                text=True,
-                check=True,
-            )
-            self.assertIn("runs as root", done.stderr)
+        directory = self.service.directory / "outside"
+        write_sources(directory, {"server.js": NAMED, ".env": ""})
+        init = ("init", "outside", "--cwd", str(directory), "--port", str(*free_ports(1)))
+
+        def run(*options: str) -> subprocess.CompletedProcess[str]:
+            return forks.run(["ood", *init, *options], self.service.environment, COMMAND_SECONDS)
+
+        (directory / ".env").chmod(0o600)
+        self.assertIn(".env is closed to other users", run().stderr)
+        (directory / ".env").chmod(0o644)
+        for options in ((), ("--yes",)):
+            self.assertIn("belongs to root", run(*options).stdout)
+            self.service.ood("start", "outside")
+            self.assertEqual(self.status("outside.localhost"), 200)
+            user = self.service.json("config", "-a", "outside")["user"]
+            self.assertNotEqual(pwd.getpwnam(user).pw_uid, 0)
+            self.service.ood("delete", "outside", "--purge", "--yes")
