@@ -401,6 +401,11 @@ class ReleaseStore(TaskService):
             env["HOME"],
             is_first=app.release is None and not app.cwd,
         )
+        if app.clone_of:
+            from ood.deploy.releases.outside_fetch import network_variables  # noqa: PLC0415
+
+            original = self._deps.apps().get(app.clone_of, App())
+            context = replace(context, outside_env=network_variables(self._inherited, original.env))
         if not app.confine:
             return context
         stages = self._sandboxer.for_build(name, app, account, target=str(target), cache=str(cache))

@@ -23,7 +23,7 @@ from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import acting_as
 from ood.errors import Remedy, WorkerError
 from ood.system import processes
-from ood.system.accounts import SystemUser
+from ood.system.accounts import FREE_USERS, SystemUser
 from ood.system.command import ResolvedCommand
 from ood.system.environment import IPC_FD
 from ood.system.processtree import KILLED_SECONDS, POLL_SECONDS
@@ -332,7 +332,8 @@ def _start(
     uid = account.uid if account.other and account.uid != os.getuid() else None
     gid = account.gid if account.other else None
     env = dict(env) if sandbox is None else sandbox.environment(env)
-    if sandbox is None and command.group is None:
+    has_account = account.uid not in FREE_USERS  # Twisted looks it up
+    if has_account and sandbox is None and command.group is None:
         reactor.spawnProcess(
             protocol,
             argv[0],

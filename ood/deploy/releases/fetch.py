@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -17,6 +17,7 @@ from ood.deploy.core import refs
 from ood.deploy.core import releases as core
 from ood.deploy.releases.deploykeys import DeployKey
 from ood.deploy.releases.files import RELEASE_MODE
+from ood.deploy.releases.outside_fetch import outside_of_app
 from ood.deploy.releases.steps import StepRunner
 from ood.errors import Fault, InvalidError, ReleaseError, Remedy, mask_credentials
 from ood.model.deployment.release import Commit
@@ -153,14 +154,36 @@ class SourceFetcher:
         self._steps = steps
         self._keys = keys
         self._keep = keep
-        self._target = steps.context.target
+
+    @property
+    def _target(self) -> str:
+        return self._steps.context.target
+
+    def _outside_env(self, source: core.Source) -> Mapping[str, str] | None:
+        """Return the variables for a temporary user, if the app's may not see a source's URL."""
+        match source:
+            case core.GitSource(url=url) | core.ArchiveSource(path=url) if url != mask_credentials(
+                url
+            ):
+                return self._steps.context.outside_env
+        return None
 
     async def fetch(self, source: core.Source) -> None:
-        await self._fetch(source)
+        if (env := self._outside_env(source)) is not None:
+            await self._fetch_outside(source, env)
+        else:
+            await self._fetch(source)
         if not isinstance(source, core.GitSource):  # a read-only copy can't be built
             await self._steps.run(("chmod", "-R", "u+rwX", self._target), FETCH_SECONDS_MAX)
         # cp and tar copy the mode of the original directory.
         os.chmod(self._target, RELEASE_MODE)
+
+    async def _fetch_outside(self, source: core.Source, env: Mapping[str, str]) -> None:
+        own = self._steps.context
+        async with outside_of_app(self._steps, env):
+            await self.fetch(source)
+            fetched, self._steps.context = self._steps.context, own
+            await self._hand_over(fetched.target, fetched.account, own.target)
 
     async def _fetch(self, source: core.Source) -> None:
         if isinstance(source, core.ArchiveSource):
@@ -227,6 +250,9 @@ class SourceFetcher:
 
     async def check(self, source: core.GitSource) -> ResolvedRef:
         """Ask a repository what a ref stands for, without fetching it."""
+        if (outside := self._outside_env(source)) is not None:
+            async with outside_of_app(self._steps, outside):
+                return await self.check(source)
         account = self._steps.context.account
         if locked := _locked_repository(account, source.url):
             return await self._resolve(source, {}, CHECK_SECONDS_MAX, _reader(account, locked))

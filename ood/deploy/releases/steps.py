@@ -86,6 +86,8 @@ class BuildContext:
     :ivar stand_in_names: variables that package managers get with a useless value.
     :ivar cutoff: the latest time of publication for unlocked dependencies.
     :ivar exempt: security fixes, as ``NAME@VERSION``, that may be younger.
+    :ivar outside_env: for a clone, the variables with which a temporary user fetches a source
+        whose URL has credentials.
     """
 
     target: str
@@ -100,6 +102,7 @@ class BuildContext:
     stand_in_names: frozenset[str] = frozenset()
     cutoff: datetime | None = None
     exempt: tuple[str, ...] = ()
+    outside_env: Mapping[str, str] | None = None
 
     @property
     def install_env(self) -> Mapping[str, str]:

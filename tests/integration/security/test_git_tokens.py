@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import subprocess
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -61,6 +62,34 @@ class TokenTests(SynchronousTestCase):
         )
         self.ood("apply", str(file))
         self.assertEqual(self.tokens_after_push(self.second), {NEW_TOKEN})
+
+    def test_branch_of_a_preview_cannot_read_the_token_in_the_url(self) -> None:
+        """Its build leaves settings with which git logs the variable that has the password."""
+        hook = self.service.json("preview", "enable", "shop")
+        apps = self.service.home / "apps"
+        subprocess.run(("git", "-C", self.source, "switch", "-qc", "cart"), check=True)
+        build = 'printf "[trace2]\\nnormalTarget = $HOME/trace\\nenvVars = OOD_GIT_PASSWORD\\n"'
+        config = {"buildCommand": f"{build} > $HOME/.gitconfig"}
+        for pushes in (1, 2):
+            commit_sources(self.source, {"ood.json": config, "index.html": f"push {pushes}"})
+            announce(hook, "cart")
+            self.wait_for_previews(pushes)
+        (preview,) = (
+            apps / each["name"] for each in self.service.json("preview", "shop")["previews"]
+        )
+        self.assertTrue([*preview.rglob(".gitconfig")])
+        self.assertIn("push 2", {page.read_text() for page in preview.rglob("index.html")})
+        found = subprocess.run(
+            ("grep", "-rlF", self.first.token, preview), capture_output=True, text=True, check=False
+        )
+        self.assertEqual(found.stdout, "")
+
+    def wait_for_previews(self, count: int) -> None:
+        def log() -> str:
+            return self.ood("log", "shop", "-n", "999")
+
+        wait_until(lambda: log().count("preview of cart") >= count, "the push is handled")
+        self.assertEqual(log().count("preview of cart: ready"), count, log())
 
     def assert_asks_without_login(self, *command: str) -> None:
         self.second.logins.clear()
