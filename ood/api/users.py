@@ -43,6 +43,7 @@ class StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
 
     :ivar grants: None if the user isn't limited to some apps.
     :ivar shell: whether a developer may run commands and reach files.
+    :ivar suspended: the record is from a backup, and allows no login until it is changed.
     """
 
     password: str
@@ -51,6 +52,7 @@ class StoredUser(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit
     factor: SecondFactor | None = None
     invitation: UserInvitation | None = None
     shell: bool = False
+    suspended: bool = False
 
     @property
     def is_admin(self) -> bool:
@@ -163,6 +165,7 @@ class UserStore:
             password=stored or known.password,
             read_only=known.read_only if read_only is None else read_only,
             grants=known.grants if grants is msgspec.UNSET else grants,
+            suspended=False,
         )
         was_admin = name in self.stored and known.is_admin
         if entry.is_admin and not was_admin and grants is msgspec.UNSET:
@@ -234,7 +237,11 @@ class UserStore:
         try:
             async with self._turns.turn((source, known)):
                 entry = self.stored.get(name)
-                if entry is None or not await self._password_matches(entry, password):
+                if (
+                    entry is None
+                    or entry.suspended
+                    or not await self._password_matches(entry, password)
+                ):
                     entry = None
                     who = known or "an unknown user"
                     self.log.warn("wrong login as {who} from {source}", who=who, source=source)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -24,6 +25,7 @@ from ood.common.atomic import replace_file
 from ood.common.clock import to_rfc3339
 from ood.common.paths import USERS_FILE
 from ood.errors import DataLossRiskError, Fault, InvalidError, LossError, LossyRemedy, OodError
+from ood.model.access.restored_users import RESUME, suspend_users
 from ood.model.data.backups import (
     AppToRestore,
     RestoreOrder,
@@ -348,13 +350,22 @@ class _Restore:
                 )
             users, present_users = directory / USERS_FILE, context.home / USERS_FILE
             if users.exists() and not present_users.exists():
-                replace_file(present_users, users.read_bytes())
-                context.users_changed()
+                self._restore_users(users, present_users)
             elif users.exists() and users.read_bytes() != present_users.read_bytes():
                 self._notes.append(
                     "Kept this server's web interface users. To list them: ood user list"
                 )
             self._note_done(saved, await context.gaps_in(saved, directory))
+
+    def _restore_users(self, saved: Path, target: Path) -> None:
+        users = suspend_users(json.loads(saved.read_bytes()))  # noqa: TID251 - ood's own record
+        replace_file(target, json.dumps(users, indent=2).encode())
+        self._context.users_changed()
+        if users:
+            self._notes.append(
+                f"Suspended the users {', '.join(users)}, who may have been removed since the "
+                f"backup. To let one log in again: {RESUME}"
+            )
 
     def _note_done(self, saved: ResticSnapshot, gaps: Sequence[DataGap]) -> None:
         """Record a snapshot as restored, so that another attempt doesn't replace it again."""

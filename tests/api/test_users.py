@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import tempfile
 from pathlib import Path
@@ -21,6 +22,7 @@ from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, SESSIONS_MAX,
 from ood.api.site import Api, WebInterfaceFiles
 from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError
+from ood.model.access.restored_users import suspend_users
 from ood.model.deployment.release import Release
 from ood.model.http.passwords import verify
 from ood.model.plan import Plan
@@ -135,6 +137,15 @@ class UserTests(BrowserCase):
         self.assertEqual(users, [{"name": "bob", "readOnly": True}])
         self.assertFalse(self.put("bob", readOnly=False, apps=None).value["readOnly"])
         self.assertFalse(self.put("bob", password="another secret").value["readOnly"])
+
+    def test_restored_user_logs_in_only_after_a_change(self) -> None:
+        self.put("bob", password=SECRET, readOnly=True)
+        self.file.write_text(json.dumps(suspend_users(json.loads(self.file.read_text()))))
+        self.restart()
+        self.assertEqual(self.log_in("bob").status, 401)
+        self.assertTrue(self.ask("GET", "/api/v1/users").value["users"][0]["suspended"])
+        self.assertEqual(self.put("bob").value, {"name": "bob", "readOnly": True})
+        self.assertEqual(self.log_in("bob").status, 200)
 
     def test_password_of_a_site_is_hashed_for_forms(self) -> None:
         """The API hashes a site's password for use by the page's forms."""

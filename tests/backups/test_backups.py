@@ -136,7 +136,7 @@ class BackupTests(BackupCase):
         await old.sites.add("shop", SHOP)
         await old.change({"acmeEmail": "me@shop.example", "httpPort": 8088})
         await old.change({"listen": "loopback", "trustedProxies": "127.0.0.1"})
-        (old.home / "users.json").write_text("{}")
+        (old.home / "users.json").write_text('{"ann": {"password": "hash"}}')
         await old.backups.use(place, "")
         await old.make()
         (file,) = (old.home / "backups" / "keys").iterdir()
@@ -152,8 +152,10 @@ class BackupTests(BackupCase):
         settings = new.store.document.settings
         self.assertEqual((settings.acme_email, settings.http_port), ("me@shop.example", None))
         self.assertEqual((settings.backup_to, settings.listen), (place, "loopback"))
-        self.assertIn("systemctl restart ood", restored.notes[-1])
+        self.assertIn("systemctl restart ood", restored.notes[-2])
+        self.assertIn("Suspended the users ann", restored.notes[-1])
         self.assertEqual((new.home / "users.json").stat().st_mode & 0o777, 0o600)
+        self.assertIn('"suspended": true', (new.home / "users.json").read_text())
         await new.make(hours=1)
 
     async def test_site_is_not_restored_during_a_deployment(self) -> None:

@@ -37,6 +37,7 @@ class User(Caller, frozen=True, kw_only=True):
     :ivar invitation_expires: when an unused invitation expires, RFC 3339.
     :ivar invitation_expired: that time has passed.
     :ivar needs_invitation: there is a public domain, and the user can't log in there yet.
+    :ivar suspended: restored from a backup; the user can't log in until changed or invited.
     """
 
     recovery_codes_left: int | UnsetType = UNSET
@@ -44,6 +45,7 @@ class User(Caller, frozen=True, kw_only=True):
     invitation_expires: str | UnsetType = UNSET
     invitation_expired: bool | UnsetType = UNSET
     needs_invitation: bool | UnsetType = UNSET
+    suspended: bool | UnsetType = UNSET
 
 
 class PublicAccounts:
@@ -62,6 +64,8 @@ class PublicAccounts:
     def describe(self, who: Caller, *, has_domain: bool) -> User:
         """Return a user with the state of their second factor or invitation."""
         user = User(name=who.name, read_only=who.read_only, apps=who.apps, shell=who.shell)
+        if who.name in self._users and self._users.stored[who.name].suspended:
+            user = replace(user, suspended=True)
         if factor := self._users.factor(who.name):
             blocked = factor.is_blocked or UNSET
             return replace(user, recovery_codes_left=len(factor.recovery), codes_blocked=blocked)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from shlex import quote
 
@@ -13,6 +14,7 @@ from ood.cli.console.prompts import read_password
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
+from ood.model.access.restored_users import RESUME
 
 user = group(
     "user",
@@ -55,8 +57,15 @@ async def list_users(session: CommandContext) -> None:
     elif answer["users"]:
         rows = [[one["name"], describe_access(one), _second_factor(one)] for one in answer["users"]]
         session.output.table(("user", "access", "second factor"), rows)
+        report_suspended(session, answer["users"])
     else:
         session.output.advise("There are no users yet. To add one", "ood user add NAME --app APP")
+
+
+def report_suspended(session: CommandContext, users: Sequence[responses.User]) -> None:
+    if names := [user["name"] for user in users if user.get("suspended")]:
+        text = f"Suspended since a restore: {', '.join(names)}. To let one log in again"
+        session.output.sentence(text, RESUME)
 
 
 def _second_factor(user: responses.User) -> str:

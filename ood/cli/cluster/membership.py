@@ -8,6 +8,7 @@ from contextlib import suppress
 from shlex import quote
 from typing import Any
 
+from ood.cli.accounts.user import report_suspended
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
 from ood.cli.connection.requests import Request
@@ -41,6 +42,7 @@ async def create_cluster(
     await show_invitation(session)
     if not session.output.json:
         await _show_local_apps(session)
+        report_suspended(session, (await session.client.ask(routes.list_users()))["users"])
         values = body.get("backup", {}).get("values", ())
         floating = [one.removeprefix(FLOATING) for one in values if one.startswith(FLOATING)]
         _show_floating(session, floating, "a server of the old cluster may still have it")

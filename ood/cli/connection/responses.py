@@ -1253,6 +1253,7 @@ if TYPE_CHECKING:
         invitationExpires: NotRequired[str]
         invitationExpired: NotRequired[bool]
         needsInvitation: NotRequired[bool]
+        suspended: NotRequired[bool]
 
     class UserInvitation(TypedDict):
         user: User
@@ -1279,6 +1280,7 @@ if TYPE_CHECKING:
         invitationExpires: NotRequired[str]
         invitationExpired: NotRequired[bool]
         needsInvitation: NotRequired[bool]
+        suspended: NotRequired[bool]
         webUrl: str
 
     class RecoveryCodes(TypedDict):

@@ -22,6 +22,7 @@ from ood.api.site import Api, WebInterfaceFiles
 from ood.api.users import StoredUser
 from ood.cluster.features.accounts import service
 from ood.cluster.features.accounts.replica import record_join
+from ood.cluster.features.accounts.restore import without_credentials
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.common.clock import wall_time
 from ood.errors import UnavailableError
@@ -183,6 +184,37 @@ class MigrationTests(AccountCase):
         record_join(again.home / "cluster", Document(apps=BLOG), Document())
         self.assertEqual(again.start().tokens.stored, {})
         self.assertEqual(again.users.stored, {"ann": StoredUser(password="b")})
+
+
+class RestoreTests(AccountCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.secret = self.one.add_token("ci")
+        for name in ("ann", "eve"):
+            self.successResultOf(self.one.users.put(name, PASSWORD, True))
+        self.one.users.peers.sync_soon()
+        self.backup = dict(self.shared.values)
+        self.one.revoke("ci")
+        self.one.set_users(ann=self.one.users.stored["ann"])
+
+    def restore(self, home: Path) -> Server:
+        self.shared = SharedValues()
+        self.shared.put(without_credentials(self.backup, home))
+        return self.server(home).start()
+
+    def test_new_server_has_no_tokens_and_only_suspended_users(self) -> None:
+        server = self.restore(Path(self.mktemp()))
+        self.assertIsNone(server.tokens.authenticate(self.secret))
+        suspended = {name: user.suspended for name, user in server.users.stored.items()}
+        self.assertEqual(suspended, {"ann": True, "eve": True})
+
+    def test_former_member_keeps_its_own_users(self) -> None:
+        shutil.rmtree(self.two.home / "cluster")
+        server = self.restore(self.two.home)
+        self.assertIsNone(server.tokens.authenticate(self.secret))
+        suspended = {name: user.suspended for name, user in server.users.stored.items()}
+        self.assertEqual(suspended, {"ann": False, "eve": True})
+        self.assertEqual(server.problems.refresh().problems, ())
 
 
 class OneTimeCodeTests(AccountCase):

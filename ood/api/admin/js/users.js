@@ -108,7 +108,7 @@ export async function usersView(root) {
   const view = { me, load: () => load().catch(showLoadError) };
   const table = grid("Users", "", [
     ["Name", "name", ({ name }) => (name === me.name ? `${name} (you)` : name)],
-    ["Role", "source", accessText],
+    ["Role", "source", (user) => accessText(user) + (user.suspended ? "; suspended since a restore, until you confirm the role" : "")],
     ...(me.webUrl ? [["Second factor", "whole", secondFactorText]] : []),
     ["", "acts", rowActions(view)],
   ], (user) => user.name);

@@ -31,6 +31,7 @@ from ood.cluster.etcd.files import last_log_message
 from ood.cluster.etcd.gateway import EtcdRefusedError, NoAnswerError, endpoint_url
 from ood.cluster.etcd.process import EtcdProcess, check_version, find_etcd
 from ood.cluster.features.accounts.replica import record_join
+from ood.cluster.features.accounts.restore import without_credentials
 from ood.cluster.features.lifecycle.admission import JoinData, remove_etcd_member
 from ood.cluster.features.lifecycle.documents import (
     KEEP,
@@ -199,7 +200,7 @@ class ClusterFounder:
             document = with_local_apps(document, local, machine, root=os.geteuid() == 0)
         values = {
             f"{SHARED}{name}": content
-            for name, content in backup.values.items()
+            for name, content in without_credentials(backup.values, self._home.path).items()
             if not name.startswith(ADDRESSES)  # the machines of the backup may be alive
         }
         return await self._create(NewCluster(), machine, document, values)
