@@ -319,12 +319,12 @@ class ConfigTests(CliCase):
     def test_bare_number_is_echoed_with_its_unit(self) -> None:
         """A bare number is echoed with its unit, and an implausible one causes a warning."""
         for key, text, shown, doubt in (
-            ("killTimeout", "30", "30 ms", "for seconds write 30s"),
+            ("killTimeout", "1500", "1500 ms", ""),
             ("killTimeout", "30s", "30000 ms (30s)", ""),
             ("bodyLimit", "10", "10 bytes", "for megabytes write 10M"),
             ("hsts", "365", "365 s", "for days write 365d"),
             ("restartDelay", "0", "0", ""),
-            ("expBackoffRestartDelay", "200", "200 ms", ""),
+            ("expBackoffRestartDelay", "200ms", "200 ms", ""),
         ):
             result = self.ood("config", "-a", "shop.example", "-s", key, text)
             self.assertEqual(result.out, f"{key}  {shown}\n")
@@ -332,6 +332,19 @@ class ConfigTests(CliCase):
             self.assertEqual(bool(doubt), bool(result.err))
         # -g prints a plain number, for scripts.
         self.assertEqual(self.ood("config", "-a", "shop.example", "-g", "hsts").out, "365\n")
+
+    def test_short_duration_needs_a_unit(self) -> None:
+        before = self.controller.document
+        for words in (
+            ("-a", "shop.example", "-s", "killTimeout", "30"),
+            ("-a", "shop.example", "-s", "cache", "30"),
+            ("-a", "shop.example", "-s", "rules./api", "responseTimeout=30"),
+            ("-s", "buildTimeout", "30"),
+        ):
+            result = self.ood("config", *words)
+            self.assertEqual(result.status, 1, words)
+            self.assertIn("30s or 30ms", result.err)
+        self.assertEqual(self.controller.document, before)
 
     def test_name_as_typed(self) -> None:
         """App names ignore case and a trailing dot."""

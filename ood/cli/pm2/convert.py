@@ -18,6 +18,7 @@ from typing import Any
 from ood.cli.pm2.scripts import FindProgram, interpreter_of, normalize_entry, package_script
 from ood.model.apps.types import JOB, STATIC
 from ood.model.http.passwords import SALT_BYTES, make_hash
+from ood.model.schema import APP_KEYS
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
 from ood.model.values.placeholders import INSTANCE, escape
 
@@ -270,7 +271,8 @@ def _convert_key(
     target = RENAMED.get(key)
     if target is not None:
         if value not in ("", []) and not (key in _OFF and value in (0, "0")):
-            result.values[target] = value
+            is_ms = APP_KEYS[target].kind.unit == "ms" and isinstance(value, str)
+            result.values[target] = f"{value}ms" if is_ms and value.isdecimal() else value
     elif key in {"instances", "interpreter", "exec_interpreter"} or UNNEEDED.get(key) == "":
         return
     elif is_dump and (key in UNNEEDED or _DUMP_STATE.match(key) or key.startswith("env_")):

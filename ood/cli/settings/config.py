@@ -503,9 +503,8 @@ def _unit(key: str) -> str:
 
 def _warn_of_missing_units(output: Output, changes: Mapping[str, str | None]) -> None:
     """Warn of numbers without a unit that are certainly a mistake."""
-    defaults = _defaults(app=True)
     for key, text in changes.items():
-        warning = missing_unit_warning(text or "", _unit(key), defaults.get(key))
+        warning = missing_unit_warning(text or "", _unit(key))
         if warning:
             output.remark(f"{key}: {warning}")
 

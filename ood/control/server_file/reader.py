@@ -15,6 +15,7 @@ from ood.errors import Fault, InvalidError
 from ood.model.http import passwords
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key, check_settable, parse_value
 from ood.model.schema.key import unknown_key_fault
+from ood.model.schema.plain_numbers import missing_units
 from ood.model.secrecy.settings import without_secrets
 from ood.model.server_file import FILE_ONLY, FROM_ENV, FROM_FILE, VALUE, is_reference
 from ood.model.settings_history import as_json, head_of
@@ -77,9 +78,17 @@ class SectionReader:
                 else:
                     parse = partial(parse_value, table, key)
                     wanted[key] = None if value is None else self.value(key, value, parse)
+                self._check_units(key, value, wanted)
         if self._is_typed:
             self.typed = wanted.keys() - self.referenced
         return wanted
+
+    def _check_units(self, head: str, given: Any, wanted: Values) -> None:
+        """Refuse a short duration without a unit, unless the server already has that value."""
+        keys = (key for key in wanted if head_of(key) == head)
+        is_new = any(wanted[key] != self._present.get(key) for key in keys)
+        if self._is_typed and is_new and (faults := [*missing_units(head, given, is_typed=True)]):
+            raise InvalidError(faults)
 
     def _entries(self, table: Mapping[str, Key], head: str, given: Any) -> Values:
         stored = [key for key in self._present if key.startswith(f"{head}.")]

@@ -13,6 +13,7 @@ from ood.model.document import App, Settings, to_plain
 from ood.model.monitoring.notify import unmask_targets
 from ood.model.schema.checks import check_app, check_settings
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, stored_key, unknown_key_fault
+from ood.model.schema.plain_numbers import missing_units
 from ood.model.settings.dns_options import unmask_options
 from ood.model.settings.key import Key
 
@@ -88,7 +89,8 @@ RESERVED_VARIABLES = frozenset(
 
 
 def check_settable(values: Mapping[str, Any]) -> None:
-    """Refuse keys of an app that only commands set, and variables that only ood sets.
+    """Refuse keys of an app that only commands set, variables that only ood sets, and short
+    durations without a unit.
 
     :raises InvalidError: with all such keys.
     """
@@ -105,6 +107,7 @@ def check_settable(values: Mapping[str, Any]) -> None:
         for name in names
         if name.removeprefix("env.") in RESERVED_VARIABLES
     ]
+    faults += [fault for key, value in values.items() for fault in missing_units(key, value)]
     if faults:
         raise InvalidError(faults)
 

@@ -91,7 +91,6 @@ def format_size_bytes(size: int) -> str:
 
 
 _SUSPICIOUS = {
-    "ms": (1000, "s", "for seconds"),
     "s": (86_400, "d", "for days"),
     "bytes": (1 << 20, "M", "for megabytes"),
 }
@@ -106,14 +105,10 @@ def with_unit(value: int, unit: str) -> str:
     return plain if short.replace(" ", "") in ("", f"{value}{unit}") else f"{plain} ({short})"
 
 
-def missing_unit_warning(text: str, unit: str, default: object = None) -> str:
-    """Return a warning about a number without a unit that is certainly a mistake; otherwise empty.
-
-    :param default: the default; if it is as small, small numbers are intended.
-    """
+def missing_unit_warning(text: str, unit: str) -> str:
+    """Return a warning if a number without a unit is certainly a mistake; otherwise empty."""
     most, larger, words = _SUSPICIOUS.get(unit, (0, "", ""))
     number = text.strip()
-    small = isinstance(default, int) and 0 < default < most
-    if small or not number.isdecimal() or not 0 < int(number) < most:
+    if not number.isdecimal() or not 0 < int(number) < most:
         return ""
     return f"a plain number means {unit}; {words} write {number}{larger}"
