@@ -16,7 +16,7 @@ import msgspec
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.access.view import RestrictedView
+from ood.api.access.view import ResponseFilter, RestrictedView
 from ood.api.responses import WebRequest
 from ood.api.status_changes import Plain, StatusTracker, change_for_app
 from ood.api.streams import ResponseStream
@@ -50,17 +50,17 @@ class EventFilter:
     :ivar app: only events about this app.
     :ivar last: number of past events to start with.
     :ivar seconds: duration of the stream; None: endless.
-    :ivar view: the response filter of a client who is limited to some apps.
+    :ivar view: the response filter of a client who is no administrator.
     """
 
     kinds: frozenset[str] = frozenset()
     app: str | None = None
     last: int = 0
     seconds: int | None = None
-    view: RestrictedView | None = None
+    view: ResponseFilter | None = None
 
     def wants(self, kind: str, app: str) -> bool:
-        if self.view is not None and app not in self.view.apps:
+        if isinstance(self.view, RestrictedView) and app not in self.view.apps:
             return False
         return (not self.kinds or kind in self.kinds) and self.app in {None, app}
 
@@ -71,7 +71,7 @@ class EventFilter:
 
 
 def encode_event(
-    kind: str, data: object, id_: str = "", view: RestrictedView | None = None
+    kind: str, data: object, id_: str = "", view: ResponseFilter | None = None
 ) -> bytes:
     """Encode ``data`` as a server-sent event, filtered through ``view`` if one is given."""
     data = data if view is None else view(data)
@@ -167,7 +167,7 @@ class EventStreams:
     def _id(self, number: int) -> str:
         return f"{self._run}.{number}"
 
-    def _message(self, event: Event, view: RestrictedView | None = None) -> bytes:
+    def _message(self, event: Event, view: ResponseFilter | None = None) -> bytes:
         return encode_event(event.kind, event, self._id(event.id), view)
 
     def _missed(self, last_seen: str | None, wanted: EventFilter) -> Iterable[bytes]:
@@ -233,7 +233,7 @@ class EventStreams:
             return
 
         @cache  # once for all clients, and once for each watched app and each view
-        def encoded(app: str | None, view: RestrictedView | None) -> bytes:
+        def encoded(app: str | None, view: ResponseFilter | None) -> bytes:
             relevant = change if app is None else change_for_app(change, app)
             return encode_event(STATUS_EVENT, relevant, view=view) if relevant else b""
 

@@ -187,6 +187,8 @@ async def _call(
         named["app"] = parse_name(named["app"])
     if isinstance(who := caller_of(request), LimitedCaller):
         await request.gate.admit(request, who, operation, named.get("app"))
+    elif who.read_only:
+        request.view = request.gate.read_only_view
     try:
         result = await handler(request, **named)
     except OodError as error:

@@ -17,6 +17,7 @@ from twisted.internet.task import Clock
 from twisted.web.static import Data
 
 from ood.api.access.tokens import TokenStore
+from ood.api.access.url_secrets import UrlFilter, UrlSecrets
 from ood.api.access.view import RestrictedView
 from ood.api.authentication import Mount
 from ood.api.openapi.machines import OPERATIONS as CLUSTER_OPERATIONS
@@ -29,6 +30,7 @@ from ood.errors import ConflictError
 from ood.events.action_log import ITSELF, ActionLog
 from ood.events.bus import EventBus
 from ood.model.access.grants import METRICS_GRANT, with_grant_renamed
+from ood.model.deployment.release import Release
 from ood.model.document import App
 from ood.model.http.passwords import HASH
 from ood.model.monitoring.problems import GROWN, Problem, ProblemList
@@ -366,13 +368,46 @@ class UserTests(AccessCase):
         self.assertEqual(self.put()["apps"], [])
 
 
+class UrlSecretTests(AccessCase):
+    KEY = "k3Jd92mXq7Lp0aZt5"
+
+    def setUp(self) -> None:
+        super().setUp()
+        source = f"https://files.example/{self.KEY}/shop.tar.gz"
+        self.change(SHOP, health_path=f"/health/{self.KEY[::-1]}")
+        notes = (f"checked /health/{self.KEY[::-1]}",)
+        self.controller.made[SHOP] = [Release(name="1", time="", source=source, notes=notes)]
+
+    def shown(self, answer: Answer) -> tuple[str, str]:
+        (release,) = answer.value["releases"]
+        return release["source"], release["notes"][0]
+
+    def test_viewer_and_read_only_user_see_no_secret_path(self) -> None:
+        masked = ("https://files.example/***/shop.tar.gz", "checked /health/***")
+        self.token = self.new_token("board", readOnly=True).value["token"]
+        self.assertEqual(self.shown(self.call("GET", f"{APP}/releases")), masked)
+        self.ask("PUT", f"{V1}/users/bob", json={"password": "correct horse", "readOnly": True})
+        self.take(answer := self.form({"user": "bob", "token": "correct horse"}))
+        self.key = answer.value["key"]
+        self.assertEqual(self.shown(self.page("GET", f"{V1}{APP}/releases")), masked)
+
+    def test_whoever_may_read_a_setting_sees_it_whole(self) -> None:
+        source, note = self.shown(self.call("GET", f"{APP}/releases"))
+        self.assertEqual((self.KEY in source, self.KEY[::-1] in note), (False, True))
+        self.assertIn(self.KEY, self.shown(self.ask("GET", f"{V1}{APP}/releases"))[0])
+
+
 class ViewTests(AccessCase):
+    def view(self, value: object) -> object:
+        urls = UrlFilter(UrlSecrets(lambda: self.store.document, lambda _: True))
+        return RestrictedView(frozenset({SHOP}), self.store, OPERATIONS[0], urls)(value)
+
     def test_paths_that_fill_a_disk_are_hidden(self) -> None:
-        view = RestrictedView(frozenset({SHOP}), self.store, OPERATIONS[0])
-        shown = view({"cause": f"The disk is full.{GROWN}/srv/private.zip (9 GB)."})
+        shown = self.view({"cause": f"The disk is full.{GROWN}/srv/private.zip (9 GB)."})
         self.assertEqual(shown, {"cause": "The disk is full."})
 
     def test_local_proxy_problem_hides_the_domains_of_other_apps(self) -> None:
         problem = {"kind": "local-proxy", "apps": [SHOP], "codes": [f"{OTHER} ::1 hidden.example"]}
-        view = RestrictedView(frozenset({SHOP}), self.store, OPERATIONS[0])
-        self.assertEqual(view({"problems": [problem]}), {"problems": [problem | {"codes": []}]})
+        self.assertEqual(
+            self.view({"problems": [problem]}), {"problems": [problem | {"codes": []}]}
+        )

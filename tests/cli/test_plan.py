@@ -71,14 +71,11 @@ class PlanTests(CliCase):
         self.assertIn("ood config -a shop.example -s KEY VALUE\n  KEY: startCommand", result.out)
         self.assertEqual(self.controller.document, before)
 
-    def test_credentials_in_a_command_are_masked(self) -> None:
+    def test_whoever_may_read_a_command_sees_it_whole(self) -> None:
         command = "API_KEY='a b' TOKEN=$(cat t) A=1 node b.js --password=c redis://me:d@db"
         self.ood("init", "blog", "/srv/blog", "-s", "startCommand", command)
         for options in (["--current"], ["-s", "startCommand", command]):
-            self.assertIn(
-                "API_KEY='***' TOKEN=$(cat t) A=1 node b.js --password=*** redis://***@db",
-                self.ood("plan", "blog", *options).out,
-            )
+            self.assertIn(command, self.ood("plan", "blog", *options).out)
 
     def test_source_needs_no_app(self) -> None:
         for words, name in ((["/srv/blog"], "APP"), (["blog", "/srv/blog"], "blog")):

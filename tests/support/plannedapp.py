@@ -10,7 +10,7 @@ require('http').createServer((request, response) => {
   response.end(require('fs').readFileSync('built.txt'));
 }).listen(process.env.PORT);
 """
-OWN_BUILD = "printf '<b> mine </b>' > built.txt"  # a plan would mask a single unknown word
+OWN_BUILD = "printf '<b> mine </b>' > built.txt"
 OWN_PAGE = "<b> mine </b>"
 
 

@@ -10,7 +10,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ood.api.access.grants import AppGrants
-from ood.api.access.view import RestrictedView
+from ood.api.access.url_secrets import UrlFilter, UrlSecrets
+from ood.api.access.view import VERBATIM, RestrictedView, developers_may_read
 from ood.api.operation import Operation, Role, Scope
 from ood.api.requests import peek_body, read_query
 from ood.api.responses import ForbiddenError, WebRequest
@@ -40,11 +41,17 @@ def is_for_developers(key: str) -> bool:
 
 
 class AppAuthorizer:
-    """Authorizes the API requests of users and tokens that are limited to certain apps."""
+    """Authorizes the API requests of users and tokens that are limited to certain apps.
+
+    :ivar read_only_view: the response filter for callers who may read no settings.
+    """
 
     def __init__(self, grants: AppGrants, uploads: Uploads) -> None:
         self._grants = grants
         self._uploads = uploads
+        self.read_only_view = UrlFilter(UrlSecrets(grants.document, lambda _: True))
+        hidden = UrlSecrets(grants.document, lambda key: not developers_may_read(key))
+        self._developer_view = UrlFilter(hidden, VERBATIM)
 
     async def admit(
         self, request: WebRequest, who: LimitedCaller, operation: object, app: str | None
@@ -76,7 +83,8 @@ class AppAuthorizer:
             await self._grants.check_sandboxes(affected, own)
             await self._grants.ensure_grants(affected)  # components may be newer than the grant
             own = self._own_apps(who, operation, app)  # it may have been deleted meanwhile
-        request.view = RestrictedView(own, self._grants.store, operation)
+        urls = self.read_only_view if who.read_only else self._developer_view
+        request.view = RestrictedView(own, self._grants.store, operation, urls)
 
     def _own_apps(
         self, who: LimitedCaller, operation: Operation, app: str | None

@@ -33,6 +33,9 @@ class AppGrants:
     def store(self) -> IStore:
         return require_subsystem(self._store, "can't limit access to apps")
 
+    def document(self) -> Document:
+        return self._store.document if self._store else Document()
+
     def app_names(self, grants: Collection[str]) -> tuple[str, ...]:
         return granted_apps(self.store.document, grants)
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from ood.api.access.url_secrets import UrlFilter
 from ood.api.operation import Operation, Scope
 from ood.api.responses import WebRequest
 from ood.api.status_changes import Plain
@@ -16,7 +17,9 @@ from ood.errors import mask_credentials
 from ood.interfaces import IStore
 from ood.model.http.local_proxies import LOCAL_PROXY
 from ood.model.monitoring.problems import GROWN
+from ood.model.plan import SETTING
 from ood.model.schema import APP_KEYS
+from ood.model.secrecy.settings import mask_paths, mask_setting
 
 OTHER_APP = "(another app)"
 LISTS = frozenset({"apps", "removed", "problems", "ended", "advice", "builds", "actions"})
@@ -39,6 +42,12 @@ READABLE = frozenset(
 _WORD = re.compile(r"\w(?:[\w.-]*\w)?")
 
 
+def developers_may_read(key: str) -> bool:
+    declared = APP_KEYS[key]
+    is_open_in_project = declared.in_project and not declared.secret
+    return declared.for_developers or key in READABLE or is_open_in_project
+
+
 @dataclass(frozen=True, eq=False)
 class RestrictedView:
     """A response filter that hides the apps and settings that a caller may not see.
@@ -49,6 +58,7 @@ class RestrictedView:
     apps: frozenset[str]
     store: IStore
     operation: Operation
+    urls: UrlFilter
 
     def __call__(self, value: object) -> object:
         """Return the part of a response, or of an object in a stream, that the caller may see."""
@@ -58,7 +68,7 @@ class RestrictedView:
         if self.operation.scope is Scope.CALLER and LISTS & plain.keys():
             plain = {key: self._own(plain[key]) if key in LISTS else plain[key] for key in plain}
             plain = {key: plain[key] for key in plain if key not in {"machines", "majority"}}
-        return self._masked(plain, "")
+        return self._masked(self.urls(plain), "")
 
     def _settings(self, settings: Plain) -> Iterator[tuple[str, object]]:
         for key, value in settings.items():
@@ -66,14 +76,10 @@ class RestrictedView:
             if declared is None:
                 yield key, self._masked(value, key)
             elif key == "source":
-                yield key, value and mask_credentials(value)
+                yield key, value and mask_paths(mask_credentials(value))
             elif key == "origins":
                 yield key, {name: value[name] for name in value if name.startswith("env.")}
-            elif (
-                declared.for_developers
-                or key in READABLE
-                or (declared.in_project and not declared.secret)
-            ):
+            elif developers_may_read(key):
                 yield key, value
 
     def _own(self, entries: Any) -> object:
@@ -90,6 +96,8 @@ class RestrictedView:
                 return value
             if "evidence" in value and not self.apps.issuperset(value.get("apps", ())):
                 value = {**value, "evidence": []}  # it may quote another app's log
+            if _is_hidden_plan_entry(value):
+                value = {**value, "value": mask_setting(value["name"], value["value"])}
             if value.get("kind") == LOCAL_PROXY and "codes" in value:
                 value = {**value, "codes": []}  # they have the domains of all apps
             return {
@@ -117,13 +125,21 @@ class RestrictedView:
         return isinstance(name, str) and name in self.store.document.apps and name not in self.apps
 
 
+def _is_hidden_plan_entry(entry: Plain) -> bool:
+    is_setting = entry.get("kind") == SETTING and entry.get("name") in APP_KEYS
+    return is_setting and "value" in entry and not developers_may_read(entry["name"])
+
+
 def _apps_of(entry: Any) -> list[str]:
     if isinstance(entry, str):
         return [entry]
     return list(entry["apps"]) if "apps" in entry else [entry.get("app", entry.get("name"))]
 
 
-def view_of(request: WebRequest) -> RestrictedView | None:
-    """Return the response filter for a request's caller; None if the caller sees all apps."""
-    view: RestrictedView | None = getattr(request, "view", None)
+ResponseFilter = RestrictedView | UrlFilter
+
+
+def view_of(request: WebRequest) -> ResponseFilter | None:
+    """Return the response filter for a request's caller; None for an administrator."""
+    view: ResponseFilter | None = getattr(request, "view", None)
     return view

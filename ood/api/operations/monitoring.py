@@ -12,7 +12,7 @@ from typing import Any
 from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.access.view import view_of
+from ood.api.access.view import RestrictedView, view_of
 from ood.api.browser import caller_of
 from ood.api.eventstream import EventFilter, EventStreams
 from ood.api.jsonschema import TEXT
@@ -285,7 +285,7 @@ class MonitoringHandlers(OperationGroup):
     async def list_actions(self, request: WebRequest) -> object:
         """The history: what was done and by whom, newest first."""
         query, view = read_query(request, ACTIONS_QUERY), view_of(request)
-        if view is None:
+        if not isinstance(view, RestrictedView):
             return {"actions": await self.actions(query)}
         found: set[Action] = set()
         for app in [query["app"]] if query["app"] else view.apps:

@@ -13,7 +13,6 @@ from ood.api.requests import json_body, read_query
 from ood.api.responses import WebRequest
 from ood.api.streams import ProgressStream
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
-from ood.model.deployment.plan_masking import mask_plan
 from ood.model.deployment.release import DeployOrder
 from ood.model.plan import Plan
 
@@ -29,7 +28,7 @@ _dry_run = partial(
 
 
 def _result(plans: Mapping[str, Plan]) -> object:
-    return {"result": {"plans": {name: mask_plan(plan) for name, plan in plans.items()}}}
+    return {"result": {"plans": dict(plans)}}
 
 
 class PlanHandlers(AppChangeHandlers):
@@ -44,7 +43,7 @@ class PlanHandlers(AppChangeHandlers):
     )
     async def get_plan(self, _request: WebRequest, app: str) -> object:
         """The plan of an app's current release; empty if it has no release."""
-        return mask_plan(self._controller.plan(app))
+        return self._controller.plan(app)
 
     @_dry_run("POST /apps/{app}/plan", place=RunsOn.DATA, action=None)
     async def plan_deployment(self, request: WebRequest, app: str) -> object:

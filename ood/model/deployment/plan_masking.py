@@ -1,4 +1,4 @@
-"""Hides the secrets in a plan."""
+"""Hides the secrets in the plan that a deployment logs."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ P = TypeVar("P", bound=Plan)
 
 
 def mask_plan(plan: P) -> P:
-    """Return a deployment plan with its credentials masked, for display.
+    """Return a deployment plan with its keys and passwords masked, for a log.
 
     The stored plan stays unmasked, so that it can be compared with the next one.
     """
@@ -37,10 +37,9 @@ def mask_plan(plan: P) -> P:
 
 
 def _masked(entry: PlanEntry) -> PlanEntry:
-    is_own, value = entry.evidence.startswith(YOUR_SETTING), entry.value
+    value = entry.value
     if entry.kind in {INSTALL, BUILD, RELEASE, START} and not value.startswith(FILES_IN):
-        # A project's words are in its repository, and the administrator has to see what they do.
-        value = mask_setting(f"{entry.kind}Command", value, Form.WORD if is_own else Form.KEY)
-    elif entry.kind == SETTING and is_own:
-        value = mask_setting(entry.name, value)
+        value = mask_setting(f"{entry.kind}Command", value, Form.KEY)
+    elif entry.kind == SETTING and entry.evidence.startswith(YOUR_SETTING):
+        value = mask_setting(entry.name, value, Form.KEY)
     return structs.replace(entry, value=mask_credentials(value))

@@ -12,6 +12,7 @@ from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS
 from ood.model.secrecy.commands import secrets_in_command
 from ood.model.secrecy.values import (
     HIDDEN,
+    RANDOM,
     Form,
     Secret,
     form_of,
@@ -32,6 +33,9 @@ _SERVICES = Key(
     fields={"script": Holds.COMMAND, "send": Holds.TEXT, "expect": Holds.TEXT},
 )
 _KEYS = {**SETTINGS_KEYS, **APP_KEYS, "services": _SERVICES}
+_URL_PATH = re.compile(r"(https?://[^\s/]*)(/\S*)")
+URL_SECRET_LENGTH_MIN = 8
+"""Characters; a shorter part of a URL also occurs in other paths."""
 
 
 def path_of(key: str) -> Path:
@@ -61,6 +65,20 @@ def secrets_of(app: App) -> list[tuple[str, str]]:
     """Return the key and text of each secret in an app's settings that isn't an ordinary word."""
     values = SettingValues.of(app).values
     return [(key, text) for key in values for text in secrets_in(key, values[key], Form.PHRASE)]
+
+
+def url_secrets_of(app: App, is_wanted: Callable[[str], bool]) -> Iterator[str]:
+    """Yield the keys in the URLs and paths of an app's settings; messages quote those."""
+    for key, value in SettingValues.of(app).values.items():
+        path = path_of(key)
+        if _holds(path) in {Holds.HTTP, Holds.LOCATION} and is_wanted(path[0]):
+            found = secrets_in(key, value, Form.KEY)
+            yield from (text for text in found if len(text) >= URL_SECRET_LENGTH_MIN)
+
+
+def mask_paths(text: str) -> str:
+    """Hide the random parts in the paths of a text's URLs."""
+    return _URL_PATH.sub(lambda url: url[1] + RANDOM.sub(HIDDEN, url[2]), text)
 
 
 def mask_setting(key: str, text: str, least: Form = Form.WORD) -> str:

@@ -97,6 +97,8 @@ class LiveTests(SynchronousTestCase):
     def test_scrape_has_every_metric_that_the_examples_use(self) -> None:
         """With loopback access, a scrape without a token has every metric the examples use."""
         self.assertEqual(self.ask("GET", "/metrics").status, 401)
+        token = self.service.json("token", "add", "prometheus", "--metrics")["token"]
+        self.assertEqual(self.ask("GET", "/metrics", Authorization=f"Bearer {token}").status, 200)
         self.service.ood("config", "--set", "metricsAccess", "loopback")
         for connection in ("keep-alive", "close"):
             get(self.service.http_port, "shop.localhost", Connection=connection)
