@@ -422,8 +422,8 @@ class Draft:
             steps.progress(f"using {self._node.choice}", "")
         if self._inherited.order.prebuilt:
             return
-        if self._inherited.order.security and app.minimum_release_age:
-            cutoff = wall_time() - timedelta(milliseconds=app.minimum_release_age)
+        if self._inherited.order.security and app.release_age:
+            cutoff = wall_time() - timedelta(milliseconds=app.release_age)
             steps.context = replace(steps.context, cutoff=cutoff)
         fixer = SecurityFixer(
             steps, self._runtime, place.base, self._deps.in_thread, own_lock=bool(self._added)

@@ -37,7 +37,6 @@ from ood.model.plan import Plan
 from ood.model.schema import check_app, check_settable
 from ood.model.schema.apptypes import STATIC_KEYS
 from ood.model.schema.path_patterns import check_new_access_rules
-from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.model.values import semver
 
 SHARED_WITH_API = (
@@ -241,11 +240,6 @@ class AppCreator:
                     app = msgspec.structs.replace(app, user=user)
                     if "confine" not in values:
                         app = self._sandboxed(name, app, progress)
-                if "autoRollback" not in values and self._machines.has_one_version():
-                    app = msgspec.structs.replace(app, auto_rollback=True)
-                ages = "minimumReleaseAge" not in values and (app.source or "").startswith("npm:")
-                if ages and self._machines.has_one_version():
-                    app = msgspec.structs.replace(app, minimum_release_age=NEW_PACKAGE_AGE_MS)
                 yield with_rotated_secrets(app, self._snapshots.former_settings(name))
             finally:
                 if name not in self._store.document.apps:

@@ -88,8 +88,10 @@ class AutoRollback:
         if switch.may_have_migrated:
             return "the deployment ran a migration, or a command that may have changed data"
         app = self._store.document.app(switch.name)
-        if not (app.auto_rollback and app.diagnostics):
-            return "diagnostics is off" if app.auto_rollback else "autoRollback is off"
+        if not app.rolls_back_automatically:
+            return "autoRollback is off"
+        if not app.diagnostics:
+            return "diagnostics is off"
         if app.maintenance is not None:
             return "the app is in maintenance"
         if switch.is_rebuild:

@@ -169,7 +169,7 @@ class FailureRecords(Service):
         if isinstance(error, ReleaseError):  # viewers see evidence, but no output of builds
             log = ()
         app = self._store.document.app(name)
-        if work is DEPLOY and automatic and app.update_schedule and app.minimum_release_age:
+        if work is DEPLOY and automatic and app.update_schedule and app.release_age:
             error.with_details("a manual update doesn't wait for minimumReleaseAge")
         tries = before.tries_left if before and before.is_automatic else TRIES_MAX
         failure = Failure(

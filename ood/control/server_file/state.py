@@ -122,10 +122,14 @@ class AppState:
             return [self.declared[key]]
         return [value for value in self.earlier(key) if value not in (None, [])]
 
+    @property
+    def defaults(self) -> Values:
+        return defaults(App) | {"minimumReleaseAge": self.app.default_release_age}
+
     @cached_property
     def values(self) -> Values:
         """The settings in effect, including defaults."""
-        return defaults(App) | stored_values(self.app)
+        return self.defaults | stored_values(self.app)
 
     @cached_property
     def from_recipe(self) -> Values:
@@ -139,7 +143,7 @@ class AppState:
     @cached_property
     def own(self) -> Values:
         """The settings that aren't from a release, a recipe or a generator; None if removed."""
-        origins, usual = self.app.origins, defaults(App) | self.from_recipe
+        origins, usual = self.app.origins, self.defaults | self.from_recipe
         return {
             key: self.values.get(key)
             for key in (*self.values, *self.from_recipe, *origins)

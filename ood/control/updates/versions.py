@@ -177,7 +177,7 @@ class KnownVersions:
 
     def cutoff(self, app: App) -> datetime | None:
         """Return the latest time of publication that an app's schedule accepts, if there is one."""
-        age = timedelta(milliseconds=app.minimum_release_age)
+        age = timedelta(milliseconds=app.release_age)
         return self._wall() - age if age else None
 
     def was_tried(self, name: str, revision: Revision) -> bool:
@@ -274,7 +274,7 @@ class KnownVersions:
         if not young:
             return "", ""
         version = min(young, key=young.__getitem__)
-        until = young[version] + timedelta(milliseconds=app.minimum_release_age)
+        until = young[version] + timedelta(milliseconds=app.release_age)
         return version, until.astimezone(find_time_zone(app.timezone)).isoformat("T", "seconds")
 
 

@@ -64,7 +64,7 @@ class _Dependencies(msgspec.Struct, rename="camel"):
 
 def chooses_version(app: App) -> bool:
     """Whether ood gives npm an exact version, rather than the app's range or tag."""
-    return bool(app.update_channel or app.minimum_release_age)
+    return bool(app.update_channel or app.release_age)
 
 
 async def resolve_version(
@@ -81,7 +81,7 @@ async def resolve_version(
     resolved = resolve_npm(source.version, listing, app.update_channel, deployed)
     if resolved.pinned:
         return resolved
-    may_wait = app.minimum_release_age and deployed not in {"", resolved.version}
+    may_wait = app.release_age and deployed not in {"", resolved.version}
     if may_wait or resolved.version != answer.dist_tags.get(resolved.ref):
         spec = "||".join((f"{source.name}@>=0", *(each.version for each in resolved.candidates)))
         details = await _view(spec, _Version, steps, runtime, steps.context.cache)

@@ -10,7 +10,7 @@ import msgspec
 
 from ood.errors import Fault, InvalidError
 from ood.model.conflicts import check_conflicts
-from ood.model.document import SCHEMA_VERSION, App, Document, Settings
+from ood.model.document import BY_HAND, SCHEMA_VERSION, App, Document, Settings
 from ood.model.schema.apptypes import type_faults
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, parse_values
 from ood.model.schema.services import read_services
@@ -111,7 +111,7 @@ def parse_document(plain: Any) -> Document:
         app = _struct(App, APP_KEYS, one, f"apps.{key}.", faults)
         faults += type_faults(one, f"apps.{key}.")
         if app is not None:
-            apps[name] = app
+            apps[name] = _with_unstored_choices(app)
     services: tuple[Service, ...] = ()
     try:
         services = read_services(plain.get("services", []), "services")
@@ -120,6 +120,15 @@ def parse_document(plain: Any) -> Document:
     if settings is None or faults:
         raise InvalidError(faults)
     return Document(settings=settings, apps=apps, services=services)
+
+
+def _with_unstored_choices(app: App) -> App:
+    """Restore the values that a user set in ood 1.1, which as its defaults only left a mark."""
+    if app.origins.get("autoRollback") == BY_HAND and app.auto_rollback is None:
+        app = msgspec.structs.replace(app, auto_rollback=False)
+    if app.origins.get("minimumReleaseAge") == BY_HAND and app.minimum_release_age is None:
+        app = msgspec.structs.replace(app, minimum_release_age=0)
+    return app
 
 
 _INDEX = re.compile(r"\[(\d+)\]")

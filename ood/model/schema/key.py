@@ -84,6 +84,12 @@ def parse_values(
 
 def values_with_defaults(value: App | Settings, table: Mapping[str, Key]) -> dict[str, Any]:
     """Return ``value`` as plain values, including defaults, in the order of its table."""
+    if isinstance(value, App):
+        value = msgspec.structs.replace(
+            value,
+            auto_rollback=value.rolls_back_automatically,
+            minimum_release_age=value.release_age,
+        )
     names = names_by_key(type(value))
     plain: dict[str, Any] = msgspec.to_builtins({key: getattr(value, names[key]) for key in table})
     return plain

@@ -43,13 +43,17 @@ class ReleaseWatchSettings(RequirementSettings, frozen=True, kw_only=True):
         ),
     ] = 5 * 60_000
     auto_rollback: Annotated[
-        bool,
+        bool | None,
         Key(
             kinds.BOOLEAN,
             "Whether ood returns to the previous release if a new one makes a route fail, and that "
-            "is safe. ood init turns this on for apps with a source.",
+            "is safe.",
             needs=Needs.NOTHING,
             group=Group.SOURCE,
             stays=True,
         ),
-    ] = False
+    ] = None
+
+    @property
+    def rolls_back_automatically(self) -> bool:
+        return self.auto_rollback is not False

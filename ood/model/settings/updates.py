@@ -11,7 +11,7 @@ from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
 
 NEW_PACKAGE_AGE_MS = 3 * 86_400_000
-"""``minimumReleaseAge`` of new apps from npm: time for a malicious version to be withdrawn."""
+"""``minimumReleaseAge`` of apps from npm: time for a malicious version to be withdrawn."""
 _DIST_TAG = kinds.checked_text(
     re.compile(r"(?!v[0-9])[A-Za-z][A-Za-z0-9._-]*|v[0-9]+-[A-Za-z0-9._-]+").fullmatch,
     "{} is not a valid dist-tag",
@@ -60,16 +60,17 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
         ),
     ] = None
     minimum_release_age: Annotated[
-        int,
+        int | None,
         Key(
             kinds.AGE,
             "How old an npm version, release tag or unlocked dependency must be before a "
-            "scheduled update installs it. New apps from npm get 3d.",
+            "scheduled update installs it.",
+            default_doc="`3d` for an app from npm, otherwise `0`",
             needs=Needs.NOTHING,
             group=Group.UPDATES,
             stays=True,
         ),
-    ] = 0
+    ] = None
     rolled_back: Annotated[
         Mapping[str, str],
         Key(
@@ -127,3 +128,13 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
             stays=True,
         ),
     ] = ""
+
+    @property
+    def default_release_age(self) -> int:
+        return NEW_PACKAGE_AGE_MS if (self.source or "").startswith("npm:") else 0
+
+    @property
+    def release_age(self) -> int:
+        """The ``minimumReleaseAge`` in effect."""
+        own = self.minimum_release_age
+        return self.default_release_age if own is None else own

@@ -43,7 +43,7 @@ class WatchCase(ControllerCase):
         for module in (monitor, watch):
             self.patch(module, "wall_time", self.now)
         self.start_service()
-        self.successResultOf(self.init(autoRollback=True))
+        self.successResultOf(self.init())
         self.good = self.successResultOf(self.deploy()).release
         self.successResultOf(self.controller.start(APP))
 
