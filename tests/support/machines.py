@@ -214,7 +214,7 @@ class Machine(RunningOod):
         self, *arguments: str, seconds: float = COMMAND_SECONDS
     ) -> subprocess.CompletedProcess[str]:
         """Run ``ood`` on the machine without checking its exit status."""
-        command = ["ood", *as_root(arguments)]
+        command = ["ood", *as_root(arguments, self.reach)]
         return forks.run(command, self.environment, seconds, self.directory, beside=self._inside())
 
     def join(self, member: Machine, *options: str) -> None:

@@ -68,13 +68,16 @@ def wait_until(condition: Callable[[], Any], what: str, seconds: float = PATIENC
         pause.wait(min(max(3 * (now - began), PAUSE_SECONDS), PAUSE_SECONDS_MAX))
 
 
-def as_root(arguments: tuple[str, ...]) -> tuple[str, ...]:
-    """Run apps in root's directories as root: per-app users would outlive the test."""
+def as_root(arguments: tuple[str, ...], reach: Callable[[Path], Path] = Path) -> tuple[str, ...]:
+    """Run apps in root's directories as root: per-app users would outlive the test.
+
+    :param reach: returns where the test finds a path of the service's machine.
+    """
     if os.geteuid() != 0 or "init" not in arguments[:2]:
         return arguments
     options = arguments[arguments.index("init") + 2 :]
     has_source = bool(options) and not options[0].startswith("-")
-    directory = Path(options[options.index("--cwd") + 1] if "--cwd" in options else ".")
+    directory = reach(Path(options[options.index("--cwd") + 1])) if "--cwd" in options else Path()
     is_decided = has_source or {"--user", "user", "--static", "--upstream"} & {*options}
     if is_decided or (directory.exists() and directory.stat().st_uid != 0):
         return (*arguments, "--yes")
