@@ -7,7 +7,7 @@ could read the token from any command that has one of these.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -45,7 +45,9 @@ async def outside_of_app(steps: StepRunner, env: Mapping[str, str]) -> AsyncIter
     await remove_tree(steps.runner, scratch)
     try:
         steps.context = _context_in(scratch, own, env)
-        yield
+        uid = steps.context.account.uid
+        with own.sandbox.restrict_user(uid) if own.sandbox else nullcontext():
+            yield
     finally:
         steps.context = own
         await remove_tree(steps.runner, scratch)

@@ -84,6 +84,7 @@ class BuildSandboxes:
         through which a compromised app could put its code into the next release.
     :ivar examiner: explains the errors of the project's own commands.
     :ivar open_ports: lets a clone's package managers connect to further ports within a block.
+    :ivar restrict_user: applies the app's firewall rules to another user ID within a block.
     """
 
     fetching: Sandbox
@@ -92,6 +93,7 @@ class BuildSandboxes:
     env: Mapping[str, str]
     examiner: RefusalExaminer
     open_ports: Callable[[frozenset[int]], AbstractContextManager[None]]
+    restrict_user: Callable[[int], AbstractContextManager[None]]
 
 
 def allowed_paths(apps: str, name: str, app: App, paths: Iterable[str]) -> tuple[str, ...]:
@@ -321,6 +323,9 @@ class Sandboxer:
                 self.ports.is_production_port,
             ),
             open_ports=lambda ports: self.ports.applied_to(replace(subject, registries=ports)),
+            restrict_user=lambda uid: self.ports.applied_to(
+                replace(subject, user=None if subject.user is None else uid)
+            ),
         )
 
     # -- both

@@ -84,6 +84,16 @@ class TokenTests(SynchronousTestCase):
         )
         self.assertEqual(found.stdout, "")
 
+    def test_submodule_of_a_preview_cannot_reach_another_app(self) -> None:
+        hook = self.service.json("preview", "enable", "shop")
+        url = f"http://127.0.0.1:{self.ood('config', '-a', 'shop', '-g', 'port').strip()}/a.git"
+        subprocess.run(("git", "-C", self.source, "switch", "-qc", "cart"), check=True)
+        commit_sources(self.source / "a", {"a": "a"})
+        commit_sources(self.source, {".gitmodules": f'[submodule "a"]\npath = a\nurl = {url}\n'})
+        announce(hook, "cart")
+        wait_until(lambda: "cart failed" in self.ood("log", "shop"), "the fetch fails")
+        self.assertIn("Failed to connect", self.ood("log", "shop", "-n", "999"))
+
     def wait_for_previews(self, count: int) -> None:
         def log() -> str:
             return self.ood("log", "shop", "-n", "999")
