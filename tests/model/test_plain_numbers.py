@@ -23,8 +23,11 @@ class PlainNumberTests(SynchronousTestCase):
         check_settable({"restartDelay": "0", "cache": "1", "killTimeout": "1600"})
 
     def test_server_file_needs_units(self) -> None:
-        given = {"killTimeout": 30, "rules": {"/api": {"responseTimeout": 30}}, "instances": 3}
+        given = {"killTimeout": 30, "rules": {"/api": "responseTimeout=30"}, "instances": 3}
         self.assertEqual(faults_in_server_file(given), ["killTimeout", "responseTimeout"])
+
+    def test_exported_rule_is_accepted_on_a_new_server(self) -> None:
+        self.assertEqual(faults_in_server_file({"rules": {"/api": {"responseTimeout": 500}}}), [])
 
     def test_server_file_may_repeat_the_present_value(self) -> None:
         self.assertEqual(faults_in_server_file({"killTimeout": 30}, killTimeout=30), [])

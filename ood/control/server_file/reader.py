@@ -78,16 +78,15 @@ class SectionReader:
                 else:
                     parse = partial(parse_value, table, key)
                     wanted[key] = None if value is None else self.value(key, value, parse)
-                self._check_units(key, value, wanted)
+                    self._check_units(key, value, wanted[key])
         if self._is_typed:
             self.typed = wanted.keys() - self.referenced
         return wanted
 
-    def _check_units(self, head: str, given: Any, wanted: Values) -> None:
+    def _check_units(self, key: str, given: Any, parsed: Any) -> None:
         """Refuse a short duration without a unit, unless the server already has that value."""
-        keys = (key for key in wanted if head_of(key) == head)
-        is_new = any(wanted[key] != self._present.get(key) for key in keys)
-        if self._is_typed and is_new and (faults := [*missing_units(head, given, is_typed=True)]):
+        is_new = parsed != self._present.get(key)
+        if self._is_typed and is_new and (faults := [*missing_units(key, given, is_typed=True)]):
             raise InvalidError(faults)
 
     def _entries(self, table: Mapping[str, Key], head: str, given: Any) -> Values:

@@ -19,15 +19,12 @@ def missing_units(key: str, value: Any, *, is_typed: bool = False) -> Iterator[F
     """Yield a fault for each short duration without a unit in the value of a key or an entry.
 
     :param is_typed: whether a person has written its numbers too. Otherwise only text counts,
-        because ood itself writes durations as numbers.
+        because ood itself writes durations as numbers. Within a rule, it does so even in exports.
     """
     head = key.partition(".")[0]
     if head == "rules" and isinstance(value, Mapping):
         for name, part in value.items():
-            if name == _RULE_TIMEOUT:
-                yield from missing_units(name, part, is_typed=is_typed)
-            else:
-                yield from missing_units(head, part, is_typed=is_typed)
+            yield from missing_units(name if name == _RULE_TIMEOUT else head, part)
     elif head == "rules" and isinstance(value, str):
         for text in re.findall(rf"(?<!\S){_RULE_TIMEOUT}=(\S+)", value):
             yield from missing_units(_RULE_TIMEOUT, text)
