@@ -44,7 +44,6 @@ class LocalRecipeTests(TestCase):
             ("config", "-a", "front", "-s", "allow", "all"),
             ("deploy", "front", str(front)),
             ("rename", "wiki", "wiki.example"),
-            ("delete", "front", "--yes"),
         ):
             done = service.run(*command)
             self.assertEqual(

@@ -326,6 +326,7 @@ class ProxyTests(RulesTestCase):
         self.set("allow", "203.0.113.0/24")
         context = unverified()
         host = "site.example.localhost"
+        self.set("domains", host)  # for the remote client
         with socket.create_connection(
             ("127.0.0.1", self.service.https_port), ANSWER_SECONDS
         ) as sock:
