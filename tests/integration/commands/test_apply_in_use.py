@@ -132,6 +132,15 @@ class CodeTests(InUseCase):
 
 
 class SettingsTests(InUseCase):
+    def test_file_and_undo_state_a_whole_rule(self) -> None:
+        limited = {"/": {"rateLimit": "99/s"}}
+        self.apply(self.text(rules={"/": {"bodyLimit": "1M"}}))
+        self.apply(self.text(rules=limited))
+        self.assertEqual(self.setting("rules"), limited)
+        self.set("rules./", "deny=all")
+        self.ood("config", "-a", APP, "--undo")
+        self.assertEqual(self.setting("rules"), limited)
+
     def test_what_the_file_never_had_stays_until_it_says_null(self) -> None:
         self.apply(self.text(env={"OLD": "1"}, deny=["192.0.2.1"]))
         self.set("env.MARK", "!")

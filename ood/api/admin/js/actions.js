@@ -4,7 +4,7 @@ import { appPath, followSteps, request } from "./api.js";
 import { dialog } from "./dialog.js";
 import { h } from "./dom.js";
 import { tryAction } from "./failures.js";
-import { apps, redraw } from "./live.js";
+import { redraw } from "./live.js";
 import { findingView } from "./remedies.js";
 import { field, textInput, toast } from "./ui.js";
 
