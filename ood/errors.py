@@ -7,7 +7,7 @@ the CLI writes each on a line of its own.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass, replace
 from shlex import quote
 from typing import TypeAlias, TypeVar
@@ -353,17 +353,31 @@ class QuestionError(OodError):
 class LossError(QuestionError):
     """A command would lose something that its caller hasn't accepted to lose; nothing was done.
 
-    :param accepted: the losses that the caller has accepted already.
+    :param choices: the losses, each preceded by the offer to avoid it, if there is one.
+    :param accepted: the answers that the caller has given already.
+    :param instead: the ways to avoid losses.
+    :cvar KEEP: makes an offer's value out of the ID of its loss.
     """
 
     OPTION = "losses"
+    KEEP = "keep"
 
-    def __init__(self, message: str, losses: tuple[Choice, ...], accepted: Sequence[str]) -> None:
-        super().__init__(message, self.OPTION, losses)
-        answer = ",".join((*accepted, *(loss.value for loss in losses)))
-        self.set_remedies(
-            LossyRemedy(f"to accept that, repeat the command with --accept-loss {answer}")
-        )
+    def __init__(
+        self,
+        message: str,
+        choices: tuple[Choice, ...],
+        accepted: Sequence[str],
+        instead: Sequence[Remedy] = (),
+    ) -> None:
+        super().__init__(message, self.OPTION, choices)
+        answer = ",".join((*accepted, *self.without_offers(each.value for each in choices)))
+        accept = LossyRemedy(f"to accept that, repeat the command with --accept-loss {answer}")
+        self.set_remedies(*instead, accept)
+
+    @classmethod
+    def without_offers(cls, values: Iterable[str]) -> list[str]:
+        """Return the IDs of losses among the values of the choices."""
+        return [value for value in values if not value.startswith(cls.KEEP)]
 
 
 RETRY_SECONDS = 5

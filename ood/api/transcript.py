@@ -69,7 +69,10 @@ class _Transcript:
             yield from (f"  | {line}" for line in error.get("log", ()))
             yield f"Failed: {error['message']}"
             if error.get("option") == LossError.OPTION:
-                accepted = ",".join(loss["value"] for loss in error["choices"])
+                values = (choice["value"] for choice in error["choices"])
+                accepted = ",".join(LossError.without_offers(values))
+                instead = [Remedy(**remedy) for remedy in error["remedies"] if remedy["command"]]
+                yield from advice_lines((), instead)
                 yield f"  - to accept that, add to the header {LOSSES_HEADER}: {accepted}"
             elif "remedies" in error:
                 remedies = [Remedy(**remedy) for remedy in error["remedies"]]

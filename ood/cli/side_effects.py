@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TypeVar
 
+from ood.cli.connection import responses
 from ood.cli.connection.access import ApiError
-from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
+from ood.cli.console.prompts import UnconfirmedError, choose, confirm, is_interactive
 from ood.cli.session import CommandContext
 from ood.errors import LossError
 
@@ -35,11 +36,30 @@ def review_losses(session: CommandContext, error: ApiError) -> None:
         raise UnconfirmedError("cancelled before that change")
 
 
-def accept_losses(session: CommandContext, losses: Mapping[str, str]) -> bool:
-    """Ask the user about losses, given by ID; if they agree, later requests accept them."""
-    session.output.remark("This has side effects. Afterwards:")
-    for text in losses.values():
-        session.output.remark(f"  {text}")
-    if is_accepted := confirm("Continue anyway?"):
-        session.client.accepted_losses += tuple(losses)
-    return is_accepted
+def accept_losses(session: CommandContext, choices: Mapping[str, str]) -> bool:
+    """Ask the user about losses and offers, given by value; later requests have the answers."""
+    losses = LossError.without_offers(choices)
+    unavoidable = [loss for loss in losses if LossError.KEEP + loss not in choices]
+    if unavoidable:
+        session.output.remark("This has side effects. Afterwards:")
+        for loss in unavoidable:
+            session.output.remark(f"  {choices[loss]}")
+        if not confirm("Continue anyway?"):
+            return False
+    session.client.accepted_losses += tuple(
+        loss if loss in unavoidable else _keep_or_set_aside(loss, choices) for loss in losses
+    )
+    return True
+
+
+def _keep_or_set_aside(loss: str, choices: Mapping[str, str]) -> str:
+    offer = LossError.KEEP + loss
+    answers = {"keep": offer, "set aside": loss}
+    shown: list[responses.ErrorBodyChoice] = [
+        {"value": "keep", "text": f"{choices[offer]}, also in later updates"},
+        {"value": "set aside", "text": choices[loss]},
+    ]
+    answer = ""
+    while answer not in answers:
+        answer = choose("What should happen to this file?", shown, is_closed=True)
+    return answers[answer]

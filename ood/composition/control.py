@@ -136,6 +136,7 @@ class ControlSubsystem:
                 overlap_objection=runtime.monitor.overlap_objection,
                 rollback_objection=runtime.monitor.rollback_objection,
                 doubting=runtime.monitor.doubting,
+                checking=runtime.monitor.checking,
                 commands=runtime.commands,
                 findings=(
                     self.audits.findings,

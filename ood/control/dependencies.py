@@ -81,6 +81,7 @@ class Dependencies:
     :ivar overlap_objection: returns why an app's old and new workers can't run at the same time.
     :ivar rollback_objection: returns why an earlier release may not understand an app's files.
     :ivar doubting: makes an app's switch in the block fail if such a reason arises.
+    :ivar checking: runs a check before each of an app's new workers in the block gets visitors.
     :ivar audits: scans apps for vulnerable packages.
     :ivar update_status: returns what an app follows, and any newer version.
     :ivar key_advice: yields advice on an app's signing keys.
@@ -132,6 +133,7 @@ class Dependencies:
     overlap_objection: Callable[[str, App], str]
     rollback_objection: Callable[[str], Awaitable[str]]
     doubting: Callable[[str], AbstractContextManager[None]]
+    checking: Callable[[str, Callable[[App], Awaitable[None]]], AbstractContextManager[None]]
     audits: IAudits
     update_status: Callable[[str], UpdateStatus | None]
     key_advice: Callable[[str], Iterable[Finding]]

@@ -63,20 +63,42 @@ def consent_headers() -> dict[str, str]:
     return {LOSSES_HEADER: ",".join(sorted({ASK, *(accepted or ())}))}
 
 
-def require_consent(losses: Sequence[Loss], by_hand: str = "") -> None:
+def is_accepted(loss: Loss) -> bool:
+    caller = _waiting_caller()
+    return caller is not None and (caller.accepted is None or loss.id in caller.accepted)
+
+
+def is_kept(loss: Loss) -> bool:
+    """Whether the caller has taken the offer to avoid a loss, and only that."""
+    caller = _waiting_caller()
+    answers = (caller.accepted if caller else None) or ()
+    return bool(loss.keep) and LossError.KEEP + loss.id in answers and not is_accepted(loss)
+
+
+def require_consent(
+    losses: Sequence[Loss], by_hand: str = "", instead: Sequence[Remedy] = ()
+) -> None:
     """Return only if the caller has accepted each loss. Call it before anything changes.
 
     :param by_hand: the command with which a user does what an automation doesn't.
+    :param instead: the commands that avoid losses.
     :raises LossError: the caller has yet to accept a loss.
     :raises OodError: there is no caller, because ood acts on its own.
     """
-    caller = _waiting_caller()
-    accepted = caller.accepted if caller else ()
-    unaccepted = [loss for loss in losses if accepted is not None and loss.id not in accepted]
+    unaccepted = [loss for loss in losses if not is_accepted(loss)]
     if not unaccepted:
         return
     message = f"this would have side effects on {'; '.join(map(str, unaccepted))}"
+    caller = _waiting_caller()
     if caller is None:  # no ConflictError, after which automations try again
-        raise OodError(message, by_hand and Remedy("to review that in a terminal", by_hand))
-    choices = tuple(Choice(loss.id, str(loss)) for loss in unaccepted)
-    raise LossError(message, choices, sorted({*(accepted or ())} - {ASK}))
+        review = [Remedy("to review that in a terminal", by_hand)] if by_hand else []
+        raise OodError(message, [*review, *instead])
+    answers = sorted({*(caller.accepted or ())} - {ASK})
+    raise LossError(message, tuple(_choices(unaccepted)), answers, instead)
+
+
+def _choices(losses: Sequence[Loss]) -> Iterator[Choice]:
+    for loss in losses:
+        if loss.keep:
+            yield Choice(LossError.KEEP + loss.id, loss.keep)
+        yield Choice(loss.id, str(loss))

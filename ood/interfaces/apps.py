@@ -343,6 +343,17 @@ class IAppData(Interface):
     ) -> Deferred[Sequence[DroppedFiles]]:
         """Return the files that can't follow the app to a release, or else to ``cwd``."""
 
+    def dropped_after_start(
+        name: str, app: App, following: App
+    ) -> Deferred[Sequence[DroppedFiles]]:
+        """Return the written files that still can't follow, once a worker of the release is up."""
+
+    def forget_found(name: str, app: App, keys: Sequence[str]) -> Awaitable[None]:
+        """Forget that ood has put paths into ``shared``, so that an administrator can."""
+
+    def give_up(name: str, app: App, keys: Sequence[str]) -> Awaitable[None]:
+        """Remember that :meth:`dropped` files may be set aside, also by later switches."""
+
     def adopt(
         name: str, app: App, following: App, release: Release | None
     ) -> Deferred[Sequence[str]]:

@@ -39,7 +39,7 @@ CARRIED = "keeping your changes to"
 ORIGINALS_MAX = 2_000
 """Files of a release to hash, the outermost first, which takes 0.2 s. git knows the others."""
 
-_LOCK_FILES = MANIFESTS - {"package.json", "tsconfig.json", "ood.json"}
+LOCK_FILES = MANIFESTS - {"package.json", "tsconfig.json", "ood.json"}
 _LOCAL_SETTINGS = re.compile(r"(?:^|/)config(?:/[^/]+|\.local)?\.[cm]?js\Z")
 _PACKAGE = re.compile(rf".*{PACKAGES}/(?:@[^/]+/)?[^/]+")
 
@@ -120,12 +120,17 @@ def original_digest(old: ReleaseTree, source: Checkout, path: str, new: ReleaseT
     return (Checkout.of(new).digest(path) or ADDED) if is_same else None
 
 
+def is_local_settings(path: str) -> bool:
+    """Whether a file is named like those that configure one installation of an app."""
+    return is_env_file(path) or _LOCAL_SETTINGS.search(path) is not None
+
+
 def _is_manifest(path: str) -> bool:
     return posixpath.basename(path) in MANIFESTS
 
 
 def _is_editable(path: str) -> bool:
-    if path.endswith(LOCKS) or posixpath.basename(path) in _LOCK_FILES or ".git/" in path:
+    if path.endswith(LOCKS) or posixpath.basename(path) in LOCK_FILES or ".git/" in path:
         return False
     return is_code(path) or is_script(path) or is_configuration(path)
 

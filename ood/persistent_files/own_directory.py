@@ -23,20 +23,19 @@ from ood.detect.core.framework_caches import cache_predicate
 from ood.model.data.persistent_files import ASIDE, DATABASES
 from ood.persistent_files.checkout import Checkout, is_same_content, list_entries
 from ood.persistent_files.core.file_changes import (
-    LOCKS,
     SQLITE_SIDECARS,
     database_of_sidecar,
     directories_with_files,
     is_below,
     is_build_output,
     is_link,
+    is_lock,
     is_source,
     is_within,
     outermost_paths,
     persistent_paths,
 )
 from ood.persistent_files.core.local_data import MixedDirectory
-from ood.persistent_files.records import WrittenPathsFile
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, path_below
 from ood.persistent_files.source_change import remember_guesses
 from ood.persistent_files.twin_data import TwinData
@@ -100,7 +99,7 @@ class OwnDirectory:
         others = (
             path
             for path in mixed.files.keys() - data
-            if not (path.endswith(LOCKS) or database_of_sidecar(path, mixed.files))
+            if not (is_lock(path) or database_of_sidecar(path, mixed.files))
         )
         held = directories_with_files((*others, *mixed.following))
         return persistent_paths(data, mixed.files, held, ("",))
@@ -110,7 +109,7 @@ class OwnDirectory:
         new, listed = self._new, {path.rstrip("/") for path in shared}
         found = sorted(key for key in self._persistent if not is_within(key, listed))
         places = (new.places(key)[-1] for key in found if key not in self.mixed.following)
-        WrittenPathsFile(new.app_files.home / "beside.json").with_new(places)
+        new.app_files.found_paths.with_new(places)
         remember_guesses(new, self.mixed, self.data)
         return [*outermost_paths((*found, *find_rewritten_files(new, self._cwd)))]
 
@@ -255,7 +254,7 @@ def find_rewritten_files(release: ReleaseTree, cwd: str) -> list[str]:
                     found |= {path} if path.endswith(DATABASES) else set()
                 elif not is_build_output(path) and not _is_copy(Path(cwd, path), status, target):
                     found.add(path)
-    return sorted(path for path in found if not is_cache(path) and not path.endswith(LOCKS))
+    return sorted(path for path in found if not is_cache(path) and not is_lock(path))
 
 
 def copy_late_writes(
@@ -284,7 +283,7 @@ def copy_late_writes(
         files = dict(_files(cwd))
         databases = {database_of_sidecar(path, files) for path in files}
         for path, status in files.items():
-            if is_cache(path) or path.endswith(LOCKS) or database_of_sidecar(path, files):
+            if is_cache(path) or is_lock(path) or database_of_sidecar(path, files):
                 continue
             if status.st_mtime_ns < since_ns:
                 continue
@@ -328,7 +327,7 @@ def _set_aside(app_files: AppFiles, cwd: str, paths: Iterable[str]) -> None:
             kept = data.unused_path(kept)
             for end in (*SQLITE_SIDECARS, ""):
                 _mirror(Path(cwd, path + end), data.path / (kept + end))
-        app_files.note_missed(kept, path)
+        app_files.note_if_data(kept, path)
         app_files.add_note(f"set aside in {data.path / ASIDE / 'cwd'}, {TOO_LATE}", path)
 
 

@@ -73,6 +73,7 @@ class HandoverRecord(msgspec.Struct):
     :ivar created: shipped files that a release command has created, and later releases get.
     :ivar inodes: the inodes of the ``carried`` files, which another release may have changed in
         place.
+    :ivar empty: empty directories that were created in another release.
     :ivar deleted: shipped files whose deletion has been passed on.
     :ivar declared: configured persistent paths, in which all files are the app's.
     :ivar displaced: paths at which persistent files have replaced shipped ones.
@@ -81,6 +82,7 @@ class HandoverRecord(msgspec.Struct):
     :ivar originals: digests of its code as it was built.
     :ivar edited: the edits that it has inherited.
     :ivar sealed: files that the app had changed before ood made them root's.
+    :ivar unwanted: paths in the data directory that the administrator has chosen not to keep.
     """
 
     carried: dict[str, FileVersion] = {}
@@ -99,6 +101,8 @@ class HandoverRecord(msgspec.Struct):
     originals: dict[str, str] = {}
     edited: dict[str, EditRecord] = {}
     sealed: dict[str, FileVersion] = {}
+    unwanted: list[str] = []
+    empty: list[str] = []
 
 
 class AttachmentRecord(msgspec.Struct):
@@ -137,6 +141,8 @@ class PendingSwitch(msgspec.Struct):
 
     :ivar releases: the releases that may have uncollected writes, each with the app's subdirectory.
     :ivar replaced: the release that was current before the switch.
+    :ivar superseded: those of ``releases`` that were current once, and whose deletions count.
+    :ivar commanded: those of ``releases`` in which a command, such as a shell, has run since.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
     :ivar copied_ns: when the last copy of the persistent paths from ``cwd`` began.
     :ivar notes: messages that the administrator hasn't seen yet.
@@ -153,6 +159,8 @@ class PendingSwitch(msgspec.Struct):
     is_switching: bool = False
     gathered: list[str] = []
     copied_ns: int = 0
+    superseded: list[str] = []
+    commanded: list[str] = []
 
 
 def read(file: Path, kind: type[T]) -> T | None:

@@ -60,6 +60,8 @@ COMPARED_BYTES_MAX = 2 << 20
 """Size of a shipped file to compare by content: more than pages, translations and settings have."""
 SET_ASIDE_MAX = 200
 """Files of set-aside data to remember, the latest ones; monitoring looks each of them up."""
+WATCHED_MAX = 500
+"""Directories of an old release to check for changes every few seconds, which takes 10 ms."""
 PASSAGE_MODE = 0o711
 """Mode of the parent directories: the app's user can traverse but not list them."""
 
@@ -162,6 +164,11 @@ class AppFiles:
             create_data_directory(self.home, self.account)
         return self._stack.enter_context(UserTree(self.home / "data", self.account))
 
+    @property
+    def found_paths(self) -> records.WrittenPathsFile:
+        """The paths that are persistent only because the app has written to them."""
+        return records.WrittenPathsFile(self.home / "beside.json")
+
     @cached_property
     def starts(self) -> WorkerStarts:
         return WorkerStarts(self.home / records.STARTS)
@@ -190,6 +197,7 @@ class AppFiles:
         )
         self.pending.releases[before.release] = directory
         self.pending.replaced = before.release
+        self.pending.superseded = sorted({*self.pending.superseded, before.release})
 
     def forget_removed(self) -> None:
         """Delete the records of releases that are gone."""
@@ -217,14 +225,18 @@ class AppFiles:
         return ReleaseTree(self, release.tree, earlier)
 
     def note_missed(self, kept: str, key: str) -> None:
-        """Raise a problem if the app will miss data at ``key`` that was set aside as ``kept``."""
+        """Raise a problem, because the app lacks a file at ``key`` that is now at ``kept``."""
+        self._data_set_aside[kept] = key
+
+    def note_if_data(self, kept: str, key: str) -> None:
+        """Like :meth:`note_missed`, unless the file is code, a log or a cache."""
         if is_content(key) and may_be_data(self.as_linked(key, kept)):
-            self._data_set_aside[kept] = key
+            self.note_missed(kept, key)
 
     def set_aside(
         self, tree: UserTree, path: str, why: str | None, *, move: bool = False, key: str = ""
-    ) -> None:
-        """Keep a file where no release uses it, and tell the admin.
+    ) -> str | None:
+        """Keep a file where no release uses it, and tell the admin; return where, if it existed.
 
         :param why: describes such files; None if they are not worth mentioning.
         :param move: whether it disappears from ``tree``; a directory has to.
@@ -237,9 +249,11 @@ class AppFiles:
                 to = self.data.unused_path(to)
                 (self.data.move_from if move else self.data.hard_link)(tree, path, to)
             if key:
-                self.note_missed(to, key)
+                self.note_if_data(to, key)
             if why is not None:
                 self.add_note(f"set aside in {self.data.path / place}, {why}", path)
+            return to
+        return None
 
 
 class ReleaseTree:
@@ -495,9 +509,9 @@ class ReleaseTree:
         return self.handover.sealed.get(path) != (status.st_mtime_ns, status.st_size)
 
     def is_written_at_start(self, path: str) -> bool:
-        """Whether the app rewrote a shipped file while it started, as it will again."""
+        """Whether the app wrote a file while it started, as it may again."""
         version = self.tree.version(path)
-        if version is None or self.shipped.get(path, version) == version:
+        if version is None or self.shipped.get(path) == version:
             return False
         return self.app_files.starts.include(version[0]) and not self.is_admins_edit(path)
 
@@ -511,11 +525,24 @@ class ReleaseTree:
 
     def has_passed_on(self, path: str, holder: ReleaseTree, place: str) -> bool:
         """Whether ``place`` in ``holder`` is the very file that was carried from or to ``path``."""
-        if path not in self.handover.carried or (status := holder.tree.status(place)) is None:
+        return self.is_carried_file(path, holder.tree, place)
+
+    def is_carried_file(self, path: str, tree: UserTree, inner: str) -> bool:
+        """Like :meth:`has_passed_on`, for a file that may have been parked since."""
+        if path not in self.handover.carried or (status := tree.status(inner)) is None:
             return False
         return status.st_ino == self.handover.inodes.get(path) or is_same_version(
-            path, self.handover.carried[path], holder.tree.version(place)
+            path, self.handover.carried[path], tree.version(inner)
         )
+
+    def directory_times(self) -> list[int | None]:
+        """Return the mtimes of the outermost directories with files that the app may delete."""
+        handover = self.handover
+        committed = (posixpath.join(self.directory, key) for key in handover.committed)
+        known = (*handover.carried, *handover.linked, *handover.empty, *committed)
+        directories = {".", *(above for path in known for above in parents(path))}
+        outermost = sorted(directories, key=lambda path: (path.count("/"), path))[:WATCHED_MAX]
+        return [status and status.st_mtime_ns for status in map(self.tree.status, outermost)]
 
     def is_settled(self, path: str) -> bool:
         """Whether this version of a written file has been passed on or set aside."""
@@ -527,16 +554,23 @@ class ReleaseTree:
             if identify_executable(self.tree, path):
                 self.app_files.add_note("kept executables written by the app", path)
 
-    def set_aside(self, path: str, why: str | None) -> None:
+    def set_aside(self, path: str, why: str | None, *, is_missed: bool = False) -> None:
+        """Set a written file aside. Data becomes a problem, unless somebody has accepted that.
+
+        :param is_missed: whether it becomes a problem even if it looks like code.
+        """
         is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))
-        if not path.endswith("/") and not is_process_id:
-            is_missed = not (
-                why is None or path in self.changes.planted or is_within(path, self.changes.rebuilt)
-            )
-            if 0 < self.files[path][0] < self.handover.restored_ns:
-                why, is_missed = "because a restore has replaced them", False
-            self.app_files.set_aside(self.tree, path, why, key=self.key(path) if is_missed else "")
-            self.handover.aside[path] = self.files[path]
+        if path.endswith("/") or is_process_id:
+            return
+        key, changes = self.key(path), self.changes
+        is_expected = path in changes.planted or is_within(path, changes.rebuilt)
+        is_expected = is_expected or why is None or is_within(key, self.handover.unwanted)
+        if 0 < self.files[path][0] < self.handover.restored_ns:
+            why, is_expected, is_missed = "because a restore has replaced them", True, False
+        kept = self.app_files.set_aside(self.tree, path, why, key="" if is_expected else key)
+        if kept and is_missed:
+            self.app_files.note_missed(kept, key)
+        self.handover.aside[path] = self.files[path]
 
     # -- keys and places
 

@@ -33,6 +33,7 @@ from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.data.persistent_files import (
+    ASIDE,
     UNWATCHED,
     DroppedFiles,
     Storage,
@@ -97,6 +98,8 @@ class AppData(Service):
         super().startService()  # type: ignore[no-untyped-call]
         for name, app in self._configured().items():
             self._collector.recover(name, app)
+            if app.confine and app.is_program and (self._data(name) / ASIDE).is_dir():
+                _ = self._do(partial(switch_steps.note_unasked_files, self._apps / name, app))
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
@@ -206,6 +209,22 @@ class AppData(Service):
         return self._run(
             switch_steps.find_dropped_files, name, app, following, release, is_built, moving=moving
         )
+
+    def dropped_after_start(
+        self, name: str, app: App, following: App
+    ) -> Deferred[Sequence[DroppedFiles]]:
+        return self._run(switch_steps.find_dropped_after_start, name, app, following, moving=app)
+
+    async def forget_found(self, name: str, app: App, keys: Sequence[str]) -> None:
+        await self._do(partial(switch_steps.forget_found_paths, self._apps / name, app, keys))
+
+    async def give_up(self, name: str, app: App, keys: Sequence[str]) -> None:
+        await self._collector.pause(name)  # it writes the same record
+        try:
+            home = self._apps / name
+            await self._do(partial(switch_steps.record_unwanted_paths, home, app, keys))
+        finally:
+            await self._collector.catch_up(name, app)
 
     def adopt(
         self, name: str, app: App, following: App, release: Release | None

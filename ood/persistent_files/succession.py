@@ -7,27 +7,21 @@ from functools import cached_property
 
 from ood.deploy.core.releases import build_start_ns
 from ood.detect.core.file_roles import may_be_data
-from ood.model.data.persistent_files import DroppedFiles
+from ood.model.data.persistent_files import UNWATCHED, DroppedFiles
 from ood.model.deployment.release import Release
 from ood.model.document import App
 from ood.persistent_files import edits, parking
 from ood.persistent_files.checkout import Checkout
-from ood.persistent_files.core.file_changes import (
-    is_build_output,
-    is_content,
-    is_within,
-)
-from ood.persistent_files.core.load_paths import ASSETS, is_script
+from ood.persistent_files.core.file_changes import PLACEHOLDERS, is_within
 from ood.persistent_files.own_directory import OwnDirectory
-from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, format_paths
 from ood.persistent_files.source_change import SourceChange
 from ood.persistent_files.twin_data import DIVERGED
+from ood.persistent_files.withheld import WithheldFiles
 from ood.system.redaction import is_env_file
 
 OUTDATED_EDIT = "the changes don't apply to the new version"
 UNKNOWN_AUTHOR = "the app itself may have changed this code; paths in the setting shared are kept"
-IN_THE_WAY = "the new version has its own files there"
 NOT_PUBLISHED = "a static site has only the files of its source"
 UNCLEAR = "the new version differs; if this is data, add it to the setting shared"
 
@@ -49,10 +43,21 @@ class Succession:
         self._old: ReleaseTree | None = None
         if app.release != following.release and app_files.has_release(app.release):
             self._old = app_files.current(app)
-            self._old.unlisted = parking.large_directories(self._old)
+            self._old.unlisted = {  # unless their files may be in the way of new ones
+                directory
+                for directory in parking.large_directories(self._old)
+                if not (following.is_program and self._has_own_files(directory.rstrip("/")))
+            }
         self._change = self._old and SourceChange(self._old, self.new, app.cwd)
         self._own = OwnDirectory(self.new, app.cwd) if app.release is None and app.cwd else None
         self._is_from_cwd = self.new.record is not None and self.new.record.source == app.cwd
+
+    def _has_own_files(self, place: str) -> bool:
+        """Whether the next release, if it hasn't run yet, has more than a placeholder there."""
+        tree = self.new.tree
+        if self.new.has_handover or not tree.is_real(place):
+            return False
+        return not (tree.is_directory(place) and PLACEHOLDERS.issuperset(tree.names(place)))
 
     @cached_property
     def edits(self) -> list[edits.Edit]:
@@ -117,6 +122,27 @@ class Succession:
         for reason, paths in self._dropped(is_built=is_built):
             if names := format_paths(paths):
                 yield DroppedFiles(names, reason, where)
+        if (withheld := self._withheld()) is not None:
+            will_start = self._app.running and self._following.has_workers
+            yield from withheld.before_start(will_start=will_start)
+
+    def dropped_after_start(self) -> list[DroppedFiles]:
+        """Return the written files that still need a decision, now that a new worker is up."""
+        if self._old is not None:  # visitors may be waiting
+            self.new.unlisted = UNWATCHED
+            self._old.unlisted = {*self._old.unlisted, *UNWATCHED}
+        withheld = self._withheld()
+        return withheld.after_start() if withheld else []
+
+    def _withheld(self) -> WithheldFiles | None:
+        old, are_programs = self._old, self._app.is_program and self._following.is_program
+        if old is None or old.was_a_directory or not are_programs:
+            return None
+        return WithheldFiles(old, self.new, self._shared)
+
+    @property
+    def _shared(self) -> set[str]:
+        return {path.rstrip("/") for path in (*self._following.shared, *self._own_env_files())}
 
     def _dropped(self, *, is_built: bool) -> Iterator[tuple[str, Iterable[str]]]:
         old, own, is_static = self._old, self._own, not self._following.is_program
@@ -125,7 +151,7 @@ class Succession:
         lost = [*filter(edits.EditCarrier(self.new).is_dropped, known)]
         yield OUTDATED_EDIT, (edit.path for edit in lost if edit.is_trusted)
         yield UNKNOWN_AUTHOR, (edit.path for edit in lost if not edit.is_trusted)
-        shared = {path.rstrip("/") for path in (*self._following.shared, *self._own_env_files())}
+        shared = self._shared
         if own is not None and is_static:
             is_known = (own.checkout.tracked or self._app.is_program) and not self._is_from_cwd
             yield NOT_PUBLISHED, filter(may_be_data, own.data if is_known else ())
@@ -136,33 +162,6 @@ class Succession:
             return
         if is_static:
             yield NOT_PUBLISHED, filter(may_be_data, (*old.changes.data, *old.links, *old.unlisted))
-            return
-        changed = (path for path in old.changes.aside if self._is_unclaimed_edit(old, path))
-        for reason, paths in (
-            (UNCLEAR, self._change.unclear if self._change else ()),
-            (UNKNOWN_AUTHOR, changed),
-        ):
-            yield reason, (path for path in paths if not is_within(old.key(path), shared))
-        yield IN_THE_WAY, (path for path in old.changes.data if self._is_displaced(old, path))
-
-    def _is_unclaimed_edit(self, old: ReleaseTree, path: str) -> bool:
-        """Whether a change that isn't carried looks like a person's, rather than a generator's."""
-        if old.is_admins_edit(path) or is_installed_file(path) or is_build_output(path):
-            return False
-        is_server_code = is_script(path) and ASSETS.isdisjoint(path.split("/"))
-        is_written_by_hand = is_server_code or (is_content(path) and may_be_data(path))
-        if path not in old.shipped or not (is_env_file(path) or is_written_by_hand):
-            return False
-        if old.is_written_at_start(path):
-            return False
-        source = Checkout.of(old)
-        original = edits.original_digest(old, source, path, self.new)
-        return source.digest(path) != original and self._differs(old, path)
-
-    def _is_displaced(self, old: ReleaseTree, path: str) -> bool:
-        if not self.new.has_code_at(self.new.counterpart(path, old)) or old.is_declared(path):
-            return False
-        return not (is_build_output(path) or is_installed_file(path)) and self._differs(old, path)
-
-    def _differs(self, old: ReleaseTree, path: str) -> bool:
-        return not old.tree.has_same_content(path, self.new.tree, self.new.counterpart(path, old))
+        elif self._change:
+            unclear = self._change.unclear
+            yield UNCLEAR, (path for path in unclear if not is_within(old.key(path), shared))

@@ -13,7 +13,7 @@ from ood.errors import WorkerError
 from ood.model.data.persistent_files import DroppedFiles, WrittenPaths
 from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.persistent_files import edits, env_files, own_directory, parking, records
+from ood.persistent_files import edits, env_files, own_directory, parking, records, withheld
 from ood.persistent_files.core.file_changes import is_below, is_within, outermost_paths
 from ood.persistent_files.core.load_paths import CodeLoadPaths
 from ood.persistent_files.directory_return import DirectoryReturn
@@ -77,6 +77,34 @@ def find_dropped_files(
         if following.release or not app_files.has_release(app.release):
             return []
         return [*DirectoryReturn(app_files.current(app), app.cwd).dropped()]
+
+
+def find_dropped_after_start(home: Path, app: App, following: App) -> Sequence[DroppedFiles]:
+    with AppFiles.of(home, app) as app_files:
+        if not app_files.has_release(following.release):
+            return []
+        return Succession(app_files, app, following, None).dropped_after_start()
+
+
+def forget_found_paths(home: Path, app: App, keys: Collection[str]) -> None:
+    with AppFiles.of(home, app) as app_files:
+        release, found = app_files.current(app), app_files.found_paths
+        for place in found.with_new(()):
+            if release.key(place) in keys:
+                found.forget(place)
+
+
+def record_unwanted_paths(home: Path, app: App, keys: Collection[str]) -> None:
+    with AppFiles.of(home, app) as app_files:
+        release = app_files.current(app)
+        release.handover.unwanted = sorted({*release.handover.unwanted, *keys})
+        release.save()
+
+
+def note_unasked_files(home: Path, app: App) -> None:
+    with suppress(OSError, WorkerError), AppFiles.of(home, app) as app_files:
+        if app_files.has_release(app.release):
+            withheld.note_unasked_files(app_files, app)
 
 
 def adopt_data(home: Path, app: App, following: App, release: Release | None) -> Sequence[str]:

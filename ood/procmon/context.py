@@ -53,6 +53,7 @@ class MonitorContext:
     :ivar has_other_owner: whether an app's files have yet to go to the user in these settings.
     :ivar between_workers: called with an app, the settings of a worker that has ended and of the
         one that is about to take its place, and whether the app has no others.
+    :ivar final_checks: by app, called with a new worker's settings just before it gets visitors.
     :ivar inherited: the service's own environment.
     :ivar preload_path: path of the preload module's entry file, once it is installed.
     :ivar watch_output: called with an app, a worker's settings, and lines that it has written.
@@ -88,6 +89,7 @@ class MonitorContext:
     found_ports: Callable[[str, ObservedPorts], None]
     has_other_owner: Callable[[str, App], bool]
     between_workers: Callable[[str, App, App, bool], Awaitable[None]]
+    final_checks: dict[str, Callable[[App], Awaitable[None]]] = field(default_factory=dict)
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
     preload_path: str = ""
     watch_output: Callable[[str, App, list[str]], None] | None = None

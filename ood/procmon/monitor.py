@@ -258,6 +258,15 @@ class ProcessMonitor(Service):
             if app is not None:
                 app.doubted = None
 
+    @contextmanager
+    def checking(self, name: str, check: Callable[[App], Awaitable[None]]) -> Iterator[None]:
+        """Call ``check`` before each new worker in the block gets visitors; it may refuse that."""
+        self.context.final_checks[name] = check
+        try:
+            yield
+        finally:
+            self.context.final_checks.pop(name, None)
+
     def advise(
         self, name: str, remedies: tuple[Remedy, ...], began: str, *, has_worked: bool = False
     ) -> tuple[Remedy, ...]:

@@ -79,6 +79,17 @@ class MemoryAppData:
     ) -> Deferred[Sequence[DroppedFiles]]:
         return succeed(())
 
+    def dropped_after_start(
+        self, name: str, app: App, following: App
+    ) -> Deferred[Sequence[DroppedFiles]]:
+        return succeed(())
+
+    async def forget_found(self, name: str, app: App, keys: Sequence[str]) -> None:
+        """Do nothing: there are no files."""
+
+    async def give_up(self, name: str, app: App, keys: Sequence[str]) -> None:
+        """Do nothing: there are no files."""
+
     def adopt(
         self, name: str, app: App, following: App, release: Release | None
     ) -> Deferred[Sequence[str]]:

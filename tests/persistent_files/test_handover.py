@@ -21,8 +21,9 @@ from twisted.internet.threads import deferToThread
 
 from ood.common.clock import MonotonicClock
 from ood.errors import ReleaseError
-from ood.model.data.persistent_files import ASIDE, STAGING
+from ood.model.data.persistent_files import ASIDE, STAGING, DroppedFiles
 from ood.model.deployment.release import Commit, Release
+from ood.model.document import App
 from ood.persistent_files.core.file_changes import SIBLINGS_MAX
 from ood.persistent_files.handover.written_files import collect_late_writes
 from ood.persistent_files.rebuilt_release import restore_written_files
@@ -79,6 +80,7 @@ class HandoverCase(AppDataCase):
 
     :ivar notes: what the last switch has told.
     :ivar dropped: the files that it has announced as lost.
+    :ivar keeps: whether the administrator keeps such files if asked, or has them set aside.
     :cvar year: when builds begin. A directory that has changed since then is in use.
     """
 
@@ -90,6 +92,7 @@ class HandoverCase(AppDataCase):
         self.count = 0
         self.notes = ""
         self.dropped: list[str] = []
+        self.keeps = False
 
     def path(self, number: int) -> Path:
         return self.apps / f"shop/releases/{self.year}0102-030405-{number:04}"
@@ -110,7 +113,8 @@ class HandoverCase(AppDataCase):
         notes = list(done(self.keeper.gather("shop", before)))
         following = replace(before, release=self.path(number).name)
         dropped = done(self.keeper.dropped("shop", before, following, None, is_built=True))
-        self.dropped = [files.names for files in dropped]
+        self.dropped = [files.names for files in dropped if files.is_certain]
+        before = self.decide(before, [files for files in dropped if files.is_certain])
         adopted = done(self.keeper.adopt("shop", before, following, None))
         before = replace(before, shared=(*before.shared, *adopted))
         wrote = done(self.keeper.written("shop", before))
@@ -123,6 +127,19 @@ class HandoverCase(AppDataCase):
             self.app = candidate
         self.notes = "\n".join((*notes, *done(self.keeper.gather("shop", self.app, before))))
         return self.current
+
+    def decide(self, app: App, dropped: list[DroppedFiles]) -> App:
+        keys = [key for files in dropped for key in files.keys]
+        if not keys:
+            return app
+        self.successResultOf(self.keeper.forget_found("shop", app, keys))
+        others = tuple(path for path in app.shared if path not in keys)
+        if not self.keeps:
+            self.successResultOf(self.keeper.give_up("shop", app, keys))
+        return replace(app, shared=(*others, *keys) if self.keeps else others)
+
+    def missed_data(self) -> list[str]:
+        return [file.name for file in find_set_aside_data(self.apps / "shop", self.app)]
 
     def update(self, *files: str, workers: Workers | None = None, fails: bool = False) -> Path:
         return self.switch(self.build(*files), workers, fails=fails)
@@ -296,8 +313,9 @@ class CodeWinsTests(HandoverCase):
         self.update(*shipped)
         self.assert_has(*shipped, text="version 2")
         self.assert_set_aside(dict.fromkeys(shipped, "edited"))
-        self.assertEqual(self.missed_data(), ["pages/about.html"])
-        self.assertEqual(self.dropped, ["pages/about.html, server.js"])
+        self.assertEqual(
+            (self.dropped, self.missed_data()), (["pages/about.html", "server.js"], [])
+        )
         self.switch(1)
         self.assert_has(*shipped, text="edited")
         self.assertEqual(self.missed_data(), [])
@@ -308,9 +326,6 @@ class CodeWinsTests(HandoverCase):
         self.assertEqual(self.dropped, ["settings.js"])
         self.switch(1)
         self.assert_has("settings.js")
-
-    def missed_data(self) -> list[str]:
-        return [file.name for file in find_set_aside_data(self.apps / "shop", self.app)]
 
     def test_rewritten_data_file_stays_in_any_directory(self) -> None:
         data = ("dist/db.json", "build/data/users.csv", ".output/server/a.yml", "out/notes.md")

@@ -121,11 +121,8 @@ class PlantedTests(SealingCase):
         put(self.update(), "settings.js")
         self.update()
         self.confine(wanted=True)
-        self.update()
-        self.assert_lacks("settings.js")
-        self.app = replace(self.app, shared=())
-        self.update()
-        self.app = replace(self.app, shared=("settings.js",))
-        next(self.data.glob(".set-aside/*/settings.js")).rename(self.current / "settings.js")
-        self.update()
-        self.assert_has("settings.js")
+        self.keeps = True
+        for asked in (["settings.js"], []):
+            self.update()
+            self.assertEqual(self.dropped, asked)
+            self.assert_has("settings.js")

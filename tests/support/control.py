@@ -110,6 +110,7 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         overlap_objection=lambda *_: "",
         rollback_objection=lambda _: succeed(""),
         doubting=lambda _: nullcontext(),
+        checking=lambda *_: nullcontext(),
         audits=Unused(),
         key_advice=lambda _: (),
         pending_rebuild=lambda _: None,

@@ -84,17 +84,21 @@ def interruptible_prompt() -> Iterator[None]:
             signal.signal(number, handler)
 
 
-def choose(question: str, choices: Sequence[responses.ErrorBodyChoice]) -> str:
+def choose(
+    question: str, choices: Sequence[responses.ErrorBodyChoice], *, is_closed: bool = False
+) -> str:
     """Prompt the user with a question and numbered choices; return the chosen or typed value.
 
     The prompt blocks, because nothing else happens in this process.
+
+    :param is_closed: whether the prompt offers no other values.
     """
     click.echo(escape_controls(question), err=True)
     for number, choice in enumerate(choices, 1):
         text = f"  ({choice['text']})" if choice["text"] else ""
         click.echo(escape_controls(f"  {number}  {choice['value']}{text}"), err=True)
     answer = ""
-    prompt = "Number, or another value" if choices else "Answer"
+    prompt = "Number" if is_closed else "Number, or another value" if choices else "Answer"
     with interruptible_prompt():
         while not answer:
             answer = click.prompt(prompt, default="1" if choices else None, err=True).strip()

@@ -12,6 +12,7 @@ import msgspec
 from ood.common.reporting import warn_on_error
 from ood.control.apps.configuration import ConfigCommands
 from ood.control.dependencies import Dependencies
+from ood.control.deploying.file_decisions import FileDecisions
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import DataRisk
 from ood.control.machines import Machines
@@ -33,6 +34,7 @@ from ood.model.deployment.release import NO_SNAPSHOT_WANTED, DeployOrder, Releas
 from ood.model.deployment.side_effects import Holdings, find_losses
 from ood.model.deployment.verification import Verification
 from ood.model.document import App, Document
+from ood.model.remedies import INIT
 from ood.model.settings.snapshots import NEVER
 from ood.snapshots.core.losses import ANY_ROW
 from ood.snapshots.core.retention import snapshot_before_failures
@@ -65,7 +67,7 @@ class NewAppTarget:
         self._databases, self._snapshots, self._facts = deps.databases, deps.snapshots, deps.facts
         self._machines, self._configuration = machines, configuration
         self._progress, self._free_port, self._watch = progress, free_port, deps.watch_tables
-        self._moved: list[str] = []  # a deleted app's paths, shared for the release command
+        self._moved: list[str] = []  # a deleted app's paths that are persistent from now on
         self._snapshot: SnapshotOccasion | None = None
 
     def building(self) -> AbstractAsyncContextManager[None]:
@@ -74,12 +76,26 @@ class NewAppTarget:
     async def fetched(self, _: Release) -> None:
         """Do nothing: a first deployment has no rehearsal."""
 
-    async def compare(self, release: Release, *, is_built: bool) -> None:  # noqa: ARG002
-        """Stop if the release lacks access rules that a deleted app's project had."""
-        final, _ = configure_for_release(self.name, self.app, release, self.order)
+    async def compare(self, release: Release, *, is_built: bool) -> None:
+        """Stop if the release lacks access rules or written settings that a deleted app had."""
+        name, data = self.name, self._data
+        final, _ = configure_for_release(name, self.app, release, self.order)
+        opened = []
         if self.app.origins and final.serves_http:
-            has, gets = Holdings(access=self.app), Holdings(access=final)
-            require_consent(find_losses(self.name, has, gets))
+            opened = find_losses(name, Holdings(access=self.app), Holdings(access=final))
+        former = await self._inherited(name, self.app)
+        if former is None:
+            require_consent(opened)
+            return
+        former = msgspec.structs.replace(former, running=False, confine=final.confine)
+        final = with_persistent_paths(final, (*former.shared, *self._moved))
+        dropped = await data.dropped(name, former, final, release, is_built=is_built)
+        decisions = FileDecisions(name, dropped)
+        decisions.require_consent(opened, self.app.shared, INIT)
+        await decisions.remember_unwanted(data, former)
+        if kept := decisions.kept:
+            await data.forget_found(name, former, kept)
+            self._moved += kept
 
     async def validate(self, release: Release) -> None:
         final, _ = configure_for_release(self.name, self.app, release, self.order)

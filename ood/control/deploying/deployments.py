@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext
 from functools import partial
 from shlex import join
 from typing import TYPE_CHECKING, Any
@@ -538,7 +538,8 @@ class Deployments:
                 if record is not None and self._app(name).stays_in_checkout:
                     notes = await self._checkout(name, retry).roll_back(record)
                 else:
-                    notes = await self._switcher.activate_earlier(name, record)
+                    with gate.checking_start(wanted) if skips else nullcontext():
+                        notes = await self._switcher.activate_earlier(name, record)
                 await gate.conclude("a rollback")
                 if skips:
                     await skip_later_releases(self._deps, self._machines, name, regressed=regressed)

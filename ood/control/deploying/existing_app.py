@@ -212,7 +212,7 @@ class ExistingAppTarget:
             starting = STARTING if app.overlaps and not objection else REPLACING
             step = starting if app.running and app.has_workers else SWITCHING
             self.progress.step(step)
-            with self._restart_progress(step):
+            with self._restart_progress(step), self.gate.checking_start(release.name):
                 await self._start(release, verification)
             await self.gate.conclude("a deployment")
 

@@ -2,21 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractContextManager
+from contextvars import copy_context
 from shlex import join
 
 from msgspec.structs import replace
 
 from ood.control.dependencies import Dependencies
+from ood.control.deploying.file_decisions import FileDecisions
 from ood.control.records.columns import MissingColumns, columns_in
-from ood.control.settings.provenance import configure_for_release
+from ood.control.settings.provenance import configure_for_release, with_persistent_paths
 from ood.detect.schema.facts import ADAPTS, MIGRATES
-from ood.events.consent import require_consent
+from ood.events.action_log import on_own_initiative
+from ood.model.data.persistent_files import DroppedFiles
 from ood.model.deployment.origins import PROCFILE, declaration_of, origin_of
 from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder, Release
 from ood.model.deployment.side_effects import (
     RELEASE_COMMAND,
     Holdings,
+    Loss,
     Subject,
     asked_by_rollback,
     find_losses,
@@ -76,8 +81,8 @@ class SwitchGate:
         new, _ = configure_for_release(self._name, app, release, order)
         if current is not None and _may_change_start(current, release):
             app = replace(app, start_command=None)
-        files = await self._dropped_files(new, release, is_built=is_built)
-        has = replace(_holdings(deps, app, current), files=files)
+        dropped = await deps.data.dropped(self._name, self._app, new, release, is_built=is_built)
+        has = _holdings(deps, app, current)
         gets = _holdings(deps, replace(new, node_choice=release.node), release)
         gets = replace(gets, variables=frozenset(new.env))
         skips_build = release.prebuilt and current is not None and app.is_program
@@ -86,14 +91,7 @@ class SwitchGate:
         same = (each for each in self._releases if each.digest == release.digest != "")
         if (earlier := next(same, None)) and not (self._runs(release) or _migrates(release)):
             has, gets = await self._with_columns(has, gets, earlier)
-        self._decide(has, gets, {*self._asked_for(release, new)})
-
-    async def _dropped_files(
-        self, following: App, release: Release | None, *, is_built: bool
-    ) -> frozenset[str]:
-        data = self._deps.data
-        dropped = await data.dropped(self._name, self._app, following, release, is_built=is_built)
-        return frozenset(map(str, dropped))
+        await self._decide(has, gets, {*self._asked_for(release, new)}, dropped)
 
     def _runs(self, release: Release) -> bool:
         return self._current is not None and self._current.digest == release.digest
@@ -132,22 +130,75 @@ class SwitchGate:
         """Ask for consent to what another release, or the app's own directory, would lose."""
         earlier, _ = configure_for_release(self._name, self._app, release)
         if self._app.stays_in_checkout:  # its settings and data stay as they are
-            self._decide(*await self._with_columns(Holdings(), Holdings(), release), ())
+            has, gets = await self._with_columns(Holdings(), Holdings(), release)
+            await self._decide(has, gets, (), ())
             return
-        files = await self._dropped_files(earlier, release, is_built=True)
-        has, gets = replace(holdings_of(self._app), files=files), holdings_of(earlier)
-        has, gets = await self._with_columns(has, gets, release)
-        self._decide(has, gets, asked_by_rollback(is_undo=self._is_later_version(release)))
+        app = self._app
+        dropped = await self._deps.data.dropped(self._name, app, earlier, release, is_built=True)
+        has, gets = await self._with_columns(holdings_of(app), holdings_of(earlier), release)
+        asked = asked_by_rollback(is_undo=self._is_later_version(release))
+        await self._decide(has, gets, asked, dropped)
 
     def _is_later_version(self, release: Release | None) -> bool:
         if release is None or self._current is None:
             return False
         return release.name > self._previous and origin_of(release) == origin_of(self._current)
 
-    def _decide(self, has: Holdings, gets: Holdings, asked: Collection[Subject]) -> None:
-        losses = find_losses(self._name, has, gets, asked)
-        require_consent(losses, join(("ood", "update", self._name)))
+    async def _decide(
+        self,
+        has: Holdings,
+        gets: Holdings,
+        asked: Collection[Subject],
+        dropped: Sequence[DroppedFiles],
+    ) -> None:
+        decisions = FileDecisions(self._name, dropped)
+        has = replace(has, files=frozenset(str(files) for files in dropped if not files.keys))
+        await self._unlist(decisions.in_question)
+        self._require_consent(decisions, find_losses(self._name, has, gets, asked))
         self._missing_columns = has.columns - gets.columns
+        await decisions.remember_unwanted(self._deps.data, self._app)
+        if kept := decisions.kept:
+            await self._update(lambda app: with_persistent_paths(app, kept))
+
+    def _require_consent(self, decisions: FileDecisions, others: Sequence[Loss]) -> None:
+        by_hand = join(("ood", "update", self._name))
+        decisions.require_consent(others, self._app.shared, "restart", by_hand)
+
+    def checking_start(self, release: str | None) -> AbstractContextManager[None]:
+        """Check the app's files once more when a worker of ``release`` is up, but has no visitors.
+
+        Only then is it known which files a start writes again, and others may be new by then.
+        """
+        deps, name, app, caller = self._deps, self._name, self._app, copy_context()
+        is_checked = False
+
+        async def check(following: App) -> None:
+            nonlocal is_checked
+            if is_checked or following.release != release or release == app.release:
+                return
+            dropped = await deps.data.dropped_after_start(name, self._app, following)
+            caller.run(lambda: self._require_consent(FileDecisions(name, dropped), ()))
+            is_checked = True
+
+        return deps.checking(name, check)
+
+    async def _unlist(self, keys: Sequence[str]) -> None:
+        """Leave it to the administrator to list paths that ood had taken for plain data."""
+
+        def without_keys(app: App) -> App:
+            return replace(app, shared=tuple(path for path in app.shared if path not in keys))
+
+        if without_keys(self._app) != self._app:
+            with on_own_initiative():
+                await self._update(without_keys)
+        if keys:
+            await self._deps.data.forget_found(self._name, self._app, keys)
+
+    async def _update(self, change: Callable[[App], App]) -> None:
+        name = self._name
+        await self._deps.store.update(
+            lambda document: document.with_app(name, change(document.app(name)))
+        )
 
     def record_columns(self, watch: LossWatch) -> None:
         """Remember the columns of the release that the app is about to leave."""

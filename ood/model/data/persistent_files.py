@@ -52,11 +52,17 @@ class DroppedFiles:
 
     :ivar names: a printable list of the first few.
     :ivar directory: where they are now, and stay.
+    :ivar keys: their paths as in the setting ``shared``, if a decision on them is to be remembered.
+    :ivar can_keep: whether adding those to the setting would keep them.
+    :ivar is_certain: false if the next release may write them again when it starts.
     """
 
     names: str
     reason: str
     directory: str
+    keys: tuple[str, ...] = ()
+    can_keep: bool = False
+    is_certain: bool = True
 
     def __str__(self) -> str:
         return f"{self.names} in {self.directory} ({self.reason})"

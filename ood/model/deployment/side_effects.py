@@ -63,11 +63,13 @@ class Loss(NamedTuple):
 
     :ivar subject: its kind; for a switch, a :data:`Subject`.
     :ivar text: the state afterwards, without secrets, as a clause to follow the app's name.
+    :ivar keep: the state if the caller chooses to avoid it; empty if there is no such choice.
     """
 
     app: str
     subject: str
     text: str
+    keep: str = ""
 
     @property
     def id(self) -> str:

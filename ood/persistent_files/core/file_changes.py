@@ -54,7 +54,8 @@ _GENERATED = re.compile(
 )
 """Build output that only fits its own build's code, such as the data of a prerendered page."""
 _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
-"""Control characters, and bytes that aren't UTF-8: the setting ``shared`` can't hold them."""
+"""Control characters, and bytes that aren't UTF-8."""
+_INSTALLER_LOCK = re.compile(r"(?i)(?:^|/)\.?(?:install(?:ed|er|ation)?|setup)\.lock\Z")
 
 
 @dataclass(frozen=True)
@@ -125,7 +126,7 @@ def classify_changes(
         if (path in before and belongs_to_release(path, now[path]))
         or (path in before and is_below(path, rebuilt) and is_build_output(path))
         or (built and posixpath.dirname(path) in built and path.endswith(CODE))
-        or path.rstrip("/").endswith(LOCKS)
+        or is_lock(path)
         or _changes_installation(path, held)
     }
     planted = {path for path in changed if (database_of_sidecar(path, now) or path) in closed}
@@ -168,7 +169,17 @@ def persistent_paths(
     for directory, entries in siblings.items():
         if directory in tops or len(entries) <= SIBLINGS_MAX:
             persistent |= entries
-    return {entry for entry in persistent if not _NOT_TEXT.search(entry)}
+    return set(filter(is_text, persistent))
+
+
+def is_text(path: str) -> bool:
+    """Whether the setting ``shared`` can hold a path."""
+    return not _NOT_TEXT.search(path)
+
+
+def is_lock(path: str) -> bool:
+    """Whether a file would keep the next process from starting. An installer's lock must stay."""
+    return path.rstrip("/").endswith(LOCKS) and not _INSTALLER_LOCK.search(path)
 
 
 def deleted_files(before: Files, now: Files) -> set[str]:

@@ -14,7 +14,6 @@ from functools import cached_property
 from ood.detect.core.file_roles import may_be_data
 from ood.model.data.persistent_files import DATABASES
 from ood.persistent_files.core.file_changes import (
-    LOCKS,
     PLACEHOLDERS,
     SQLITE_SIDECARS,
     Files,
@@ -22,6 +21,7 @@ from ood.persistent_files.core.file_changes import (
     directories_with_files,
     is_build_output,
     is_code,
+    is_lock,
     outermost_new,
     parents,
 )
@@ -83,7 +83,9 @@ class MixedDirectory:
             path
             for path in self.files
             if not (
-                path.endswith((*LOCKS, ".tsbuildinfo")) or database_of_sidecar(path, self.files)
+                is_lock(path)
+                or path.endswith(".tsbuildinfo")
+                or database_of_sidecar(path, self.files)
             )
             if path not in self.tracked or (not _is_project_file(path) and self.is_edited(path))
         ]

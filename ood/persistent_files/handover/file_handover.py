@@ -30,6 +30,7 @@ from ood.persistent_files.core.file_changes import (
     outermost_paths,
     parents,
 )
+from ood.persistent_files.core.load_paths import is_configuration
 from ood.persistent_files.handover import deletions
 from ood.persistent_files.handover.written_files import (
     CODE_WINS,
@@ -38,7 +39,7 @@ from ood.persistent_files.handover.written_files import (
     follow_renames,
     link_written_files,
 )
-from ood.persistent_files.records import WrittenPathsFile, is_installed_file
+from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import BESIDE, AppFiles, ReleaseTree, path_below
 from ood.system.readonly import files_open_for_writing, make_writable
 
@@ -158,6 +159,8 @@ def _links_among_shipped(
                 yield from _links_among_shipped(
                     new, f"{place}/{name}", f"{key}/{name}", in_use=in_use
                 )
+    elif new.is_declared(place):
+        yield place, key
     elif app_files.as_linked(place, key) in new.code_paths:
         app_files.add_note(f"unused in {data.path}, {PLANTED}", key)
     elif new.linked_key(place) is None and (
@@ -171,7 +174,7 @@ def _links_among_shipped(
 
 
 def _names_directory(path: str) -> bool:
-    return "." not in posixpath.basename(path).lstrip(".")
+    return "." not in posixpath.basename(path).lstrip(".") and not is_configuration(path)
 
 
 class FileHandover:
@@ -193,7 +196,7 @@ class FileHandover:
         self._app_files, self._data = new.app_files, new.app_files.data
         self._old, self._new = old, new
         self._earlier = {path.rstrip("/") for path in earlier}
-        self._kept = kept = WrittenPathsFile(new.app_files.home / "beside.json")
+        kept = new.app_files.found_paths
         self._earlier |= {key for key in map(new.key, kept.with_new(())) if path_below(key, BESIDE)}
         self._listed = listed = {path.rstrip("/") for path in persistent}
         self._found = set(map(new.key, kept.with_new(self._newly_found())))
@@ -258,7 +261,8 @@ class FileHandover:
                 deletions.drop_outdated_files(new, old, is_idle=is_idle)
             self.take_from(old, parked)
             old.handover.carried, old.handover.placed, old.handover.aside = {}, {}, {}
-            old.handover.inodes, old.handover.deleted = {}, []
+            old.handover.inodes, old.handover.deleted, old.handover.empty = {}, [], []
+            new.handover.unwanted = old.handover.unwanted
             old.save()
         paths = [path for path in self._paths if path.rstrip("/") in parked]
         self._link({place: key for path in paths for place, key in self._links(path)})
@@ -275,7 +279,6 @@ class FileHandover:
                 version = new.tree.version(place) or old.files[path]
                 new.note_carried(place, version, new.tree.status(place))
             old.save()
-        self._forget_refused()
         new.handover.directory, new.handover.restored_ns = new.directory, 0
         new.save()
 
@@ -286,16 +289,6 @@ class FileHandover:
         for directory, count in counts.items():
             if count > SLOW_FILES and path_below(directory, old.directory):
                 self._app_files.add_note(SLOW, old.key(directory))
-
-    def _forget_refused(self) -> None:
-        """Let the admin declare found code, once it has been taken out of the setting."""
-        for place in self._kept.with_new(()):
-            key = self._new.key(place)
-            if (
-                key not in self._listed
-                and self._app_files.as_linked(place, key) in self._new.code_paths
-            ):
-                self._kept.forget(place)
 
     # -- from the old release to the data directory
 
@@ -450,7 +443,7 @@ class FileHandover:
         new.handover.displaced = sorted(
             p for p in displaced if p in new.shipped_directories or p in new.shipped
         )
-        new.handover.inodes, new.handover.deleted = {}, []
+        new.handover.inodes, new.handover.deleted, new.handover.empty = {}, [], []
         new.handover.carried, new.handover.placed, new.handover.linked = {}, {}, {}
         for place, key in links.items():
             if new.resolve(place) != (self._data, key):

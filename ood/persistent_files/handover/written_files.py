@@ -19,6 +19,7 @@ from ood.persistent_files.core.file_changes import (
 )
 from ood.persistent_files.handover import deletions
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, path_below
+from ood.persistent_files.withheld import WithheldFiles
 from ood.system.accounts import owner_of
 from ood.system.usertree import BLOCKED, UserTree
 
@@ -63,8 +64,10 @@ def link_written_files(
             continue
         try:
             if path.endswith("/"):
-                tree, inner = target.resolve(place)
-                tree.make_directory(inner)
+                if path.rstrip("/") not in source.handover.empty:
+                    tree, inner = target.resolve(place)
+                    tree.make_directory(inner)
+                    source.handover.empty.append(path.rstrip("/"))
                 continue
             stranded = database is not None and database in source.handover.aside
             if not stranded and _carry_file(path, source, place, target, started=started):
@@ -182,8 +185,8 @@ def collect_late_writes(
 ) -> None:
     """Bring the files that old workers wrote in ``source`` into the release ``target``.
 
-    :param replaced: whether ``source`` was the current release, rather than a failed one. Only then
-        are its deletions repeated, too.
+    :param replaced: whether ``source`` was once the current release, rather than a failed one. Only
+        then are its deletions repeated, too.
     :param static: whether ``target`` is a static site; the files then go to ``.set-aside`` instead.
     :param ended: whether the old workers have all ended, so that temporary files count, too.
     """
@@ -196,11 +199,14 @@ def collect_late_writes(
         path for path, place in places.items() if target.resolve(place)[0] is not target.tree
     }
     aside = changes.aside - persistent
+    withheld = WithheldFiles(source, target, map(target.key, target.handover.declared))
     for path in sorted(unsettled if static else unsettled & aside):
         why = STATIC if static else PLANTED if path in changes.planted else CODE_WINS
         # Root's edits have been carried, or reported as a loss.
-        is_regenerated = why == CODE_WINS and source.is_written_at_start(path)
-        source.set_aside(path, None if is_regenerated or source.is_admins_edit(path) else why)
+        is_regenerated = not static and source.is_written_at_start(path)
+        is_quiet = is_regenerated or source.is_admins_edit(path)
+        is_missed = replaced and not static and withheld.is_missed(path)
+        source.set_aside(path, None if is_quiet else why, is_missed=is_missed)
     if replaced and not static:
         deletions.repeat_late_deletions(source, target)
     if not static:

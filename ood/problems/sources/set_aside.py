@@ -14,6 +14,7 @@ from ood.errors import Remedy, WorkerError
 from ood.interfaces import IStore
 from ood.model.document import App
 from ood.model.monitoring.problems import Trouble
+from ood.persistent_files.core.load_paths import is_configuration, is_script
 from ood.persistent_files.release_tree import format_paths
 from ood.persistent_files.set_aside import SetAsideFile, find_set_aside_data
 from ood.problems.probe import PeriodicProbe
@@ -54,6 +55,8 @@ def _trouble(name: str, app: App, files: Sequence[SetAsideFile]) -> Trouble:
         f"{name} no longer uses data that it wrote: {format_paths(file.name for file in files)}. "
         f"A deployment set it aside in {directory}."
     )
+    if app.confine and any(is_script(file.name) or is_configuration(file.name) for file in files):
+        cause += " If the app isn't meant to write such files, it may be compromised."
     movable = [file for file in files if file.target and file.name.isprintable()][:RESTORED_MAX]
     steps = [(*run, *step) for file in movable for step in _put_back(file)]
     remedies = [Remedy("copy what you need from there, then mark it as reviewed", dismiss)]

@@ -457,6 +457,8 @@ class RollingRestart:
                 if not quiet:
                     self._report_progress(VERIFYING)
                 await self._verifier.verify(new.worker)
+            if new.is_online and (check := self._app.context.final_checks.get(self._app.name)):
+                await check(new.settings)
             if not quiet and new.is_online:  # as late as possible, because the load changes
                 await self._check_connections()
             self._raise_if_aborted()

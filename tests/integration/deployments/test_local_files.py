@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
-import shlex
+import re
 import shutil
 import sqlite3
 import subprocess
@@ -108,11 +109,13 @@ class LocalFilesCase(SynchronousTestCase):
         self.assert_serves(version)
         self.assertNotRegex(output, "(?i)warning|no longer in use|set aside|unused")
 
-    def lose(self, path: str, command: str, *arguments: str) -> list[str]:
-        """Run a command that loses a file; return the remedy's arguments after the app."""
-        self.assertIn(f"no longer in use: {path} in", self.output(command, *arguments))
-        status = self.service.run("status", HOST).stdout
-        return shlex.split(status.partition(f"ood rollback {HOST} ")[2].splitlines()[0])
+    def lose(self, path: str, command: str, *arguments: str) -> str:
+        """Run a command that stops before it loses a file, and accept that; return the way back."""
+        app = json.loads(self.service.ood("status", HOST, "--json"))
+        refused = self.service.run(command, HOST, *arguments)
+        self.assertRegex(refused.stderr, rf"no longer (in use:|has) {re.escape(path)} ")
+        self.output(command, *arguments, *re.findall(r"(--accept-loss) (\S+)", refused.stderr)[0])
+        return app.get("release") or "cwd"
 
 
 class OwnDirectoryTests(LocalFilesCase):
@@ -209,11 +212,11 @@ class OwnDirectoryTests(LocalFilesCase):
         put(self.cwd, "settings.js", text="local")
         self.start()
         self.commit("v2", "settings.js")
-        remedy = self.lose("settings.js", "update")
+        previous = self.lose("settings.js", "update")
         self.assertEqual(self.read("settings.js"), "v2")
         self.write("first")
         self.expected["settings.js"] = "local"
-        self.switch("v1", "rollback", *remedy)
+        self.switch("v1", "rollback", previous)
 
     def test_data_that_has_changed_in_both_places_is_a_loss(self) -> None:
         self.check_out()
@@ -221,9 +224,9 @@ class OwnDirectoryTests(LocalFilesCase):
         self.switch("v1", "update")
         self.write("first")
         put(self.cwd, "data/notes.json", text="by hand")
-        remedy = self.lose("data", "rollback", "cwd")
+        previous = self.lose("data", "rollback", "cwd")
         self.assertEqual(self.read("data/notes.json"), "by hand")
-        self.switch("v1", "rollback", *remedy)
+        self.switch("v1", "rollback", previous)
         self.lose("data", "rollback", "cwd")
         self.read("uploads/late?1")
         self.lose("data", "deploy")
@@ -290,16 +293,16 @@ class ReleaseTests(LocalFilesCase):
         self.expected[".env"] = "missing"
         self.switch("v1", "update")
 
-    def test_roots_edit_stays_until_its_original_changes_and_the_remedy_returns_it(self) -> None:
+    def test_roots_edit_stays_until_its_original_changes_and_a_rollback_returns_it(self) -> None:
         self.expected = dict.fromkeys(("settings.js", "added.js", ".env"), "A=2")
         put(self.start(self.archive("v1")), *self.expected, text="A=2")
         self.commit("v2")
         self.switch("v2", "deploy", self.url)
         self.assertEqual(self.read("settings.js?hacked"), "missing")
         self.commit("v3", "settings.js")
-        remedy = self.lose("settings.js", "update")
+        previous = self.lose("settings.js", "update")
         self.assertEqual([*map(self.read, self.expected)], ["v3", "A=2", "A=2"])
-        self.switch("v2", "rollback", *remedy)
+        self.switch("v2", "rollback", previous)
 
     def test_roots_edit_follows_a_rollback_and_ends_once_it_is_committed(self) -> None:
         self.start(self.url)
@@ -331,11 +334,11 @@ class ReleaseTests(LocalFilesCase):
             put(self.cwd, "version.js", text=version)
             self.switch(version, "update")
 
-    def test_data_that_a_static_site_cannot_have_returns_with_the_remedy(self) -> None:
+    def test_data_that_a_static_site_cannot_have_returns_with_a_rollback(self) -> None:
         self.start(self.url)
         self.expected = {"orders.json": self.read("orders.json?paid")}
         put(self.cwd, "index.html")
         self.output("stop")
-        self.output("rollback", *self.lose("orders.json", "deploy", str(self.cwd)))
+        self.output("rollback", self.lose("orders.json", "deploy", str(self.cwd)))
         self.output("start")
         self.assert_serves("v1")

@@ -101,6 +101,20 @@ class DeploymentTests(CheckedCase):
         self.assertEqual(self.ask("/admin", "wiki"), "third")
         self.assertEqual(self.status("wiki")["trouble"], [])
 
+    def test_deployment_offers_to_keep_a_file_that_new_code_would_replace(self) -> None:
+        self.add_app("forum")
+        self.service.ood("run", "forum", "--", "sh", "-c", "echo local > settings.js")
+        write_sources(self.source, {"settings.js": "committed"})
+        self.commit("new")
+        self.show("#/apps/forum")
+        self.button("Deploy").click()
+        self.submit("Deploy")
+        self.assertTrue(self.dialog().get_by_role("radio", name="Keep").first.is_checked())
+        self.assertEqual(inaccessible(self.page), [])
+        self.submit("Continue")
+        self.said("deployment succeeded")
+        self.assertEqual(self.service.ood("run", "forum", "--", "cat", "settings.js"), "local\n")
+
     def test_dialogs_name_the_pinned_commit_and_both_sides_of_a_rollback(self) -> None:
         self.add_app("blog")
         old = self.head()
