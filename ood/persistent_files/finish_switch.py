@@ -49,6 +49,7 @@ class _Pass:
     :ivar lingering: the processes that may write more.
     :ivar failed: whether some are in a release that never became current.
     :ivar commanded: the earlier releases whose commands may write more, from any directory.
+    :ivar times: the mtimes of the directories of those releases before the pass.
     :ivar is_postponed: whether parked files wait for a snapshot to end.
     """
 
@@ -57,6 +58,7 @@ class _Pass:
     failed: bool = False
     commanded: frozenset[str] = frozenset()
     is_postponed: bool = False
+    times: Sequence[int | None] = ()
 
     @property
     def is_final(self) -> bool:
@@ -104,11 +106,12 @@ class LateWriteCollector:
         last = await self._pass(name, app, before, tell=True)
         notes = [*last.notes]
         while last.failed and self._clock.seconds() < deadline:  # its release is removed next
-            await self._wait(name, last)
+            await self._wait(name, app, last)
             last = await self._pass(name, app, before, tell=True)
             notes += last.notes
         if not last.is_final:
-            self._follow(name, app, before, last)
+            is_recorded = before is not None and before.release and app.release
+            self._follow(name, app, None if is_recorded else before, last)
         return list(dict.fromkeys(notes))
 
     def recover(self, name: str, app: App) -> None:
@@ -134,7 +137,7 @@ class LateWriteCollector:
         async def follow(last: _Pass, deadline: float) -> None:
             while not last.is_final:
                 await self._wait(
-                    name, last, 1 if self._clock.seconds() < deadline else SLOWDOWN_FACTOR
+                    name, app, last, 1 if self._clock.seconds() < deadline else SLOWDOWN_FACTOR
                 )
                 last = await run_shielded(self._pass(name, app, before, tell=False))
 
@@ -145,14 +148,30 @@ class LateWriteCollector:
         """Return the time by which all workers have drained and stopped."""
         return self._clock.seconds() + 2 * app.kill_timeout / 1000 + KILLED_SECONDS
 
-    async def _wait(self, name: str, last: _Pass, factor: int = 1) -> None:
+    async def _wait(self, name: str, app: App, last: _Pass, factor: int = 1) -> None:
         def ended() -> bool:
             is_commanded = not last.commanded.isdisjoint(self._commanded(name))
             is_running = is_commanded or any(map(processes.is_alive, last.lingering))
             return not is_running and not last.is_postponed
 
         deadline = self._clock.seconds() + factor * PASS_SECONDS
-        await Condition(self._clock).until(ended, deadline, factor * POLL_SECONDS)
+        while (now := self._clock.seconds()) < deadline:
+            look = min(now + PASS_SECONDS, deadline)
+            if await Condition(self._clock).until(ended, look, factor * POLL_SECONDS):
+                return
+            if last.commanded and await self._has_changed(name, app, last):
+                return
+
+    async def _has_changed(self, name: str, app: App, last: _Pass) -> bool:
+        """Whether a command has created, renamed or deleted files since the last pass."""
+
+        def read_times() -> Sequence[int | None]:
+            with AppFiles.of(self._apps / name, app) as app_files:
+                return _directory_times(app_files, last.commanded)
+
+        with suppress(ReleaseError, WorkerError):  # the next pass reports it
+            return bool(await self._in_thread(read_times) != last.times)
+        return True
 
     async def _pass(self, name: str, app: App, before: App | None, *, tell: bool) -> _Pass:
         """Collect the late writes once.
@@ -190,7 +209,7 @@ def _gather(
         if before is not None and before.release not in {None, app.release}:
             app_files.note_replaced(before)
         changed = bool(pending.releases or pending.is_switching or (tell and earlier))
-        is_postponed = False
+        is_postponed, times = False, _directory_times(app_files, commanded)
         if app.release is not None or (before is not None and before.release is not None):
             own_directory.mark_copies_used(app_files)
         lingering: list[Process] = []
@@ -206,7 +225,7 @@ def _gather(
                 is_postponed = not file_handover.complete_handover(app_files.current(app))
         elif app.release is None and app.is_program and before is not None and before.release:
             lingering += _leave_releases(app_files)
-        others = pending.releases.keys() - {pending.replaced}
+        others = pending.releases.keys() - {pending.replaced, *pending.superseded}
         stayed = before is not None and before.release == app.release
         failed = bool(lingering and others and app.release is not None and stayed)
         notes = app_files.take_notes()
@@ -215,7 +234,16 @@ def _gather(
         if changed or (notes and not tell):
             app_files.save()
         commanded = frozenset(commanded).intersection(pending.releases)
-        return _Pass(notes, lingering, failed, commanded, is_postponed)
+        return _Pass(notes, lingering, failed, commanded, is_postponed, times)
+
+
+def _directory_times(app_files: AppFiles, commanded: Collection[str]) -> list[int | None]:
+    return [
+        time
+        for name, directory in app_files.pending.releases.items()
+        if name in commanded and app_files.has_release(name)
+        for time in app_files.release(name, directory).directory_times()
+    ]
 
 
 def _has_never_run_here(home: Path, app: App) -> bool:
@@ -229,11 +257,12 @@ def _has_never_run_here(home: Path, app: App) -> bool:
 
 def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> list[Process]:
     app_files, pending, static = current.app_files, current.app_files.pending, not app.is_program
+    pending.commanded = sorted({*pending.commanded, *commanded})
     lingering: list[Process] = []
     for name, directory in list(pending.releases.items()):
         ended = True
         if name != current.name and app_files.has_release(name):
-            replaced = name == pending.replaced
+            replaced = name == pending.replaced or name in pending.superseded
             if static:
                 parking.park_all(app_files.release(name, directory))
             else:
@@ -252,13 +281,15 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
             )
             if not static:
                 file_handover.link_parked_entries(source, current)
-            if replaced and not static:
+            if name == pending.replaced and not static:
                 SourceChange(source, current, app.cwd).preserve_dropped_files()
         if ended:
             del pending.releases[name]
             pending.gathered.append(name)
     if pending.replaced not in pending.releases:
         pending.replaced = None
+    pending.superseded = [name for name in pending.superseded if name in pending.releases]
+    pending.commanded = [name for name in pending.commanded if name in pending.releases]
     handover = current.handover  # it has the copies that count
     handover.carried, handover.inodes, handover.deleted = {}, {}, []
     current.save()

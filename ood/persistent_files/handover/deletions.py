@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ood.model.data.persistent_files import FileVersion
 from ood.persistent_files.core.file_changes import (
     belongs_to_release,
     is_link,
@@ -57,20 +58,63 @@ def delete_shipped(source: ReleaseTree, target: ReleaseTree) -> None:
 
 
 def repeat_late_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
-    """Repeat in the release ``target`` the deletions made in ``source`` since the handover."""
-    for path in set_aside_deleted(source):
-        for place in target.places(source.key(path)):
+    """Repeat in the release ``target`` the deletions made in ``source`` since the handover.
+
+    An old worker's deletion concerns only the version that it had. A command's, as in a shell that
+    stays open for days, concerns any version that is older than the deletion.
+    """
+    handover, data = source.handover, source.app_files.data
+    is_commanded = source.name in source.app_files.pending.commanded
+    unlinked = [source.key(path) for path in handover.linked if source.tree.status(path) is None]
+    set_aside_deleted(source)
+    for key in unlinked:
+        for place in target.places(key) if data.status(key) is None else ():
             if target.linked_key(place):
                 target.tree.remove(place)
-    for path in source.handover.carried.keys() - source.files.keys():
-        place = target.counterpart(path, source)
+    shipped = source.deleted - {*handover.deleted} if is_commanded else set()
+    for path in sorted((handover.carried.keys() - source.files.keys()) | shipped):
         if source.tree.status(path) is not None:  # it was being replaced
             continue
-        if source.resolve(path)[0] is source.tree and source.has_passed_on(path, target, place):
-            source.app_files.set_aside(target.tree, place, DELETED, move=True)
-            _remove_parents(target, place, source)
-        del source.handover.carried[path]
+        place = target.counterpart(path, source)
+        tree, inner = target.resolve(place)
+        if source.resolve(path)[0] is source.tree:
+            if source.is_carried_file(path, tree, inner):
+                _set_aside(target, place, source)
+            elif is_commanded and _is_deleted_later(source, path, tree.version(inner)):
+                if (renamed := _new_name(source, path)) is not None:
+                    source.tree.hard_link(tree, inner, renamed, replace=True)
+                _set_aside(target, place, source)
+        handover.carried.pop(path, None)
     delete_shipped(source, target)
+    for path in sorted(handover.empty, reverse=True):
+        if source.tree.status(path) is None:
+            handover.empty.remove(path)
+            _remove_parents(target, f"{target.counterpart(path, source)}/", source)
+
+
+def _set_aside(target: ReleaseTree, place: str, source: ReleaseTree) -> None:
+    tree, inner = target.resolve(place)
+    target.app_files.set_aside(tree, inner, DELETED, move=True)
+    if target.linked_key(place):
+        target.tree.remove(place)
+    _remove_parents(target, place, source)
+
+
+def _is_deleted_later(source: ReleaseTree, path: str, written: FileVersion | None) -> bool:
+    """Whether the directory that ``path`` is missing from has changed since a file was written."""
+    directory = next(filter(None, map(source.tree.status, (*parents(path), "."))))
+    return written is not None and written[0] <= directory.st_mtime_ns
+
+
+def _new_name(source: ReleaseTree, path: str) -> str | None:
+    """Return the path to which a missing file was renamed, if it was, and is unchanged."""
+    handover = source.handover
+    version = handover.carried.get(path) or source.shipped[path]
+    for other in source.changes.data - handover.carried.keys():
+        status = source.tree.status(other) if source.files[other] == version else None
+        if status is not None and handover.inodes.get(path, status.st_ino) == status.st_ino:
+            return other
+    return None
 
 
 def is_unlinked(path: str, source: ReleaseTree, place: str, target: ReleaseTree) -> bool:
@@ -148,6 +192,10 @@ def _remove(release: ReleaseTree, path: str, model: ReleaseTree) -> None:
 
 def _remove_parents(release: ReleaseTree, path: str, model: ReleaseTree) -> None:
     """Remove the empty directories above ``path`` that the release ``model`` lacks."""
-    release.tree.remove_empty(
-        above for above in parents(path) if not model.tree.status(model.counterpart(above, release))
-    )
+    for above in parents(path):
+        if model.tree.status(model.counterpart(above, release)):
+            return
+        tree, inner = release.resolve(above)
+        tree.remove_empty([inner])
+        if release.linked_key(above) and tree.status(inner) is None:
+            release.tree.remove(above)
