@@ -389,7 +389,7 @@ class MakingTests(ReleasesCase):
             )
             self.assertEqual(listed.found["script"], script)
             self.assertTrue((release / script).is_file())
-        self.assertIn(("fetching blog@latest", ""), self.progress)
+        self.assertIn(("fetching blog@1.2.0", ""), self.progress)
         shutil.rmtree(self.apps)
         error = await self.refused(ReleaseError, source="npm:none")
         self.assertIn("is not in the registry", error.message)

@@ -521,7 +521,7 @@ class SourceHintTests(HintCase):
 
     def test_hint_sets_a_secret_that_an_update_introduces(self) -> None:
         self.addCleanup(self.service.run, "delete", "panel", "--purge")
-        page = SERVER.replace("'ok'", "String(process.env.SESSION_SECRET)")
+        page = SERVER.replace("'ok'", "String(process.env.APP_SECRET)")
         self.service.ood("init", "panel", self.write("panel", server_js=SERVER))
         self.write("panel", server_js=page)
         done = self.service.run("update", "panel")
