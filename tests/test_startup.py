@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
+from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.startup import start_with_document
 from ood.errors import OodError, StartupError
-from ood.model.document import Document, Settings
-from ood.store.config_file import LastGoodDocument
+from ood.model.document import App, Document, Settings
+from ood.store.config_file import LastGoodDocument, encode
+
+SHOP = App(cwd="/srv/shop", script="server.js", port=3001, user="nobody")
 
 
 class StartupTests(SynchronousTestCase):
@@ -46,6 +49,26 @@ class StartupTests(SynchronousTestCase):
         ):
             self.assertEqual(self.start(text), 81)
         self.assertEqual(self.start('{"settings": {"httpPort": 83}}'), 83)
+
+    def default_apps(self, **apps: App) -> list[str]:
+        self.path.write_bytes(encode(Document(apps=apps)))
+        document = start_with_document(self.home, {}, self.listen).store.document
+        return [name for name, app in document.apps.items() if app.default]
+
+    def test_only_app_of_an_earlier_release_becomes_the_default_once(self) -> None:
+        LastGoodDocument(self.home).keep(Document(), Settings())
+        job = App(type="worker", cwd="/srv/shop", script="mail.js", user="nobody")
+        self.assertEqual(self.default_apps(shop=SHOP, mailer=job), ["shop"])
+        self.assertEqual(self.default_apps(shop=SHOP), [])
+
+    def test_one_of_two_apps_does_not_become_the_default(self) -> None:
+        LastGoodDocument(self.home).keep(Document(), Settings())
+        self.assertEqual(self.default_apps(shop=SHOP, blog=replace(SHOP, port=3002)), [])
+
+    def test_first_app_of_a_new_server_does_not_become_the_default(self) -> None:
+        self.default_apps()
+        LastGoodDocument(self.home).keep(Document(), Settings())
+        self.assertEqual(self.default_apps(shop=SHOP), [])
 
     def test_nothing_to_fall_back_on(self) -> None:
         """If the fallback fails too, the original error is reported."""

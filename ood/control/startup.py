@@ -24,6 +24,7 @@ from ood.model.deployment.release import data_directory
 from ood.model.document import Document, Settings
 from ood.model.schema import changed_settings
 from ood.store.config_file import FileStore, LastGoodDocument
+from ood.store.default_app import migrate_default_app
 from ood.system.users.app_users import home_of
 from ood.system.users.usernames import choose_username
 
@@ -56,6 +57,7 @@ def start_with_document(
     """
     working = LastGoodDocument(home).read()
     is_new = working is None and not (home / TOKEN_FILE).exists()
+    migrate_default_app(home, is_new=is_new)
     apps = str((home / APPS_DIRECTORY).resolve())
 
     def complete(before: Document, document: Document) -> Document:
