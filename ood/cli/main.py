@@ -16,10 +16,17 @@ import click
 
 from ood.api.types import URL_VARIABLE
 from ood.cli.commands import all_commands
+from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.text import escape_controls, one_line
 from ood.cli.root import COMPLETION_VARIABLE
-from ood.cli.session import DEGRADED, CommandInterruptedError, ExitStatus, Invocation
+from ood.cli.session import (
+    DEGRADED,
+    CommandContext,
+    CommandInterruptedError,
+    ExitStatus,
+    Invocation,
+)
 from ood.common.bootstrap import use_utf8
 from ood.errors import OodError, Remedy, mask_credentials
 from ood.model.remedies import REPEAT_INIT
@@ -72,7 +79,7 @@ def _replace_unencodable() -> None:
 
 def run(arguments: Sequence[str], invocation: Invocation) -> int:
     """Run an ``ood`` command line, print any error, and return the exit status."""
-    output = invocation.output
+    output, invocation.review = invocation.output, _review_losses
     try:
         _check_text(arguments)
         ood.main(
@@ -103,6 +110,12 @@ def run(arguments: Sequence[str], invocation: Invocation) -> int:
         _report_bug(output, error)
         return FAILED
     return DEGRADED if invocation.is_incomplete else DONE
+
+
+def _review_losses(session: CommandContext, error: ApiError) -> None:
+    from ood.cli.side_effects import review_losses  # only few commands need the prompts
+
+    review_losses(session, error)
 
 
 def _has_secret(arguments: Sequence[str]) -> bool:

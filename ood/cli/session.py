@@ -123,6 +123,7 @@ class Invocation:
     :ivar is_incomplete: whether the command succeeded only in part, and so exits with status 3.
     :ivar if_interrupted: a message to print if the user presses Ctrl-C now.
     :ivar accepted_losses: the values of ``--accept-loss``.
+    :ivar review: gets the API's refusal of a request, and returns only to have it repeated.
     """
 
     output: Output
@@ -134,6 +135,7 @@ class Invocation:
     is_incomplete: bool = False
     if_interrupted: str = ""
     accepted_losses: tuple[str, ...] = ()
+    review: Callable[[CommandContext, ApiError], None] | None = None
 
     @property
     def home_path(self) -> Path:
@@ -161,19 +163,14 @@ class Invocation:
 async def _with_effects(work: BoundCommand, session: CommandContext) -> None:
     """Run a command; then report the machines that its changes haven't reached."""
     session.client.accepted_losses = session.invocation.accepted_losses
-    session.client.review = partial(_review_losses, session)
+    if session.invocation.review:
+        session.client.review = partial(session.invocation.review, session)
     try:
         await work(session)
     except (OodError, ExitStatus):  # it may have changed something before
         await _report_effects(session)
         raise
     await _report_effects(session)
-
-
-def _review_losses(session: CommandContext, error: ApiError) -> None:
-    from ood.cli.side_effects import review_losses
-
-    review_losses(session, error)
 
 
 async def _report_effects(session: CommandContext) -> None:
