@@ -26,6 +26,7 @@ from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.auto_rollback import AutoRollback
 from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.withheld import DirectoryWatch
 from ood.control.housekeeping.disk_cleanup import DiskCleanup
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.service_upgrade import upgrade_if_idle
@@ -152,6 +153,9 @@ class Controller:
 
     def make_auto_rollback(self, actions: ActionLog) -> AutoRollback:
         return AutoRollback(self.deps, self.deployments, self.readiness, actions)
+
+    def make_directory_watch(self) -> DirectoryWatch:
+        return DirectoryWatch(self.deps, self.machines)
 
     def make_privacy(self, url_of: PublicUrl) -> PrivacyCommands:
         return PrivacyCommands(self.deps, self.settings, self._statuses, url_of)

@@ -53,6 +53,7 @@ from ood.model.deployment.command_line import correcting_source
 from ood.model.deployment.public_url import PublicUrl, public_url
 from ood.model.deployment.release import DeployOrder, Release, cache_directory, resolve_app
 from ood.model.document import App, Settings
+from ood.model.http.private_files import Withheld
 from ood.model.plan import Plan
 from ood.model.values.kinds import DURATION_MS_MAX
 from ood.model.values.revisions import ResolvedRef, Revision
@@ -172,6 +173,9 @@ class ReleaseStore(TaskService):
     def placed(self, name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``, and its mail server."""
         return resolve_app(str(self._apps), name, with_mail(app, self._settings()), self._deps.url)
+
+    async def withheld(self, name: str, app: App) -> Withheld:
+        return await self._deps.analyzer.withheld(name, app)
 
     def with_draft(
         self,

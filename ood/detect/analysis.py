@@ -5,13 +5,16 @@ from __future__ import annotations
 from msgspec.structs import replace
 
 from ood.detect.building.analysis import analyse_build
+from ood.detect.building.facts import ServingFacts
 from ood.detect.building.start import analyse_serving
 from ood.detect.core.project import Files, Project
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.facts import Facts
+from ood.detect.hosting.analysis import find_withheld
 from ood.detect.hosting.compose import compose_mode
+from ood.detect.hosting.facts import HostingFacts
 from ood.detect.orms.analysis import find_orms
-from ood.detect.request import BUILT, SOURCES, AnalysisRequest
+from ood.detect.request import BUILT, SERVED, SOURCES, AnalysisRequest
 from ood.detect.runtime.analysis import analyse_runtime
 from ood.detect.schema.analysis import analyse_schema, analyse_startup
 from ood.detect.source.index import index_mode
@@ -29,6 +32,9 @@ def analyse_project(files: Files, request: AnalysisRequest) -> Facts:
 
 def _analyse(files: Files, request: AnalysisRequest) -> Facts:
     facts = Facts()
+    if request.stage == SERVED:
+        hosting = HostingFacts(withheld=find_withheld(files, request))
+        return Facts(serving=ServingFacts(hosting=hosting))
     if request.stage == SOURCES:
         files, build = analyse_build(files, request)
         request = replace(request, directory=build.directory, base=build.base)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from ood.common import userfiles
@@ -55,6 +55,28 @@ class DiskFiles:
             return sorted(userfiles.names_in(path))[:NAMES_MAX] if path else ()
         except OSError:
             return ()
+
+    def walk(self, directory: str) -> Iterator[str]:
+        """Yield all files below a directory, except in hidden directories and ``node_modules``."""
+        if (top := self._resolve(directory)) is None:
+            return
+        real_top, followed = os.path.realpath(top), set[str]()
+
+        def is_listed(parent: str, name: str) -> bool:
+            if name == "node_modules" or (name.startswith(".") and name != ".well-known"):
+                return False
+            if not os.path.islink(path := os.path.join(parent, name)):
+                return True
+            real = os.path.realpath(path)  # only a link can publish a hidden directory
+            is_inside = real.startswith(f"{real_top}/")
+            is_new = is_inside and "/." in real.removeprefix(real_top) and real not in followed
+            followed.add(real)
+            return is_new
+
+        for parent, directories, names in os.walk(top, followlinks=True):
+            directories[:] = [name for name in directories if is_listed(parent, name)]
+            below = parent.removeprefix(top).strip("/")
+            yield from (os.path.join(below, name) for name in names)
 
     def _resolve(self, name: str) -> str | None:
         """Return the path of ``name``; None if it is outside of the tree."""

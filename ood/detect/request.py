@@ -12,6 +12,8 @@ BUILT = "built"
 """The same after their build: only what depends on its output is analysed."""
 RUNNING = "running"
 """An app without stored facts, whose settings say how it starts."""
+SERVED = "served"
+"""The files of an app as it is served: only what they withhold from visitors is analysed."""
 
 
 class StartScript(msgspec.Struct, frozen=True):

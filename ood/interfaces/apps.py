@@ -24,6 +24,7 @@ from ood.model.values.node_versions import NodeChoice
 
 if TYPE_CHECKING:
     from ood.model.data.persistent_files import DroppedFiles
+    from ood.model.http.private_files import Withheld
 from ood.model.document import App, Document
 
 T = TypeVar("T")
@@ -209,6 +210,9 @@ class IReleases(Interface):
 
     def placed(name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``."""
+
+    def withheld(name: str, app: App) -> Awaitable[Withheld]:
+        """Read what an app's release, or else its own directory, withholds from visitors."""
 
     def with_draft(
         name: str,

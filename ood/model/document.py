@@ -195,8 +195,19 @@ class App(AppSettings, frozen=True, dict=True):
             keys = tuple(key for key in keys if key != "redirects")
         if isinstance(self.concurrency, str):  # only a fixed limit has to count every request
             keys = tuple(key for key in keys if key != "concurrency")
+        if not self.unopened_paths:
+            keys = tuple(key for key in keys if key != "closedPaths")
         keys = tuple(key for key in keys if key != "basicAuthPaths")  # basicAuth is the reason
         return (*keys, "sticky") if self.sticky == "cookie" else keys
+
+    @property
+    def unopened_paths(self) -> dict[str, str]:
+        """The entries of ``closedPaths`` with a file that ``openPaths`` doesn't name for them."""
+        return {
+            path: files
+            for path, files in (self.closed_paths or {}).items()
+            if not {*files.split(",")} <= {*self.open_paths.get(path, "").split(",")}
+        }
 
     @property
     def redirected_hosts(self) -> tuple[str, ...]:

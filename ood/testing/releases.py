@@ -22,6 +22,7 @@ from ood.model.deployment.release import (
     resolve_app,
 )
 from ood.model.document import App
+from ood.model.http.private_files import Withheld
 from ood.model.plan import Plan
 
 T = TypeVar("T")
@@ -50,10 +51,14 @@ class MemoryReleases:
         self.config: dict[str, Any] = {}
         self.pruned: list[str | None] = []
         self.migrates = False
+        self.in_files = Withheld()
 
     def placed(self, name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``."""
         return resolve_app(self._apps, name, app)
+
+    async def withheld(self, name: str, app: App) -> Withheld:
+        return self.in_files
 
     def plan(self, name: str, app: App) -> Plan:
         return Plan()

@@ -36,6 +36,11 @@ class Tree:
         below = (name[len(above) :] for name in self.files if name.startswith(above))
         return sorted({name.split("/")[0] for name in below})
 
+    def walk(self, directory: str) -> Sequence[str]:
+        """Return all files below a directory, relative to it."""
+        above = f"{directory}/" if directory else ""
+        return [name.removeprefix(above) for name in self.files if name.startswith(above)]
+
 
 def package(*dependencies: str, dev: Sequence[str] = (), **values: Any) -> dict[str, Any]:
     """Return a package.json with these dependencies and the extra keys in ``values``."""

@@ -27,8 +27,7 @@ class RuleTests(SynchronousTestCase):
 
     def redirects(self, *lines: str) -> tuple[dict[str, str], list[str]]:
         settings, left_out = self.translate({"public/_redirects": "\n".join(lines)})
-        self.assertEqual(settings["redirects"].pop("/_redirects"), "410")
-        return settings["redirects"], left_out
+        return settings.get("redirects", {}), left_out
 
     def test_first_matching_rule_wins(self) -> None:
         found = self.redirects("/a/* /b/:splat 302 # moved", "/a/c /d")
@@ -37,6 +36,15 @@ class RuleTests(SynchronousTestCase):
     def test_only_a_forced_rule_hides_files(self) -> None:
         self.assertEqual(self.redirects("/menu /a", "/docs/* /b"), ({}, ["/docs/*"]))
         self.assertEqual(self.redirects("/docs/* /b 301!"), ({"/docs/*": "301 /b"}, []))
+
+    def test_forced_rule_for_all_paths_is_no_fallback(self) -> None:
+        found = self.translate({"public/_redirects": "/* /menu.html 200!"})
+        self.assertEqual(found, ({"rewrites": {"/*": "/menu.html"}}, []))
+
+    def test_single_page_application_keeps_its_scripts_despite_a_forced_rule(self) -> None:
+        page = {"public/index.html": '<script type="module" src="/main.js"></script>'}
+        found = self.translate(page | {"public/_redirects": "/* /index.html 200!"})
+        self.assertEqual(found, ({"fallback": "index.html"}, []))
 
     def test_final_slash_is_optional_unless_that_would_loop(self) -> None:
         found, _ = self.redirects("/a /b", "/c /c/")
@@ -50,8 +58,8 @@ class RuleTests(SynchronousTestCase):
         self.assertEqual(self.redirects(*lines), ({}, [line.split()[0] for line in lines]))
 
     def test_rules_beyond_the_limit_are_reported(self) -> None:
-        found, left_out = self.redirects(*(f"/{n} /new" for n in range(LIST_LENGTH_MAX)))
-        self.assertEqual((len(found), len(left_out)), (LIST_LENGTH_MAX - 1, 1))
+        found, left_out = self.redirects(*(f"/{n} /new" for n in range(LIST_LENGTH_MAX + 1)))
+        self.assertEqual((len(found), len(left_out)), (LIST_LENGTH_MAX, 1))
 
     def test_headers_by_directory_and_extension(self) -> None:
         text = "/docs/*\n  Vary: A\n  vary: B\n/*.js\n  X-A: 1\n/\n  X-B: 2\n/*\n  Upgrade: no"
@@ -80,7 +88,6 @@ class RuleTests(SynchronousTestCase):
 
     def test_malformed_files_set_nothing(self) -> None:
         for files in (
-            {"netlify.toml": "[[redirects"},
             {"netlify.toml": "build = 1\nheaders = [{values = 2}]\nredirects = [{from = 3}, 4]"},
             {"vercel.json": {"redirects": [{}], "rewrites": 1, "headers": [{"headers": [{}]}]}},
         ):

@@ -358,6 +358,10 @@ if TYPE_CHECKING:
         basicAuthPreflights: bool
         basicAuthHeader: bool
         directPort: bool
+        closedPaths: NotRequired[dict[str, str] | None]
+        openPaths: NotRequired[dict[str, str]]
+        hiddenFiles: NotRequired[list[str]]
+        publicFiles: NotRequired[list[str]]
         cronJobs: dict[str, AppCronJob]
         backgroundWorkers: dict[str, str]
         runTasks: bool

@@ -15,6 +15,7 @@ from ood.control.apps.exposure import forward_auth_findings
 from ood.control.apps.guarded_store import Forced
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.withheld import with_withheld
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
     check_files,
@@ -40,12 +41,13 @@ from ood.model.access.auth_servers import auth_server_findings
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.other_sites import check_other_sites
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
-from ood.model.apps.types import PROXY
+from ood.model.apps.types import PROXY, STATIC
 from ood.model.conflicts import check_change, check_listeners
 from ood.model.data.engines import POSTGRES
 from ood.model.deployment.clones import check_isolated, new_password
 from ood.model.deployment.previews import preview_original
 from ood.model.document import App, Document, free_port, to_plain
+from ood.model.http.private_files import Withheld
 from ood.model.schema import (
     APP_KEYS,
     AT_START,
@@ -67,6 +69,8 @@ from ood.model.settings_history import head_of
 from ood.net import interfaces
 from ood.system.packages import install_packages
 from ood.system.requirements import create_extensions
+
+_DIRECTORY_KEYS = frozenset({"type", "cwd", "root"})
 
 
 class ConfigCommands:
@@ -209,8 +213,11 @@ class ConfigCommands:
             whole = changes if replaces else _completed(document.app(name), changes)
             changed = self.checked(self._with_changes(document, name, whole))
             require_consent(unasked_openings(document, changed, name, whole, replaces=replaces))
-            return changed
+            return changed if withheld is None else with_withheld(changed, name, withheld)
 
+        withheld: Withheld | None = None
+        if name is not None and _DIRECTORY_KEYS & set(changes):
+            withheld = await self._withheld(name, change(self._store.document).apps[name])
         warnings = []
         if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
             warnings = await self._provide(name, change(self._store.document).apps[name], changes)
@@ -239,6 +246,14 @@ class ConfigCommands:
             warnings += (f"{name}: {finding}" for finding in found)
         warnings += opened_access_warnings(before, after)
         return _with_warnings({**self.show(name), "changed": after != before}, warnings)
+
+    async def _withheld(self, name: str, app: App) -> Withheld | None:
+        """Read the other directory that a running static site is about to serve."""
+        before = self._store.document.app(name)
+        is_other = (app.type, app.cwd, app.root) != (before.type, before.cwd, before.root)
+        if is_other and app.type == STATIC and app.running and self._machines.runs_here(app):
+            return await self._deps.releases.withheld(name, app)
+        return None
 
     async def _provide(self, name: str, app: App, keys: Collection[str]) -> list[str]:
         """Install the packages and extensions that are about to be saved; return warnings."""

@@ -10,6 +10,7 @@ from ood.control.databases.checks import row_counts
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.machines import Machines
 from ood.errors import NotFoundError, Remedy, remedies_of
+from ood.model.access.closed_paths import CLOSED_PATH, closed_path_steps
 from ood.model.data.engines import SQL
 from ood.model.data.tables import has_own_tables
 from ood.model.document import App, Document, to_plain
@@ -104,7 +105,15 @@ class OpenSteps:
 
     def _open(self, name: str) -> list[PlanFinding]:
         app = self._store.document.apps.get(name)
-        if app is None or app.release is None or not self._machines.runs_here(app):
+        if app is None or not self._machines.runs_here(app):
+            return []
+        closing = (
+            step for step in closed_path_steps(name, app) if step.id not in app.dismissed_steps
+        )
+        return [*closing, *self._planned(name, app)]
+
+    def _planned(self, name: str, app: App) -> list[PlanFinding]:
+        if app.release is None:
             return []
         known = self._known.get(name)
         if known is None or known.release != app.release:
@@ -137,4 +146,6 @@ class OpenSteps:
 
 def _is_lasting(finding: PlanFinding) -> bool:
     """Whether a finding stays in the status. An earlier version's may have been done long ago."""
+    if finding.kind == CLOSED_PATH:  # the app's settings show what is left of it
+        return False
     return (finding.is_step or finding.warning) and finding.kind != UNCODED

@@ -20,6 +20,7 @@ from ood.errors import (
     InvalidError,
     NotFoundError,
 )
+from ood.model.access.closed_paths import with_closed_paths_of
 from ood.model.deployment.release import (
     Release,
 )
@@ -96,7 +97,9 @@ class ReleaseAccessRules:
 
         These are its coming one, and those of its components, which switch before or after it.
         """
-        others = [self._coming.get(name)]
+        others = [coming := self._coming.get(name)]
+        if coming is not None:
+            app = with_closed_paths_of(app, coming.found)
         for component in same_source_components(document, name):
             listed = self._releases.listed(component, document.app(component).release)
             others += [

@@ -24,6 +24,7 @@ from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import UpdateSnapshotPolicy
 from ood.control.deploying.verdicts import check_not_rolled_back
+from ood.control.deploying.withheld import check_closing
 from ood.control.machines import Machines
 from ood.control.outcome import home_page_fails, required_verification
 from ood.control.settings.provenance import configure_for_release, describe_release_settings
@@ -104,6 +105,7 @@ class ExistingAppTarget:
             await self.switcher.check(self.name, release, self.order, is_new=True)
 
     async def compare(self, release: Release, *, is_built: bool) -> None:
+        await check_closing(self.deps, self.name, self.following(release))
         await self.gate.check_deployment(release, self.order, is_built=is_built)
 
     async def copy_ahead(self, risk: DataRisk) -> None:

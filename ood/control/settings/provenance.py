@@ -26,6 +26,7 @@ from ood.model.access.additions import (
     without_additions,
 )
 from ood.model.access.changes import admits_more
+from ood.model.access.closed_paths import closed_entries, paths_left_open
 from ood.model.access.tightening import LOOSENING_KEYS, tighten_value
 from ood.model.apps.variables import QUANTITY, is_plain_value
 from ood.model.data.engines import DIALECTS
@@ -189,7 +190,7 @@ def as_before_switch(name: str, app: App, before: App, release: Release | None) 
 
 
 def kept_rules_notes(name: str, app: App) -> Iterator[str]:
-    if keys := _kept_rules(app):
+    if keys := [key for key in _kept_rules(app) if key not in closed_entries(app.closed_paths)]:
         unset = (word for key in keys for word in ("--unset", key))
         yield (
             f"{name} keeps the access rules of {KEPT} ({', '.join(keys)}); to remove them: "
@@ -451,6 +452,8 @@ def configure_for_release(
         is_default = app.source is None and (order.source, order.ref) == (app.cwd, None)
         if not (is_default or (keeps_source and is_upload(order.source))):
             app = app.with_source(order.source, order.ref)
+    if order is not None and app.release is None and app.closed_paths is not None:
+        changes.update(closed_paths={}, hidden_files=())  # the release replaces its directory's
     changed = msgspec.structs.replace(app, **changes)
     if release is None and not app.origins:
         return changed, ()
@@ -462,7 +465,8 @@ def configure_for_release(
         declares = release.has_own_config or (release.commit and not release.prebuilt)
         kept = {} if declares and not (order.repeat or order.security) else None
     elif changed.release != app.release:
-        kept = _rules_to_keep(name, app, changed, release)
+        closed = closed_entries(paths_left_open(app, release.found))
+        kept = {**_rules_to_keep(name, app, changed, release), **closed}
     return with_release(name, changed, release, kept)
 
 

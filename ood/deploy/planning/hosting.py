@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from shlex import join, quote
 from typing import Any
 
@@ -12,7 +12,9 @@ from ood.deploy.planning.build import config_command
 from ood.deploy.planning.situation import Situation
 from ood.detect.hosting.facts import HOSTING_FILES, RULE_KEYS, HostingFacts, Unsupported
 from ood.errors import Remedy, mask_credentials
+from ood.model.access.closed_paths import CLOSED_PATHS, HIDDEN_FILES, closed_path_steps
 from ood.model.data.tables import abbreviate_names
+from ood.model.document import App, to_plain
 from ood.model.plan_findings import PlanFinding, plan_advice, plan_step
 from ood.model.project_config import read_project_config
 
@@ -33,6 +35,24 @@ def rule_settings(situation: Situation, facts: HostingFacts) -> dict[str, Any]:
         wanted = {key: earlier[key] for key in _FOR_ANY_LAYOUT if key in earlier} | wanted
     text = msgspec.json.encode(wanted).decode()
     return dict(read_project_config(situation.name, lambda _: text).config)
+
+
+def withheld_settings(situation: Situation, facts: HostingFacts) -> dict[str, Any]:
+    """Return the settings that withhold what the other hosts did."""
+    if situation.app.recipe:
+        return {}
+    closed, current = dict(facts.withheld.closed), situation.current
+    if current and situation.order.prebuilt:  # an artifact may lack the files
+        closed = current.found.get(CLOSED_PATHS, {}) | closed
+    wanted = {CLOSED_PATHS: closed, HIDDEN_FILES: [*facts.withheld.hidden]}
+    return {key: value for key, value in wanted.items() if value}
+
+
+def closing_steps(situation: Situation, settings: Mapping[str, Any]) -> Iterator[PlanFinding]:
+    """Yield the steps for the paths that a release with these ``settings`` closes."""
+    if closed := settings.get(CLOSED_PATHS):
+        plain = {**situation.project.config, **to_plain(situation.app), CLOSED_PATHS: closed}
+        yield from closed_path_steps(situation.name, msgspec.convert(plain, App))
 
 
 def hosting_findings(situation: Situation, facts: HostingFacts) -> Iterator[PlanFinding]:
@@ -101,18 +121,10 @@ def _finding(situation: Situation, group: Sequence[Unsupported]) -> PlanFinding:
             text = f"ood doesn't run serverless functions, so these don't work: {names}."
             fix = Remedy("have the developer move them into a server, then", _update(situation))
             return plan_step(kind, text, fix, evidence=evidence)
-        case "login":
-            text = f"Netlify required a login for {names}, but ood doesn't."
-            fix = Remedy("to require a password", f"ood password {quote(situation.name)} USER")
-            return plan_step(
-                kind, text, fix, evidence=evidence, done_by=["basicAuth", "forwardAuth"]
-            )
         case "rule":
             text = f"ood can't translate the rules for {names}, and leaves them out."
             fix = Remedy("to write your own", "ood help request-rules")
             return plan_advice(kind, text, fix, evidence=evidence)
-        case "service":
-            text = f"ood doesn't provide these Compose services: {names}."
         case _:
-            text = f"The rules in {names} are ignored because of a syntax error."
+            text = f"ood doesn't provide these Compose services: {names}."
     return plan_advice(kind, text, evidence=evidence)

@@ -12,7 +12,12 @@ from msgspec import structs
 from ood.deploy.planning.advice import how_to_set
 from ood.deploy.planning.build import config_command, edit_entry, question_error
 from ood.deploy.planning.frontend_api import LOCALHOST, local_ports
-from ood.deploy.planning.hosting import hosting_findings, rule_settings
+from ood.deploy.planning.hosting import (
+    closing_steps,
+    hosting_findings,
+    rule_settings,
+    withheld_settings,
+)
 from ood.deploy.planning.known_apps import sqlite_variables, uses_database_server
 from ood.deploy.planning.recorded_plan import EARLIER
 from ood.deploy.planning.request import (
@@ -305,6 +310,11 @@ class ServingDecision:
 
     def _add_hosting(self, *, is_built: bool) -> None:
         situation, facts = self._situation, self._facts.hosting
+        own = situation.declared("type")
+        has_visitors = (own.value if own else self.settings.get("type", NODE)) in {NODE, STATIC}
+        if has_visitors:
+            self.settings |= withheld_settings(situation, facts)
+            self._findings += closing_steps(situation, self.settings)
         self._findings += hosting_findings(situation, facts)
         if not situation.applies_hosting_files:
             return
@@ -314,8 +324,6 @@ class ServingDecision:
             self.directories = tuple(facts.volumes)
             text, place = f"create {', '.join(facts.volumes)}", min(facts.volumes.values())
             self._entries.append(edit_entry("volumes", text, place, DECLARED))
-        own = situation.declared("type")
-        has_visitors = (own.value if own else self.settings.get("type", NODE)) in {NODE, STATIC}
         if has_visitors and (is_built or situation.is_first):  # a build may add or shadow rules
             for key, value in rule_settings(situation, facts).items():
                 self._add_rules(key, value, facts.evidence.get(key, "the previous release"))

@@ -19,11 +19,13 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background, wait_shielded
 from ood.detect.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
 from ood.detect.facts import Facts
-from ood.detect.request import RUNNING, AnalysisRequest, StartScript
+from ood.detect.request import RUNNING, SERVED, AnalysisRequest, StartScript
 from ood.errors import OodError
+from ood.model.apps.types import STATIC
 from ood.model.deployment.release import FACTS, release_directory
 from ood.model.document import App, Document
-from ood.system.accounts import SystemUser, find_account
+from ood.model.http.private_files import Withheld
+from ood.system.accounts import SystemUser, find_account, owner_of
 from ood.system.runner import Runner
 
 OWN_DIRECTORY_SECONDS = 5.0
@@ -161,6 +163,29 @@ class Analyzer:
         expires = self._runner.clock.seconds() + OWN_DIRECTORY_SECONDS
         self._remembered[name] = _Remembered(app.release or app.cwd, version, expires, facts)
         return facts
+
+    async def withheld(self, name: str, app: App) -> Withheld:
+        """Read what the files of an app withhold from visitors now.
+
+        :raises OodError: they can't be read.
+        """
+        root = release_directory(self._apps, name, app.release) if app.release else app.cwd
+        request = AnalysisRequest(
+            stage=SERVED,
+            root=root,
+            app=name,
+            directory=app.directory if app.release else "",
+            only_files=app.type == STATIC,
+            site_root=app.root,
+            frontend=app.frontend or None,
+        )
+        try:
+            status = userfiles.status(root)
+        except OSError:
+            return Withheld()  # nothing is served either
+        is_foreign = os.geteuid() == 0 != status.st_uid and app.user is None
+        account = owner_of(status) if is_foreign else find_account(app.user, app.group)
+        return (await self.analyse(request, account)).serving.hosting.withheld
 
     def store(self, name: str, release: str, start: StartScript, facts: Facts) -> None:
         path = Path(release_directory(self._apps, name, release) + FACTS)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from ood.detect.core.project import Files
 
@@ -30,3 +30,7 @@ class FileOverlay:
         paths = (posixpath.split(path) for path in self._changes if self.has(path))
         added = (name for parent, name in paths if parent == directory)
         return sorted({*self._files.names(directory), *added})
+
+    def walk(self, directory: str) -> Iterable[str]:
+        """Return the files below a directory as they are before the changes."""
+        return self._files.walk(directory)

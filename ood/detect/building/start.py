@@ -24,7 +24,7 @@ from ood.detect.building.overlay import FileOverlay
 from ood.detect.building.serving import exists
 from ood.detect.core.plan import Copy, Question, Result, Server, Site
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.hosting.analysis import PUBLIC, analyse_hosting
+from ood.detect.hosting.analysis import PUBLIC, analyse_hosting, with_frontend
 from ood.detect.hosting.pages import moved_pages
 from ood.detect.request import AnalysisRequest, StartScript
 from ood.detect.source.imports import hashes_with_md4
@@ -63,7 +63,8 @@ def _with_hosting(facts: ServingFacts, project: Project, request: AnalysisReques
         root = PUBLIC  # until it is built
     if request.only_files and request.site_root:
         root = request.site_root
-    return replace(facts, hosting=analyse_hosting(project, facts.server, root))
+    hosting = analyse_hosting(project, facts.server, root, is_applied=request.hosting_files)
+    return replace(facts, hosting=hosting)
 
 
 def _expected(project: Project, request: AnalysisRequest, *, builds: bool) -> ServingFacts:
@@ -150,4 +151,7 @@ def _with_pages(
     if request.hosting_files and f"{EDIT}:pages" not in request.skipped:
         handed = moved_pages(project, server)[0] or handed
     pages = pages or frontends.unserved_frontend_directory(project, server, detection.detectors())
+    if served := pages or (handed.source if handed else ""):
+        withheld = with_frontend(facts.hosting.withheld, Project(project.files, served))
+        facts = replace(facts, hosting=replace(facts.hosting, withheld=withheld))
     return replace(facts, pages=pages, handed_pages=handed)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Protocol
 
@@ -31,6 +31,12 @@ class Files(Protocol):
 
     def names(self, directory: str) -> Sequence[str]:
         """Return the names in a directory, sorted; empty if there is none."""
+
+    def walk(self, directory: str) -> Iterable[str]:
+        """Return all files below a directory, relative to it.
+
+        Those in hidden directories and in ``node_modules`` are left out.
+        """
 
 
 class BrokenPackageError(ValueError):

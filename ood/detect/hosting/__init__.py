@@ -1,1 +1,1 @@
-"""Reads what a project tells other hosts: Docker Compose, Netlify and Vercel."""
+"""Reads what a project tells other hosts, such as Docker Compose, Netlify, Vercel and Apache."""

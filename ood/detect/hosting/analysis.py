@@ -3,30 +3,42 @@
 from __future__ import annotations
 
 from itertools import chain
+from urllib.parse import unquote
 
+from ood.detect.building.overlay import FileOverlay
 from ood.detect.core.plan import Server
-from ood.detect.core.project import Project
-from ood.detect.hosting import netlify, services, vercel
+from ood.detect.core.project import PACKAGE, Files, Project
+from ood.detect.hosting import forced_rules, middleware, netlify, services, vercel, web_servers
 from ood.detect.hosting.compose import applied_compose
-from ood.detect.hosting.facts import HostingFacts
+from ood.detect.hosting.facts import HostingFacts, Restriction
 from ood.detect.hosting.pages import moved_pages
-from ood.detect.hosting.rules import HostRedirect, RuleTranslator
-from ood.model.http.rules import GONE
+from ood.detect.hosting.published import PublishedFiles, closed_paths_of, url_paths
+from ood.detect.hosting.rules import RuleTranslator
+from ood.detect.hosting.server_scripts import find_server_scripts
+from ood.detect.request import AnalysisRequest
+from ood.model.http.private_files import Withheld
 
 PUBLIC = "public"
 """The directory whose files most frameworks publish as they are."""
 UNSUPPORTED_MAX = 2_000
 """Unsupported rules to report; a file may have 10,000 redirects, and facts are limited in size."""
+_RULE_FILES = (netlify.FILE, netlify.REDIRECTS, netlify.HEADERS, vercel.FILE)
 
 
-def analyse_hosting(project: Project, server: Server | None, root: str | None) -> HostingFacts:
-    """Read what a project tells Docker, Netlify and Vercel.
+def analyse_hosting(
+    project: Project, server: Server | None, root: str | None, *, is_applied: bool = True
+) -> HostingFacts:
+    """Read what a project tells Docker, Netlify, Vercel and other hosts.
 
     :param root: a static site's directory; None for other apps.
+    :param is_applied: whether the app gets the request rules.
     """
     rules, service = _rules(project, root), applied_compose(project).app
     dockerfile = moved_pages(project, server)[1] if server else ""
     files = {*chain(*rules.files.values()), dockerfile, service.file if service else ""}
+    if root is not None:
+        published = _published(project, root)
+        files.update(map(published.path, filter(published.has, _RULE_FILES)))
     unsupported = dict.fromkeys((*services.unprovided_services(project), *rules.unsupported))
     by_weight = sorted(unsupported, key=lambda each: each.kind == "rule")
     return HostingFacts(
@@ -36,17 +48,61 @@ def analyse_hosting(project: Project, server: Server | None, root: str | None) -
         volumes=services.missing_volumes(project) if root is None else {},
         pages=dockerfile,
         unsupported=tuple(by_weight[:UNSUPPORTED_MAX]),
+        withheld=_withheld(project, root, rules, is_applied=is_applied),
     )
 
 
+def find_withheld(files: Files, request: AnalysisRequest) -> Withheld:
+    """Return what the files of an app withhold, as it is served now."""
+    project = Project(files, request.directory)
+    if project.syntax_error(PACKAGE):  # which a static site doesn't mind
+        project = Project(FileOverlay(files, {project.path(PACKAGE): "{}"}), request.directory)
+    withheld = _without_rules(project, request.site_root if request.only_files else None)
+    if request.frontend is None:
+        return withheld
+    return with_frontend(withheld, Project(files, request.frontend))
+
+
+def _without_rules(project: Project, root: str | None) -> Withheld:
+    """Return what is withheld from an app that gets none of the other hosts' request rules."""
+    return _withheld(project, root, _rules(project, root), is_applied=False)
+
+
+def with_frontend(withheld: Withheld, pages: Project) -> Withheld:
+    """Add the paths that are restricted by the files among a server's built pages."""
+    both = (*withheld.closed.items(), *_without_rules(pages, ".").closed.items())
+    restrictions = (
+        Restriction(unquote(path), file) for path, files in both for file in files.split(",")
+    )
+    return Withheld(closed_paths_of(restrictions), withheld.hidden)
+
+
+def _withheld(
+    project: Project, root: str | None, rules: RuleTranslator, *, is_applied: bool
+) -> Withheld:
+    site = PublishedFiles(_published(project, root), is_project=root == "")
+    redirects = {rule: is_applied and is_same for rule, is_same in rules.redirects.items()}
+    restrictions = [
+        *rules.restrictions,
+        *middleware.find_restrictions(project, site.project, is_static=root is not None),
+        *web_servers.find_restrictions(project, site, is_static=root is not None),
+    ]
+    if root is None:
+        return Withheld(closed_paths_of((*restrictions, *forced_rules.of_server(redirects))))
+    scripts = find_server_scripts(site) if site.is_project else set()
+    closed, hidden = forced_rules.of_site(redirects, site)
+    return Withheld(
+        closed_paths_of((*restrictions, *closed)), url_paths(site.covering(scripts | hidden))
+    )
+
+
+def _published(project: Project, root: str | None) -> Project:
+    return Project(project.files, project.path(PUBLIC if root is None else root))
+
+
 def _rules(project: Project, root: str | None) -> RuleTranslator:
-    is_static = root is not None
-    published = Project(project.files, project.path(PUBLIC if root is None else root))
+    is_static, published = root is not None, _published(project, root)
     rules = RuleTranslator(published if is_static else None)
-    # The other hosts don't serve these files, which may have passwords.
-    for name in (netlify.FILE, netlify.REDIRECTS, netlify.HEADERS, vercel.FILE):
-        if is_static and published.has(name):
-            rules.add(HostRedirect(f"/{name}", "", GONE, published.path(name), is_forced=True))
     for rule in chain(
         netlify.find_rules(project, published, is_static=is_static),
         vercel.find_rules(project, is_static=is_static),

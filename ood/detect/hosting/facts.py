@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, Literal
+from typing import Any, Literal, NamedTuple
 
 import msgspec
+
+from ood.model.http.private_files import Withheld
 
 HOSTING_FILES = "hostingFiles"
 """The setting that says whether ood applies them."""
@@ -20,10 +22,20 @@ class Unsupported(msgspec.Struct, frozen=True):
     :ivar variable: the one from which the app reads a service's address in production.
     """
 
-    kind: Literal["file", "rule", "proxy", "login", "form", "function", "service"]
+    kind: Literal["rule", "proxy", "form", "function", "service"]
     name: str
     evidence: str
     variable: str = ""
+
+
+class Restriction(NamedTuple):
+    """A path that another host's file may keep some visitors from, with everything below it.
+
+    :ivar path: as in a URL, but without escapes.
+    """
+
+    path: str
+    file: str
 
 
 class HostingFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -42,3 +54,4 @@ class HostingFacts(msgspec.Struct, frozen=True, kw_only=True):
     volumes: Mapping[str, str] = {}
     pages: str = ""
     unsupported: tuple[Unsupported, ...] = ()
+    withheld: Withheld = Withheld()

@@ -11,7 +11,9 @@ from typing import Any
 import msgspec
 
 from ood.detect.core.project import Project, string_entries
-from ood.detect.hosting.facts import Unsupported
+from ood.detect.hosting.facts import Restriction, Unsupported
+from ood.detect.hosting.middleware import declared_paths
+from ood.detect.hosting.published import fixed_part, unreadable
 from ood.detect.hosting.rules import HostHeader, HostRedirect, HostRule, tables_in
 from ood.detect.source.index import index_of
 
@@ -21,13 +23,15 @@ PAGES_MAX = 500
 """Files to search for forms; those nearest to the top come first."""
 
 _FUNCTIONS = "/.netlify/"
+_CONDITIONS = frozenset({"role", "cookie", "country", "language"})
 _STATUS = re.compile(r"([0-9]{3})(!?)")
 _FORM = re.compile(
     r"""<form\b(?:=>|[^<>]){0,1000}?\s(?:data-)?netlify(?=[\s>=])(?!=["'{]?false)""", re.IGNORECASE
 )
 _COMMENT = re.compile(r"<!--.*?(?:-->|\Z)", re.DOTALL)
 _PAGE = r"\.(?:html?|[jt]sx|vue|svelte|astro|njk|liquid)\Z"
-_FUNCTION = re.compile(r"\w[\w-]*\.(?:[cm]?[jt]s|go)")
+_FUNCTION = re.compile(r"\w[\w-]*\.(?:[cm]?[jt]sx?|go)")
+_HAS_CONFIG = re.compile(r"export\s+const\s+config\b")
 _WRAPS_SERVER = re.compile(r"serverless-(?:http|express)|aws-lambda|hono/netlify")
 
 
@@ -35,8 +39,10 @@ def find_rules(project: Project, published: Project, *, is_static: bool) -> Iter
     """Yield Netlify's rules in their order, then the forms and functions that need Netlify."""
     file, settings = _configuration(project)
     if settings is None:
-        yield Unsupported("file", file, file)
+        yield Restriction("/", file)
         settings = {}
+    yield from unreadable(project, FILE)
+    yield from unreadable(published, REDIRECTS, HEADERS)
     yield from _redirects_file(published)
     for table in tables_in(settings.get("redirects")):
         yield from _redirect(table, file)
@@ -46,11 +52,12 @@ def find_rules(project: Project, published: Project, *, is_static: bool) -> Iter
         headers += (HostHeader(str(table.get("for")), name, text, file) for name, text in values)
     for header in headers:
         if header.name.lower() == "basic-auth":  # its value is passwords
-            yield Unsupported("login", header.source, header.file)
+            yield Restriction(fixed_part(header.source), header.file)
         elif is_static:  # Netlify adds none to a server's responses
             yield header
     yield from _forms(project)
     yield from _functions(project, settings, is_static=is_static)
+    yield from _edge_functions(project, settings, file)
 
 
 def _configuration(project: Project) -> tuple[str, Mapping[str, Any] | None]:
@@ -86,20 +93,24 @@ def _redirects_file(published: Project) -> Iterator[HostRule]:
 
 def _redirect(table: Mapping[str, Any], file: str) -> Iterator[HostRule]:
     source, target = (string_entries(table).get(key, "") for key in ("from", "to"))
-    conditions, status = table.get("conditions"), table.get("status", STATUS_DEFAULT)
-    if isinstance(conditions, dict) and "role" in map(str.lower, conditions):
-        yield Unsupported("login", source, file)
-    elif not (source and target and isinstance(status, int)):
+    status, conditions = table.get("status", STATUS_DEFAULT), _conditions(table)
+    is_forced, is_function = table.get("force") is True, target.startswith(_FUNCTIONS)
+    if "role" in conditions:
+        yield Restriction(fixed_part(source), file)
+    elif not (source and (target or is_forced) and isinstance(status, int)):
         yield Unsupported("rule", source, file)
-    elif not target.startswith(_FUNCTIONS):
+    elif is_forced or not is_function:
+        target = re.sub(r"/:splat$", "/*", _absolute(target)) if target else ""
         yield HostRedirect(
-            _absolute(source),
-            re.sub(r"/:splat$", "/*", _absolute(target)),
-            status,
-            file,
-            is_forced=table.get("force") is True,
-            has_conditions=bool(conditions or table.get("query")),
+            _absolute(source), target, status, file, is_forced, conditions, not is_function
         )
+
+
+def _conditions(table: Mapping[str, Any]) -> frozenset[str]:
+    conditions = table.get("conditions")
+    names = {*map(str.lower, conditions)} if isinstance(conditions, dict) else set()
+    kinds = {name if name in _CONDITIONS else "query" for name in names}
+    return frozenset(kinds | ({"query"} if table.get("query") else set()))
 
 
 def _absolute(path: str) -> str:
@@ -131,15 +142,38 @@ def _functions(
     project: Project, settings: Mapping[str, Any], *, is_static: bool
 ) -> Iterator[Unsupported]:
     build, own = string_entries(settings.get("build")), string_entries(settings.get("functions"))
-    for directory in (
-        own.get("directory") or build.get("functions") or "netlify/functions",
-        build.get("edge_functions") or "netlify/edge-functions",
-    ):
-        functions = Project(project.files, project.path(directory.strip("/")))
-        for name in functions.names():
-            inner = (each for each in functions.names(name) if each.startswith(("index.", name)))
-            for file in (name, *(f"{name}/{each}" for each in inner)):
-                if _FUNCTION.fullmatch(posixpath.basename(file)) and (
-                    is_static or not _WRAPS_SERVER.search(functions.text(file))
-                ):
-                    yield Unsupported("function", name.partition(".")[0], functions.directory)
+    directory = own.get("directory") or build.get("functions") or "netlify/functions"
+    for each in (directory, _edge_directory(settings)):
+        for name, file in _functions_in(project, each):
+            if is_static or not _WRAPS_SERVER.search(project.text(file)):
+                yield Unsupported("function", name, project.path(each.strip("/")))
+
+
+def _edge_directory(settings: Mapping[str, Any]) -> str:
+    return string_entries(settings.get("build")).get("edge_functions") or "netlify/edge-functions"
+
+
+def _functions_in(project: Project, directory: str) -> Iterator[tuple[str, str]]:
+    """Yield the name and file of each function in a directory."""
+    directory = directory.strip("/")
+    for name in project.names(directory):
+        path = f"{directory}/{name}"
+        inner = (each for each in project.names(path) if each.startswith(("index.", name)))
+        for file in (path, *(f"{path}/{each}" for each in inner)):
+            if _FUNCTION.fullmatch(posixpath.basename(file)):
+                yield name.partition(".")[0], file
+
+
+def _edge_functions(
+    project: Project, settings: Mapping[str, Any], file: str
+) -> Iterator[Restriction]:
+    """Yield the paths of edge functions, which run before anything is served."""
+    tables = [*map(string_entries, tables_in(settings.get("edge_functions")))]
+    for table in tables:
+        yield Restriction(fixed_part(table.get("path", "/")), file)
+    declared = {table.get("function") for table in tables}
+    for name, path in _functions_in(project, _edge_directory(settings)):
+        text = project.text(path)
+        if _HAS_CONFIG.search(text) or (name not in declared and "export default" in text):
+            paths = declared_paths(text, "path") or (() if name in declared else ("/",))
+            yield from (Restriction(each, project.path(path)) for each in paths)

@@ -13,7 +13,8 @@ from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from ood.detect.core.project import Project
-from ood.detect.hosting.facts import Unsupported
+from ood.detect.hosting.facts import Restriction, Unsupported
+from ood.detect.hosting.published import ORIGIN, without_origin
 from ood.errors import InvalidError
 from ood.model.http.rules import GONE
 from ood.model.http.urlpath import parse_pattern
@@ -25,13 +26,16 @@ EVERYTHING = "/*"
 _PATTERN = re.compile(r"[/=]:[A-Za-z]|:splat|[()|^]|\$\d")
 """A placeholder or regular expression."""
 _EXTENSIONS = re.compile(r"/?(?:\*\*/)?\*\.\(?([\w|]+)\)?")
-_ORIGIN = re.compile(r"https?://[^/]+")
+_OWN_SCRIPT = re.compile(r"""<script\b[^>]*\ssrc=["']?(?!\w*:?//)[\w./]""", re.IGNORECASE)
+_HOME = frozenset({"/", "/index.html"})
 
 
 class HostRedirect(NamedTuple):
     """A redirect or rewrite, whose paths have ``*`` for the rest of a path.
 
     :ivar is_forced: whether it also applies where a file exists.
+    :ivar conditions: what else it depends on, such as ``cookie`` or ``language``.
+    :ivar is_translatable: false if it only counts for what it may restrict.
     """
 
     source: str
@@ -39,7 +43,8 @@ class HostRedirect(NamedTuple):
     status: int
     file: str
     is_forced: bool = False
-    has_conditions: bool = False
+    conditions: frozenset[str] = frozenset()
+    is_translatable: bool = True
 
 
 class HostHeader(NamedTuple):
@@ -51,7 +56,7 @@ class HostHeader(NamedTuple):
     file: str
 
 
-HostRule = HostRedirect | HostHeader | Unsupported
+HostRule = HostRedirect | HostHeader | Unsupported | Restriction
 
 
 def tables_in(value: object) -> list[Mapping[str, Any]]:
@@ -64,11 +69,15 @@ class RuleTranslator:
 
     :param published: a static site's files; None for a server.
     :ivar files: those that each setting comes from.
+    :ivar redirects: all redirects and rewrites, each with whether the settings do the same.
     """
 
     def __init__(self, published: Project | None) -> None:
         self._published = published
         self._earlier: list[HostRedirect] = []
+        self._exemptions: list[str] = []
+        self.redirects: dict[HostRedirect, bool] = {}
+        self.restrictions: list[Restriction] = []
         self.settings: dict[str, Any] = {}
         self.files: dict[str, set[str]] = {}
         self.unsupported: list[Unsupported] = []
@@ -76,18 +85,39 @@ class RuleTranslator:
     def add(self, rule: HostRule) -> None:
         if isinstance(rule, Unsupported):
             self.unsupported.append(rule)
+        elif isinstance(rule, Restriction):
+            self.restrictions.append(rule)
+        else:
+            try:
+                if isinstance(rule, HostHeader):
+                    self._add_header(rule)
+                else:
+                    self._translate(rule)
+            except (ValueError, InvalidError):
+                self.unsupported.append(Unsupported("rule", rule.source, rule.file))
+
+    def _translate(self, rule: HostRedirect) -> None:
+        if self._is_fallback(rule):
+            rule = rule._replace(is_forced=False)
+        self.redirects.setdefault(rule, False)
+        if not rule.is_translatable:
             return
-        try:
-            if isinstance(rule, HostHeader):
-                self._add_header(rule)
-            else:
-                self._add_redirect(rule._replace(source=parse_pattern(rule.source)))
-        except (ValueError, InvalidError):
-            self.unsupported.append(Unsupported("rule", rule.source, rule.file))
+        if rule.source == rule.target and not rule.conditions:
+            self._exemptions.append(rule.source)
+        parsed = rule._replace(source=parse_pattern(rule.source))
+        self._add_redirect(parsed)
+        self.redirects[rule] = self._earlier[-1:] == [parsed] or self.redirects[rule]
+
+    def _is_fallback(self, rule: HostRedirect) -> bool:
+        """Whether a rule serves a single-page application, which it would break if forced."""
+        if not _serves_home(rule) or self._exemptions:
+            return False
+        page = self._published.text("index.html") if self._published else ""
+        return not page or _OWN_SCRIPT.search(page) is not None
 
     def add_slash_variants(self) -> None:
         """Let paths match with and without a final slash, as far as the settings have room."""
-        targets = {re.split("[?#]", _ORIGIN.sub("", rule.target))[0] for rule in self._earlier}
+        targets = {re.split("[?#]", without_origin(rule.target))[0] for rule in self._earlier}
         for rule in self._earlier:
             other = rule.source[:-1] if rule.source.endswith("/") else f"{rule.source}/"
             if other and other not in targets and "*" not in other and rule.status != GONE:
@@ -111,13 +141,17 @@ class RuleTranslator:
         source, target = rule.source, rule.target
         if source == target or any(_covers(each.source, source) for each in self._earlier):
             return
-        if rule.status == REWRITE and _ORIGIN.match(target):
+        if rule.status == REWRITE and ORIGIN.match(target):
             self.unsupported.append(Unsupported("proxy", source, rule.file))
             return
-        if rule.has_conditions or _PATTERN.search(f"{source} {target}"):
+        if rule.conditions or not target or _PATTERN.search(f"{source} {target}"):
             raise ValueError("it has a condition or placeholder")
-        if source == EVERYTHING and rule.status in {REWRITE, NOT_FOUND} and "*" not in target:
+        is_default = source == EVERYTHING and "*" not in target and not rule.is_forced
+        if is_default and rule.status in {REWRITE, NOT_FOUND}:
             self._add_default_page(rule)
+        elif _serves_home(rule) and self._exemptions and self._published:
+            self._add_default_page(rule)  # ``hiddenFiles`` has the files that aren't exempt
+            self._earlier.append(rule)
         elif rule.status == REWRITE and self._published is None and not _is_alias(rule):
             raise ValueError("its target is a function or file of the other host's layout")
         elif rule.is_forced or not self._may_exist(source):
@@ -128,9 +162,11 @@ class RuleTranslator:
             raise ValueError("it would hide existing files")
 
     def _check_reach(self, rule: HostRedirect) -> None:
+        if rule.is_forced and any(_covers(rule.source, path) for path in self._exemptions):
+            raise ValueError("ood would also apply it where an earlier rule serves the files")
         if rule.status == REWRITE:
             return
-        if rule.source in {"/", EVERYTHING} and _ORIGIN.match(rule.target):
+        if rule.source in {"/", EVERYTHING} and ORIGIN.match(rule.target):
             raise ValueError("it sends the other host's visitors away, perhaps to this server")
         rewrites = (each for each in self._earlier if each.status == REWRITE)
         if any(_covers(rule.source, each.source) for each in rewrites):
@@ -146,7 +182,7 @@ class RuleTranslator:
     def _add_default_page(self, rule: HostRedirect) -> None:
         if self._published is None or self.settings.keys() & {"fallback", "errorPages"}:
             return
-        is_home = rule.target in {"/", "/index.html"}  # which a build may yet create
+        is_home = rule.target in _HOME  # which a build may yet create
         page = "index.html" if is_home else self._file_at(rule.target)
         if not page:
             raise ValueError("there is no such page")
@@ -190,6 +226,11 @@ class RuleTranslator:
 def _with_header(known: Mapping[str, str], header: HostHeader) -> dict[str, str]:
     name = next((name for name in known if name.lower() == header.name.lower()), header.name)
     return {**known, name: " ".join(header.value.split())}
+
+
+def _serves_home(rule: HostRedirect) -> bool:
+    is_for_all = rule.source == EVERYTHING and not rule.conditions
+    return is_for_all and rule.status == REWRITE and rule.target in _HOME
 
 
 def _is_alias(rule: HostRedirect) -> bool:

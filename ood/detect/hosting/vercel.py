@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from itertools import takewhile
 from shlex import join
 from typing import Any
 
 from ood.detect.building.facts import DeclaredProcess
 from ood.detect.core.project import Project, string_entries
-from ood.detect.hosting.facts import Unsupported
+from ood.detect.hosting.facts import Restriction, Unsupported
+from ood.detect.hosting.published import fixed_part, unreadable
 from ood.detect.hosting.rules import (
     EVERYTHING,
     REWRITE,
@@ -32,6 +34,8 @@ _REST = re.compile(r"(?::\w+)?\(\.\*\)|:\w+\*|(?<=/)\.\*")
 _ALL_PAGES = re.compile(r"/(?::\w+)?\(\(\?!.*\)\.\*\)|/\[\^\.\]\+")
 """Matches sources for every path except an API's or assets', as single-page applications have."""
 _FUNCTION_PATH = re.compile(r"/?api(?:[/?]|$)")
+_SCRIPT = re.compile(r"[\w./-]+\.(?:[cm]?[jt]s|py|go|rb|php)")
+_HEADER_CONDITIONS = {"accept-language": "language", "x-vercel-ip-country": "country"}
 _HANDLER = re.compile(r"(?:export default|module\.exports =)[\w ]{0,60}\(_?req")
 _EXPORT = re.compile(r"export default|module\.exports|export [a-z ]{1,20}(?:GET|POST)\b")
 
@@ -63,15 +67,32 @@ def find_rules(project: Project, *, is_static: bool) -> Iterator[HostRule]:
     for table in tables_in(settings.get("headers")):
         source = _source(str(table.get("source")))
         for header in map(string_entries, tables_in(table.get("headers"))):
-            if _has_conditions(table):
+            if _conditions(table):
                 yield Unsupported("rule", source, file)
             else:
                 yield HostHeader(source, header.get("key", ""), header.get("value", ""), file)
+    yield from _guarding_routes(settings, file)
+    yield from unreadable(project, FILE)
+    if project.syntax_error(FILE):
+        yield Restriction("/", file)
     if is_static:
         yield from _routes(settings, file)
         yield from _functions(project)
-        if project.syntax_error(FILE):
-            yield Unsupported("file", file, file)
+
+
+def _guarding_routes(settings: Mapping[str, Any], file: str) -> Iterator[HostRule]:
+    """Yield those of ``routes`` that come before the files, and may refuse a visitor."""
+    for table in takewhile(lambda table: "handle" not in table, tables_in(settings.get("routes"))):
+        source, target = (string_entries(table).get(key, "") for key in ("src", "dest"))
+        status, conditions = table.get("status", REWRITE), _conditions(table)
+        is_function = _FUNCTION_PATH.match(target) or _SCRIPT.fullmatch(target)
+        is_gate = is_function and not (_FUNCTION_PATH.match(source) or _keeps_path(source, target))
+        if "middlewarePath" in table:
+            yield Restriction(fixed_part(source), file)
+        elif status != REWRITE or (conditions and target) or is_gate:
+            target = target or string_entries(table.get("headers")).get("Location") or "/"
+            rule = _redirect({"source": source, "destination": target}, status, file)
+            yield rule._replace(is_forced=True, conditions=conditions, is_translatable=False)
 
 
 def _routes(settings: Mapping[str, Any], file: str) -> Iterator[HostRule]:
@@ -99,7 +120,7 @@ def _redirect(table: Mapping[str, Any], status: object, file: str) -> HostRedire
         re.sub(r"/(?::\w+\*?|\$1)$", "/*", target if "/" in target else f"/{target}"),
         status if isinstance(status, int) and target else 0,
         file,
-        has_conditions=_has_conditions(table),
+        conditions=_conditions(table),
     )
 
 
@@ -107,8 +128,13 @@ def _source(pattern: str) -> str:
     return _REST.sub("*", pattern).replace("\\.", ".")
 
 
-def _has_conditions(table: Mapping[str, Any]) -> bool:
-    return bool(table.get("has") or table.get("missing"))
+def _conditions(table: Mapping[str, Any]) -> frozenset[str]:
+    kinds = {
+        _HEADER_CONDITIONS.get(each.get("key", "").lower()) or each.get("type", "header")
+        for each in map(string_entries, tables_in(table.get("has")))
+    }
+    missing = {string_entries(each).get("type") for each in tables_in(table.get("missing"))}
+    return frozenset(kinds | {"host" if kind == "host" else "missing" for kind in missing})
 
 
 def _functions(project: Project) -> Iterator[Unsupported]:

@@ -423,6 +423,13 @@ AUTH_SERVERS = object_of(
     {"type": "string"},
     parse_prefix,
 )
+FILES_BY_PATH = object_of(
+    lambda path, files: (parse_prefix(path), kinds.TEXT.parse(files)),
+    'an object such as {"/members": "_headers"}',
+    "--set openPaths./members FILE",
+    {"type": "string"},
+    parse_prefix,
+)
 HEADER_NAMES = kinds.list_of(
     lambda name: _header(HOP_BY_HOP | SET_BY_OOD)(kinds.as_text(name), "")[0],
     "header names such as Remote-User",

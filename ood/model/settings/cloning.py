@@ -29,6 +29,7 @@ _UNCHANGED = frozenset(
         *("responseTimeout", "maintenanceAllow", "backupExclude", "waitForDump"),
         *("releaseWatch", "autoRollback", "restartAfterOutage", "concurrency", "concurrencyExempt"),
         *("updateCheck", "updateChannel", "minimumReleaseAge", "deployPaths", "observedPorts"),
+        *("closedPaths", "openPaths", "hiddenFiles", "publicFiles"),
         *("setupPath", "ownLogin", "adminProbe", "adminProbeAnswer"),
         *("snapshots", "snapshotsKept", "snapshotRequired", "snapshotAtStart", "diagnostics"),
     }

@@ -775,3 +775,55 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             group=Group.ACCESS,
         ),
     ] = False
+    closed_paths: Annotated[
+        Mapping[str, str] | None,
+        Key(
+            rule_parsers.FILES_BY_PATH,
+            "Paths that another host's files may restrict, each with the names of those files.",
+            holds=Holds.NAMES,
+            set_by="ood deploy and ood start",
+            types=HTTP_TYPES,
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            proxied=True,
+            cacheable=True,
+        ),
+    ] = None
+    open_paths: Annotated[
+        Mapping[str, str],
+        Key(
+            rule_parsers.FILES_BY_PATH,
+            "Paths that are open although another host's files may restrict them, each with the "
+            "names of those files.",
+            holds=Holds.NAMES,
+            types=HTTP_TYPES,
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            group=Group.ACCESS,
+        ),
+    ] = {}
+    hidden_files: Annotated[
+        tuple[str, ...],
+        Key(
+            rule_parsers.PATHS,
+            "Paths of a static site's server scripts, and of files that a forced rule hides.",
+            holds=Holds.NAMES,
+            set_by="ood deploy and ood start",
+            types=HTTP_TYPES,
+            needs=Needs.NOTHING,
+            for_proxy=True,
+        ),
+    ] = ()
+    public_files: Annotated[
+        tuple[str, ...],
+        Key(
+            rule_parsers.PATHS,
+            "Path prefixes at which ood also serves server code, dumps, env files and other "
+            "hosts' configuration.",
+            holds=Holds.NAMES,
+            types=(NODE, STATIC),
+            needs=Needs.NOTHING,
+            for_proxy=True,
+            group=Group.ACCESS,
+        ),
+    ] = ()

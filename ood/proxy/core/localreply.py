@@ -150,6 +150,11 @@ def forbidden() -> LocalReply:
     return LocalReply(403, "Access from your address is not allowed.")
 
 
+def closed() -> LocalReply:
+    """Return the 403 response for a path that another host's files restrict."""
+    return LocalReply(403, "This page is closed until an administrator opens it.")
+
+
 def private() -> LocalReply:
     """Return the 403 response for a visitor who hasn't opened a private app's link."""
     return LocalReply(403, "This site is private. Its administrator can give you a link to it.")

@@ -9,7 +9,9 @@ from dataclasses import replace
 
 import msgspec
 
+from ood.model.access.closed_paths import closed_paths
 from ood.model.document import BY_HAND, App
+from ood.model.http.path_variants import RuleScope
 from ood.model.http.rules import GONE, AuthCheck, PathRule, auth_server_of, rate_of
 from ood.model.http.urlpath import ROOT, UrlPath, read_target
 from ood.proxy.core import localreply
@@ -49,6 +51,7 @@ from ood.proxy.core.rules.preflight import (
     grants_preflights,
     is_preflight,
 )
+from ood.proxy.core.static.paths import FileName
 from ood.proxy.rules.crawlers import BlockedCrawlers
 
 CHECKED_BY_REQUEST = frozenset(
@@ -128,7 +131,8 @@ class AppRules:
         self.name = self.certification = name
         self.app = app
         self.parent = parent
-        self.restricts_paths = bool(parent) or app.restricts_paths
+        self._closed = [RuleScope(path) for path in closed_paths(app)]
+        self.restricts_paths = bool(parent or self._closed) or app.restricts_paths
         self.every_request = bool(parent or app.proxied_because())
         self.redirected_hosts = frozenset(app.redirected_hosts)
         self.error_pages: Mapping[str, bytes] = {} if before is None else before.error_pages
@@ -169,10 +173,9 @@ class AppRules:
             or app.redirects
             or app.redirects_file
             or app.rewrites
-            or app.restricts_paths
+            or self.restricts_paths
             or app.uses_forward_auth
             or app.rules
-            or parent
         )
         hosts = (host for host in app.hosts(name) if not host.startswith("*"))
         self._own_host = next(hosts, name).encode()
@@ -228,9 +231,18 @@ class AppRules:
     def use_files(
         self, error_pages: Mapping[str, bytes], listed: FileRedirects | None, certification: str
     ) -> None:
+        for name, file in self.app.error_pages.items() if self._closed else ():
+            if not file.startswith("/") and self._is_closed_file(file):
+                error_pages = {key: page for key, page in error_pages.items() if key != name}
         for rules in (self, *self.below.values(), *self._ceilings.values()):
             rules.error_pages, rules.listed = error_pages, listed
             rules.certification = certification
+
+    def _is_closed_file(self, file: str) -> bool:
+        try:
+            return self.refuse_closed(read_target(FileName(file.encode()).target)) is not None
+        except ValueError:
+            return True
 
     def rules_at(self, path: UrlPath) -> list[AppRules]:
         """Return the rules for a path, then those that may concern it, which only restrict."""
@@ -272,6 +284,13 @@ class AppRules:
     def refuse_crawler(self, request: Request) -> LocalReply | None:
         is_blocked = self._crawlers.blocks(request)
         return self.customize_page(localreply.crawler_blocked()) if is_blocked else None
+
+    def refuse_closed(self, *paths: UrlPath) -> LocalReply | None:
+        """Return the refusal if some reading of one of ``paths`` is closed."""
+        for scope in self._closed:
+            if any(scope.may_cover(path.readings) for path in paths):
+                return self.customize_page(localreply.closed())
+        return None
 
     def needs_password(self, paths: Sequence[UrlPath]) -> bool:
         return self._basic_auth is not None and self._basic_auth.protects(paths)
@@ -440,6 +459,7 @@ def apply_rules(
         limiting = scopes + [rules for rules in behind if rules is not app_rules]
         scopes = scopes + behind
     stop = _access_refusal(scopes, peer, context) or here.redirect(request, peer, path)
+    stop = stop or app_rules.refuse_closed(path, rewritten)
     if stop is not None:
         return stop
     user, refused = _authenticate(scopes, request, paths, context)
@@ -537,7 +557,7 @@ def _check_routed(
     if isinstance(path, LocalReply):
         return [app_rules], "", path
     scopes = app_rules.rules_at(path)
-    stop = _access_refusal(scopes, peer, context)
+    stop = _access_refusal(scopes, peer, context) or app_rules.refuse_closed(path)
     if stop is not None:
         return scopes, "", stop
     return scopes, *_authenticate(scopes, moved, [path], context)

@@ -70,7 +70,11 @@ def check_file_access(
     try:
         known = _access_checks(_locations(by_app, routed, routed.request.target))
         for name in names:
-            own = _access_checks(_locations(by_app, routed, name.target))
+            locations = list(_locations(by_app, routed, name.target))
+            for app_rules, path in locations:
+                if (refusal := app_rules.refuse_closed(path)) is not None:
+                    return refusal
+            own = _access_checks(locations)
             around = (
                 _access_checks(_locations(by_app, routed, name.neighbour)) if name.derived else {}
             )

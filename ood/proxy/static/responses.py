@@ -14,8 +14,9 @@ from msgspec import structs
 from ood.model.apps.types import STATIC
 from ood.model.document import App, Document
 from ood.model.http.directories import ServedDirectory
+from ood.model.http.private_files import is_private_file
 from ood.model.http.rules import index_names
-from ood.model.http.urlpath import read_target
+from ood.model.http.urlpath import is_below, read_target
 from ood.proxy.core import localreply
 from ood.proxy.core.compress import file_compressors, is_compressible, rank_codings
 from ood.proxy.core.heads import Request, Response, without_length
@@ -68,6 +69,27 @@ _METHOD = LocalReply(
 )
 
 
+class PrivateFiles(msgspec.Struct, frozen=True):
+    """Decides which files of a site are withheld.
+
+    :ivar is_project: whether the site is a project's own directory.
+    :ivar hidden: ``hiddenFiles`` as paths of files, with a slash only in front.
+    :ivar public: the same for ``publicFiles``.
+    """
+
+    is_project: bool
+    hidden: tuple[bytes, ...]
+    public: tuple[bytes, ...]
+
+    def covers(self, path: bytes) -> bool:
+        """Whether the file at a path below the root is withheld."""
+        absolute = b"/" + path
+        is_private = is_private_file(path.decode("latin-1"), is_project=self.is_project) or any(
+            is_below(absolute, prefix) for prefix in self.hidden
+        )
+        return is_private and not any(is_below(absolute, prefix) for prefix in self.public)
+
+
 class StaticSite(msgspec.Struct, frozen=True):
     """The settings for serving a directory of static files.
 
@@ -78,6 +100,7 @@ class StaticSite(msgspec.Struct, frozen=True):
     :ivar running: whether the app is started.
     :ivar ask: opens its files where this process may not enter ``root``.
     :ivar served: its entry in ``directories``, if it is one.
+    :ivar private: the files that get 404.
     """
 
     root: str
@@ -88,6 +111,7 @@ class StaticSite(msgspec.Struct, frozen=True):
     running: bool = True
     ask: OpenByHelper | None = None
     served: ServedDirectory | None = None
+    private: PrivateFiles | None = None
 
 
 class FileResponse(msgspec.Struct, frozen=True):
@@ -176,7 +200,16 @@ def _site(app: App, opener: OpenerClient | None) -> StaticSite:
         app.cache_control.encode("ascii") if app.cache_control else None,
         app.running,
         None if opener is None else partial(opener.open_static_file, app.cwd),
+        private=PrivateFiles(
+            is_project=not (app.root or app.frontend),
+            hidden=_file_paths(app.hidden_files),
+            public=_file_paths(app.public_files),
+        ),
     )
+
+
+def _file_paths(prefixes: tuple[str, ...]) -> tuple[bytes, ...]:
+    return tuple(unquote_to_bytes(prefix).rstrip(b"/") for prefix in prefixes)
 
 
 def find_response(
@@ -294,7 +327,7 @@ class _Search(msgspec.Struct, frozen=True):
                 index.close()
         return _with_slash(requested.as_directory(self.below))
 
-    def _page(self, requested: StaticPath) -> FileResponse | None:
+    def _page(self, requested: StaticPath) -> FileResponse | LocalReply | None:
         """Serve the page requested without its extension, if it exists."""
         served = self.site.served
         if requested.directory or not requested.names or (served and served.or_app):
@@ -328,13 +361,18 @@ class _Search(msgspec.Struct, frozen=True):
             file = None
         return _MISSING if file is None else self._answer(fallback, file, derived=False)
 
-    def _answer(self, path: bytes, file: StaticFile, *, derived: bool = True) -> FileResponse:
+    def _answer(
+        self, path: bytes, file: StaticFile, *, derived: bool = True
+    ) -> FileResponse | LocalReply:
         """Build the response for an open file, honouring conditions, ranges and codings.
 
         :param derived: whether ``path`` follows from the requested one.
         """
         request, now = self.request, int(self.now)
-        found = file.path
+        found, private = file.path, self.site.private
+        if private is not None and (private.covers(path) or private.covers(found)):
+            file.close()
+            return _MISSING
         conditions = conditional.conditional_fields(request.fields)
         kind = media.media_type(path)
         if kind.endswith(CHARSET):

@@ -49,7 +49,7 @@ class HostingFileTests(SynchronousTestCase):
         pages = {"public/index.html": "Bakery", "public/404.html": "Sold out"}
         headers = {"public/_headers": "/*\n  X-A: 1\n/*.html\n  X-B: 2"}
         self.start(pages | headers | {"public/_redirects": "/old /\n/* /404.html 404"})
-        self.assertEqual(self.statuses("/", "/old", "/_redirects"), [200, 301, 410])
+        self.assertEqual(self.statuses("/", "/old", "/_redirects"), [200, 301, 404])
         visit = partial(get, self.service.http_port, HOST, Accept="text/html")
         wait_until(lambda: visit("/cake").body == b"Sold out", "the site's own error page")
         self.update({"public/_redirects": "/new /index.html 200"})

@@ -1,0 +1,49 @@
+"""Names the files of a static site that aren't meant for visitors."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+import msgspec
+
+_COPY = r"(?:\.(?:gz|br|zst|bz2|xz|zip|old|orig|save|swp|dist|\d+)|~)*"
+"""The suffixes of a compressed file, or of an editor's copy."""
+_PUBLISHED_CONFIGURATION = (
+    r"_headers|_redirects|_worker\.js|_routes\.json|netlify\.toml|vercel\.json"
+    r"|staticwebapp\.config\.json|web\.config|staticfile\.auth"
+)
+_CONFIGURATION = (
+    r"now\.json|firebase\.json|wrangler\.(?:toml|jsonc?)|fly\.toml|(?:app|render)\.ya?ml|procfile"
+    r"|dockerfile|(?:docker-)?compose(?:[.-]\w+)?\.ya?ml|ecosystem\.config\.c?js(?:on)?|caddyfile"
+    r"|(?:nginx|default|httpd)(?:[.-]\w+)?\.conf(?:\.template)?|php\.ini|.*ht(?:access|passwd)"
+)
+_SERVER_CODE = r".*\.(?:php\d?|phtml|inc|pyc?|rb|pl|f?cgi|as[hmp]x|asp|cshtml|jsp|cfm)"
+_DUMP = r".*\.(?:sql|dump|bak|bson|rdb|mdb|(?:db|sqlite)3?(?:-wal|-shm|-journal)?)"
+_ENV_FILE = r"(?:.*\.)?env(?:\.(?:local|prod|production|dev|development|staging|test))*"
+
+_IN_ANY_SITE = re.compile(f"(?:{_PUBLISHED_CONFIGURATION}){_COPY}", re.IGNORECASE)
+_IN_PROJECT = re.compile(
+    f"(?:{_PUBLISHED_CONFIGURATION}|{_CONFIGURATION}|{_SERVER_CODE}|{_DUMP}|{_ENV_FILE}){_COPY}",
+    re.IGNORECASE | re.DOTALL,
+)
+
+
+class Withheld(msgspec.Struct, frozen=True):
+    """What visitors must not get from an app.
+
+    :ivar closed: the setting ``closedPaths``.
+    :ivar hidden: the setting ``hiddenFiles``.
+    """
+
+    closed: Mapping[str, str] = {}
+    hidden: tuple[str, ...] = ()
+
+
+def is_private_file(path: str, *, is_project: bool) -> bool:
+    """Whether a file is a host's configuration or, in a project, server code, a dump or env file.
+
+    :param is_project: whether the site is a project's own directory, not one made for publishing.
+    """
+    names = _IN_PROJECT if is_project else _IN_ANY_SITE
+    return names.fullmatch(path.rpartition("/")[2]) is not None
