@@ -17,9 +17,9 @@ from ood.common.clock import to_rfc3339, wall_time
 from ood.deploy.core.releases import GitSource, is_ssh, parse_source
 from ood.deploy.releases.deploykeys import key_path
 from ood.errors import StoreError
-from ood.model.apps.secret_values import new_secret_value
 from ood.model.deployment.pushes import PushSecret, derive_push_secret
 from ood.model.document import App
+from ood.model.secret_values import new_secret_value
 
 DIRECTORY = "secrets"
 """Their directory in a saved app."""

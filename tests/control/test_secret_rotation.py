@@ -8,9 +8,9 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.settings.generated_secrets import generated_variables
-from ood.model.apps.secret_values import new_secret_value
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.document import FOUND, App
+from ood.model.secret_values import new_secret_value
 from ood.snapshots.app_secrets import AppSecrets
 
 

@@ -20,10 +20,10 @@ from ood.control.server_file.state import AppState, ServerState, stored_values
 from ood.deploy.core.releases import is_from_source
 from ood.errors import InvalidError, OodError
 from ood.events.action_log import ITSELF
-from ood.model.apps.secret_values import new_secret_value
 from ood.model.deployment.release import Release
 from ood.model.http.passwords import make_hash, verify
 from ood.model.schema import check_document
+from ood.model.secret_values import new_secret_value
 from ood.model.server_file import ServerPlan
 from ood.model.settings_history import RecordedChange, SettingsRecord, SettingValues, as_json
 from ood.recipes.shipped import catalog

@@ -12,13 +12,13 @@ from ood.detect.building.facts import START_COMMAND
 from ood.errors import Fault, InvalidError
 from ood.model.access.privacy import with_password_hint
 from ood.model.apps.recipes import RECIPE
-from ood.model.apps.secret_values import new_secret_value
 from ood.model.data.engines import REDIS, SQLITE
 from ood.model.deployment.release import DeployOrder
 from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.plan import SECRET, SKIP
 from ood.model.schema import APP_KEYS
+from ood.model.secret_values import new_secret_value
 from ood.recipes.checks import check_recipe
 from ood.recipes.format import PREFIX, Recipe, is_path, split_source, to_recipe
 from ood.recipes.revisions import record_of, stored_form, without_credentials

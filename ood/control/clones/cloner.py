@@ -33,7 +33,6 @@ from ood.errors import ConflictError, DataLossRiskError, LossyRemedy, Remedy
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.model import logins
 from ood.model.app_mail import mail_passwords
-from ood.model.apps.secret_values import with_own_variables
 from ood.model.data.backups import BackupInterruptedError
 from ood.model.data.env_references import SYSTEM_DIRECTORIES
 from ood.model.data.tables import abbreviate_names
@@ -41,6 +40,7 @@ from ood.model.deployment.clones import CloneOrder
 from ood.model.deployment.prebuilt import inherit_prebuilt, new_artifact_remedy
 from ood.model.deployment.release import FACTS, DeployOrder, data_directory, release_directory
 from ood.model.document import App, Document
+from ood.model.secret_values import with_own_variables
 from ood.snapshots.inventory import TOP_DIRECTORIES, used_paths
 from ood.snapshots.saved_app import SavedAppDirectory
 from ood.system.accounts import blocking_path, find_account

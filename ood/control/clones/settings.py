@@ -22,7 +22,6 @@ from ood.control.settings.provenance import without_release
 from ood.deploy.planning.frontend_api import ApiAddress
 from ood.detect.building.facts import API
 from ood.model.access.grants import NO_GRANT
-from ood.model.apps.secret_values import new_secret_value
 from ood.model.apps.types import BUILT, NODE
 from ood.model.apps.variables import is_credential
 from ood.model.deployment.clones import CloneOrder, PreviewOrder
@@ -33,6 +32,7 @@ from ood.model.http.rules import headers_with
 from ood.model.logins import Login
 from ood.model.schema import changed_app, check_app
 from ood.model.secrecy.values import RANDOM
+from ood.model.secret_values import new_secret_value
 from ood.model.security import outgoing
 from ood.model.settings.cloning import COPIED, REWRITTEN, TASKS, clone_takes_from_release
 from ood.model.values import placeholders

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from ood.detect.variables.facts import KeyUse, SigningKey
-from ood.model.apps.secret_values import new_secret_value
 from ood.model.apps.variables import is_build_time_variable
+from ood.model.secret_values import new_secret_value
 
 _KEY_PAIR = re.compile(r"BEGIN |\ALS0tLS1|\A\{|\.(?:pem|key)\Z")
 """A key in PEM, also in Base64, as a JWK or in a file. No random text can take its place."""

@@ -16,10 +16,10 @@ from ood.control.settings.generated_secrets import generated_variables
 from ood.databases.service import Databases
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IStore
-from ood.model.apps.secret_values import new_secret_value, with_own_variables
 from ood.model.apps.variables import ACTIONS_KEY
 from ood.model.document import Document
 from ood.model.logins import Login
+from ood.model.secret_values import new_secret_value, with_own_variables
 from ood.model.security.findings import INTRUSION, SecurityFinding
 from ood.model.security.incidents import RotationResult
 from ood.snapshots.app_secrets import AppSecrets

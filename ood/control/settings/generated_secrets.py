@@ -5,9 +5,9 @@ from __future__ import annotations
 from msgspec import structs
 
 from ood.detect.core.project import string_entries
-from ood.model.apps.secret_values import has_checksum, has_generated_form, with_own_variables
 from ood.model.deployment.release import Release
 from ood.model.document import FOUND, App
+from ood.model.secret_values import has_checksum, has_generated_form, with_own_variables
 
 
 def generated_variables(app: App) -> list[str]:

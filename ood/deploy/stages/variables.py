@@ -9,7 +9,7 @@ from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import plan_variables
 from ood.deploy.releases.dependencies import BuildDependencies
 from ood.deploy.releases.steps import StepRunner
-from ood.model.apps.secret_values import first_secret_value, new_secret_value
+from ood.model.secret_values import first_secret_value, new_secret_value
 from ood.model.values.placeholders import DATA
 
 MKDIR_SECONDS_MAX = 60.0

@@ -26,12 +26,12 @@ from ood.databases.clients import InterruptedLoadError
 from ood.databases.logins import includes_database
 from ood.errors import DataLossRiskError, OodError, Remedy, UnavailableError
 from ood.events.consent import require_consent
-from ood.model.apps.secret_values import with_own_variables
 from ood.model.data.env_references import is_within
 from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion, rollback_command
 from ood.model.deployment.side_effects import asked_by_rollback, find_losses, holdings_of
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
+from ood.model.secret_values import with_own_variables
 from ood.persistent_files.service import rescue_written_files
 from ood.snapshots import referenced_files
 from ood.snapshots.inventory import CWD, RELEASE, borrowed_database_gaps
