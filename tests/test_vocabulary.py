@@ -38,7 +38,7 @@ RETIRED_IN_CODE = {
     "majority",
     "rights",
 }
-RELEASED_IN_CODE = {"AppConfinement", "ConfinementStatus", "confinement", "get_confinement"}
+RELEASED_IN_CODE = {"confinement", "get_confinement"}
 
 
 def messages(module: Path) -> Iterator[str]:

@@ -12,12 +12,12 @@ NOT_MOVED = "Not moved"
 NOT_RESTORED = "Not restored"
 
 
-def gap_text(gap: responses.Gap, lead: str = NOT_SAVED) -> str:
+def gap_text(gap: responses.DataGap, lead: str = NOT_SAVED) -> str:
     """Describe an item that a backup or restore omitted, as ``lead: app: text``."""
     return f"{lead}: {gap['app'] or 'the settings'}: {gap['text'].rstrip('.')}"
 
 
-def gap_lines(gaps: Iterable[responses.Gap], lead: str = NOT_SAVED) -> list[str]:
+def gap_lines(gaps: Iterable[responses.DataGap], lead: str = NOT_SAVED) -> list[str]:
     """Return a line for each item that a backup or restore omitted, with its remedy.
 
     :param lead: the prefix of each line.
@@ -26,7 +26,7 @@ def gap_lines(gaps: Iterable[responses.Gap], lead: str = NOT_SAVED) -> list[str]
 
 
 def report_gaps(
-    invocation: Invocation, gaps: Iterable[responses.Gap], lead: str = NOT_SAVED
+    invocation: Invocation, gaps: Iterable[responses.DataGap], lead: str = NOT_SAVED
 ) -> None:
     """Print the data that a backup, restore or move omitted; any makes the exit status 3.
 

@@ -75,8 +75,8 @@ FIELDS: Mapping[str, Schema] = {
     "WorkerStatus": {"machine": _MACHINE},
     "LogLine": {"machine": _MACHINE},
     "DeathReport": {"machine": _MACHINE},
-    "Resizing": {"machine": _MACHINE},
-    "Refusal": {"machine": _MACHINE},
+    "ScalingEvent": {"machine": _MACHINE},
+    "SandboxDenial": {"machine": _MACHINE},
     "DeathList": {"silent": _list_of(TEXT, "unreachable servers, whose crashes are missing.")},
 }
 """Additional properties of responses in a cluster, by schema."""

@@ -39,10 +39,10 @@ LISTS = {
     "BackupList": ("backups", "BackupSet"),
     "BuildList": ("builds", "Build"),
     "CertificateList": ("certificates", "CertificateStatus"),
-    "ConnectionsList": ("connections", "Connections"),
+    "ConnectionsList": ("connections", "ConnectionUsage"),
     "DatabaseList": ("databases", "Database"),
-    "GapList": ("gaps", "Gap"),
-    "SiteTrafficList": ("apps", "SiteTraffic"),
+    "GapList": ("gaps", "DataGap"),
+    "SiteTrafficList": ("apps", "AppTraffic"),
     "SettingsChangeList": ("changes", "SettingsChange"),
     "TokenList": ("tokens", "Token"),
     "SshKeyList": ("keys", "SshKey"),
@@ -51,7 +51,7 @@ LISTS = {
     "Catalog": ("apps", "CatalogApp"),
     "NodeList": ("versions", "NodeUse"),
     "NodeUpdateList": ("updates", "NodeUpdate"),
-    "KeptCopyList": ("copies", "KeptCopy"),
+    "SnapshotList": ("copies", "Snapshot"),
     "ReleaseList": ("releases", "Release"),
 }
 """Objects that wrap a single list: the list's key, and the schema of its items."""
@@ -74,11 +74,11 @@ def response_schemas() -> Schema:
         ),
         "BackupEvent": _steps(
             "the state of the backups, the restored apps, or an error",
-            result=_any_of("BackupStatus", "Restored"),
+            result=_any_of("BackupStatus", "RestoreResult"),
         ),
         "PlanEvent": _steps("the plans or an error", result=object_of({"plans": _PLANS})),
-        "CloneEvent": _steps("the clone or an error", result=reference("Cloned")),
-        "RehearsalEvent": _steps("the findings or an error", result=reference("Rehearsal")),
+        "CloneEvent": _steps("the clone or an error", result=reference("CloneResult")),
+        "RehearsalEvent": _steps("the findings or an error", result=reference("RehearsalResult")),
         "MemberMoveEvent": _steps("the result or an error", result=reference("MemberMoveResult")),
         "MoveEvent": _steps("the result or an error", result=reference("MoveState")),
         "BuildEvent": _any_of("Step", "Build"),
@@ -95,7 +95,10 @@ def response_schemas() -> Schema:
             additionalProperties=False,
         ),
         "Restoration": {
-            "allOf": [reference("Newcomer"), object_of({"backup": reference("Backup")})]
+            "allOf": [
+                reference("JoiningMachine"),
+                object_of({"backup": reference("ClusterBackup")}),
+            ]
         },
         "PushHook": object_of(
             {

@@ -7,7 +7,6 @@ import re
 import msgspec
 
 from ood.api.jsonschema import Schema, reference
-from ood.api.openapi.schema_names import with_released_names
 from ood.api.operations.account import Account, RecoveryCodes
 from ood.api.operations.ssh_keys import SshAccess
 from ood.api.operations.tokens import Token
@@ -159,7 +158,7 @@ def struct_schemas() -> Schema:
         ],
         ref_template="#/components/schemas/{name}",
     )
-    found = {name: _tidy(schema) for name, schema in with_released_names(models).items()}
+    found = {name: _tidy(schema) for name, schema in models.items()}
     found["WorkerStatus"]["properties"]["state"]["enum"] = list(WORKER_STATES)
     found["Action"]["properties"]["outcome"]["enum"] = list(OUTCOMES)
     found["Actor"]["properties"]["via"]["enum"] = list(CHANNELS)
@@ -168,7 +167,7 @@ def struct_schemas() -> Schema:
     found["CertificateStatus"]["properties"]["state"]["enum"] = list(CERTIFICATE_STATES)
     found["BackupStatus"]["properties"]["state"]["enum"] = list(BACKUP_STATES)
     found["Build"]["properties"]["state"]["enum"] = list(BUILD_STATES)
-    order = _order(found["Order"])
+    order = _order(found["DeployOrder"])
     config = {**reference("AppChanges"), "description": "The settings that the user specifies."}
     start = {"type": "boolean", "description": "Whether to start it, too."}
     recipe = {"type": "object", "description": "A new app's own recipe, for the source app:NAME."}
@@ -177,7 +176,7 @@ def struct_schemas() -> Schema:
     return {
         **found,
         "User": {**found["User"], "required": ["name"]},
-        "Order": order,
+        "DeployOrder": order,
         "PlanOrder": {**order, "properties": planned},
         "FirstOrder": {**order, "properties": first, "required": ["source"]},
     }

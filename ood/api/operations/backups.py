@@ -101,7 +101,7 @@ class BackupHandlers(BackupOperationGroup):
     @operation(
         "PUT /backups/place",
         "BackupStatus",
-        body="BackupPlace",
+        body="BackupRepository",
         errors=(404, 409, 507),
         place=RunsOn.THIS,
         action=ActionTemplate("Set the backup repository"),
@@ -125,7 +125,7 @@ class BackupHandlers(BackupOperationGroup):
     @operation(
         "POST /backups/saved",
         "BackupList",
-        body="BackupPlace",
+        body="BackupRepository",
         errors=(404, 409, 507),
         place=RunsOn.THIS,
         action=None,

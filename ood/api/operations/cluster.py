@@ -230,7 +230,7 @@ class ClusterHandlers(OperationGroup):
         """Add the files that an app wrote on other members before a failover or recovery."""
         return await self._run(lambda: Deferred.fromCoroutine(self.merge(app)))
 
-    @operation("GET /cluster/backup", "Backup", errors=(404, 503), place=RunsOn.ANY)
+    @operation("GET /cluster/backup", "ClusterBackup", errors=(404, 503), place=RunsOn.ANY)
     async def get_cluster_backup(self, _request: WebRequest) -> object:
         """The cluster's shared state, including the private keys of certificates."""
         return await self._admin.backup()

@@ -121,7 +121,7 @@ class DatabaseHandlers(OperationGroup):
 
     @operation(
         "POST /apps/{app}/databases/{engine}/remove",
-        "Replaced",
+        "ReplacementResult",
         body=REMOVAL,
         errors=(409, 502),
         place=RunsOn.DATABASE,
@@ -192,7 +192,7 @@ class DatabaseHandlers(OperationGroup):
 
     @operation(
         "PUT /apps/{app}/databases/{engine}/content",
-        "Replaced",
+        "ReplacementResult",
         body=DUMP,
         errors=(409, 502),
         place=RunsOn.DATABASE,

@@ -48,7 +48,7 @@ class IncidentHandlers(OperationGroup):
 
     @operation(
         "POST /apps/{app}/dismiss",
-        "Dismissed",
+        "DismissedAlerts",
         body=DISMISSAL,
         place=RunsOn.ALL,
         action=ActionTemplate("Dismiss the intrusion alerts of {app}"),
@@ -74,7 +74,7 @@ class IncidentHandlers(OperationGroup):
 
     @operation(
         "POST /apps/{app}/renew-secrets",
-        "Renewal",
+        "RotationResult",
         body=ROTATION,
         errors=(409,),
         place=RunsOn.DATA,

@@ -209,7 +209,7 @@ class MonitoringHandlers(OperationGroup):
 
     @operation(
         "GET /apps/{app}/history",
-        "History",
+        "StatsHistory",
         role=Role.VIEWER,
         query=HISTORY_QUERY,
         errors=(503,),
@@ -237,7 +237,7 @@ class MonitoringHandlers(OperationGroup):
 
     @operation(
         "GET /apps/{app}/traffic",
-        "SiteTraffic",
+        "AppTraffic",
         role=Role.VIEWER,
         errors=(503,),
         scope=Scope.APP,

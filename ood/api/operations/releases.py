@@ -75,7 +75,7 @@ _ANSWERS = json_type(
     valid=lambda answers: all(isinstance(one, str) for one in (answers or {}).values()),
 )
 _ORDER = RequestBody(
-    "Order",
+    "DeployOrder",
     {
         "source": _NAME,
         "ref": _NAME,
@@ -249,7 +249,7 @@ class ReleaseHandlers(AppChangeHandlers):
     @operation(
         "POST /apps/{app}/deploy",
         "DeployEvent",
-        body="Order",
+        body="DeployOrder",
         lines=True,
         query=DETACHED_QUERY,
         errors=(409, 502),

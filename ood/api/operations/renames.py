@@ -25,7 +25,7 @@ class RenameHandlers(OperationGroup):
 
     @operation(
         "POST /apps/{app}/rename",
-        "Renamed",
+        "RenameResult",
         body=RENAME,
         errors=(409, 502),
         place=RunsOn.THIS,

@@ -126,7 +126,7 @@ class ServiceHandlers(OperationGroup):
         """Replace the service by the installed version of ood. Apps keep running."""
         await self._run(self._controller.renew)
 
-    @operation("GET /confinement", "ConfinementStatus", place=RunsOn.THIS)
+    @operation("GET /confinement", "SandboxStatus", place=RunsOn.THIS)
     async def get_confinement(self, _request: WebRequest) -> object:
         """The sandbox features in effect on this server, and the sandboxed apps."""
         return self._controller.confinement()

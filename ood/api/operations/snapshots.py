@@ -80,7 +80,7 @@ class SnapshotHandlers(AppChangeHandlers):
 
     @operation(
         "GET /apps/{app}/copies",
-        "KeptCopyList",
+        "SnapshotList",
         role=Role.VIEWER,
         errors=(503,),
         scope=Scope.APP,
@@ -92,7 +92,7 @@ class SnapshotHandlers(AppChangeHandlers):
 
     @operation(
         "POST /apps/{app}/copies",
-        "KeptCopy",
+        "Snapshot",
         query=(STEPS,),
         errors=(409, 415, 507),
         place=RunsOn.DATA,

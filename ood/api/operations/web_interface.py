@@ -116,7 +116,7 @@ class WebInterfaceHandlers(OperationGroup):
         path = f"{UI_PATH}login?code={code}"
         return {"code": code, "path": path, "seconds": CODE_SECONDS}
 
-    @operation("GET /session", "Who", role=Role.VIEWER, scope=Scope.CALLER, place=RunsOn.THIS)
+    @operation("GET /session", "Caller", role=Role.VIEWER, scope=Scope.CALLER, place=RunsOn.THIS)
     async def get_session(self, request: WebRequest) -> object:
         """The user of the session, or the token, with its role and apps."""
         return self._shown(caller_of(request))

@@ -56,12 +56,12 @@ if TYPE_CHECKING:
         previewOf: str
         previewBranch: str
         previewExpires: str
-        replaced: Replaced | None
-        findings: list[Finding]
+        replaced: ReplacementResult | None
+        findings: list[SecurityFinding]
         problems: list[Problem]
         condition: str | None
         codedTrouble: list[Remark]
-        remarks: list[AppFinding]
+        remarks: list[Finding]
         machines: NotRequired[list[AppStatusMachine]]
 
     class AppCertificate(TypedDict):
@@ -164,13 +164,13 @@ if TYPE_CHECKING:
         major: str
         majorCommand: str
 
-    class Replaced(TypedDict):
+    class ReplacementResult(TypedDict):
         copy: str
         undo: str
         notes: list[str]
-        gaps: list[Gap]
+        gaps: list[DataGap]
 
-    class Gap(TypedDict):
+    class DataGap(TypedDict):
         app: str
         text: str
         hint: str
@@ -180,7 +180,7 @@ if TYPE_CHECKING:
         text: str
         command: str
 
-    class Finding(TypedDict):
+    class SecurityFinding(TypedDict):
         kind: str
         subject: str
         since: str
@@ -212,7 +212,7 @@ if TYPE_CHECKING:
         code: str
         text: str
 
-    class AppFinding(TypedDict):
+    class Finding(TypedDict):
         kind: str
         code: str
         subject: str
@@ -460,8 +460,8 @@ if TYPE_CHECKING:
     class DeathList(TypedDict):
         deaths: list[DeathReport]
         pattern: str
-        resizings: list[Resizing]
-        refusals: list[Refusal]
+        resizings: list[ScalingEvent]
+        refusals: list[SandboxDenial]
         needs: list[str]
         symptoms: list[str]
         lastErrors: list[str]
@@ -495,14 +495,14 @@ if TYPE_CHECKING:
         path: str
         ageMs: int | None
 
-    class Resizing(TypedDict):
+    class ScalingEvent(TypedDict):
         time: str
         workers: int
         before: int
         reason: str
         machine: NotRequired[str]
 
-    class Refusal(TypedDict):
+    class SandboxDenial(TypedDict):
         time: str
         action: str
         target: str
@@ -511,12 +511,12 @@ if TYPE_CHECKING:
         remedies: list[Remedy]
         machine: NotRequired[str]
 
-    class History(TypedDict):
+    class StatsHistory(TypedDict):
         stepSeconds: int
-        points: list[Point]
-        current: Point | None
+        points: list[HistoryPoint]
+        current: HistoryPoint | None
 
-    class Point(TypedDict):
+    class HistoryPoint(TypedDict):
         time: int
         requestsPerSecond: float
         errorsPerSecond: float
@@ -526,16 +526,16 @@ if TYPE_CHECKING:
         memoryBytes: int
 
     class SiteTrafficList(TypedDict):
-        apps: list[SiteTraffic]
+        apps: list[AppTraffic]
 
-    class SiteTraffic(TypedDict):
+    class AppTraffic(TypedDict):
         app: str
-        today: Tally
-        week: Tally
+        today: RequestTotals
+        week: RequestTotals
         hours: list[int]
         failingPaths: list[FailingPath]
 
-    class Tally(TypedDict):
+    class RequestTotals(TypedDict):
         requests: int
         errors: int
 
@@ -693,8 +693,8 @@ if TYPE_CHECKING:
         commit: Commit | None
         version: str
         build: bool
-        fixes: list[Fix]
-        tables: Tables | None
+        fixes: list[PackageFix]
+        tables: SchemaSetup | None
         missingDatabases: list[str]
         unusedDatabases: list[str]
         plan: Plan
@@ -719,13 +719,13 @@ if TYPE_CHECKING:
         author: str
         message: str
 
-    class Fix(TypedDict):
+    class PackageFix(TypedDict):
         package: str
         first: str
         version: str
         advisories: list[str]
 
-    class Tables(TypedDict):
+    class SchemaSetup(TypedDict):
         engines: list[str]
         step: str
         failure: str
@@ -737,12 +737,12 @@ if TYPE_CHECKING:
         doubt: NotRequired[str]
 
     class Plan(TypedDict):
-        entries: list[Entry]
+        entries: list[PlanEntry]
         findings: list[PlanFinding]
         suggestions: list[Suggestion]
         variables: list[VariableRow]
 
-    class Entry(TypedDict):
+    class PlanEntry(TypedDict):
         kind: str
         name: str
         value: str
@@ -844,7 +844,7 @@ if TYPE_CHECKING:
         packages: int
         skipped: list[str]
         holes: list[Vulnerability]
-        fixes: list[Fix]
+        fixes: list[PackageFix]
         pending: bool
         unsupported: bool
 
@@ -879,11 +879,11 @@ if TYPE_CHECKING:
         apps: list[str]
         partial: bool
         filesOnly: bool
-        gaps: list[Gap]
+        gaps: list[DataGap]
         fuller: str
         doubtful: bool
         inProgress: bool
-        failures: list[Gap]
+        failures: list[DataGap]
         excluded: list[str]
         hasLosses: bool
 
@@ -965,12 +965,12 @@ if TYPE_CHECKING:
         title: str
         text: str
 
-    class Cloned(TypedDict):
+    class CloneResult(TypedDict):
         app: AppStatus
         user: str
         password: str
 
-    class Rehearsal(TypedDict):
+    class RehearsalResult(TypedDict):
         migrationMs: int | None
         responses: dict[str, int]
         gone: list[str]
@@ -1016,7 +1016,7 @@ if TYPE_CHECKING:
         note: str
         password: str
 
-    class Renamed(TypedDict):
+    class RenameResult(TypedDict):
         app: AppStatus
         notes: list[str]
 
@@ -1143,16 +1143,16 @@ if TYPE_CHECKING:
         error: str
         id: str
 
-    class ConfinementStatus(TypedDict):
+    class SandboxStatus(TypedDict):
         landlock: int
         portsFault: str
         temporaryFault: str | None
         clonesFault: str
         sharesProcessors: bool
         hidesProcesses: bool
-        apps: list[AppConfinement]
+        apps: list[AppSandboxStatus]
 
-    class AppConfinement(TypedDict):
+    class AppSandboxStatus(TypedDict):
         name: str
         state: str
         ownUser: bool
@@ -1238,7 +1238,7 @@ if TYPE_CHECKING:
         path: str
         seconds: int
 
-    class Who(TypedDict):
+    class Caller(TypedDict):
         name: str
         readOnly: bool
         apps: NotRequired[list[str]]
@@ -1384,22 +1384,22 @@ if TYPE_CHECKING:
         error: str
         hint: str
         remedies: list[Remedy]
-        gaps: list[Gap]
+        gaps: list[DataGap]
         apps: dict[str, AppBackup]
         onlyRead: list[str]
         excluded: list[str]
         notShared: dict[str, str]
 
-    class Restored(TypedDict):
+    class RestoreResult(TypedDict):
         time: str
         sites: list[str]
         failed: dict[str, str]
         replaced: list[str]
         times: dict[str, str]
-        results: dict[str, Replaced]
+        results: dict[str, ReplacementResult]
         notes: list[str]
-        gaps: list[Gap]
-        unrestored: list[Gap]
+        gaps: list[DataGap]
+        unrestored: list[DataGap]
         done: list[str]
         otherParts: dict[str, list[str]]
         down: dict[str, str]
@@ -1449,9 +1449,9 @@ if TYPE_CHECKING:
         needsRelease: bool
 
     class ConnectionsList(TypedDict):
-        connections: list[Connections]
+        connections: list[ConnectionUsage]
 
-    class Connections(TypedDict):
+    class ConnectionUsage(TypedDict):
         app: str
         title: str
         used: int
@@ -1472,10 +1472,10 @@ if TYPE_CHECKING:
     class DatabaseSize(TypedDict):
         bytes: int
 
-    class Dismissed(TypedDict):
-        signs: list[Finding]
+    class DismissedAlerts(TypedDict):
+        signs: list[SecurityFinding]
 
-    class Renewal(TypedDict):
+    class RotationResult(TypedDict):
         renewed: list[str]
         failed: list[str]
         notes: list[str]
@@ -1539,7 +1539,7 @@ if TYPE_CHECKING:
         conflicts: int
         missed: list[str]
 
-    class Backup(TypedDict):
+    class ClusterBackup(TypedDict):
         version: str
         made: str
         document: dict[str, object]
@@ -1551,9 +1551,9 @@ if TYPE_CHECKING:
     class AddressStatus(TypedDict):
         address: str
         machines: list[str]
-        troubles: dict[str, Trouble]
+        troubles: dict[str, AddressFault]
 
-    class Trouble(TypedDict):
+    class AddressFault(TypedDict):
         code: str
         reason: str
         hint: str
@@ -1562,7 +1562,7 @@ if TYPE_CHECKING:
         standbys: list[StandbyStatus]
 
     class GapList(TypedDict):
-        gaps: list[Gap]
+        gaps: list[DataGap]
 
     class BackupList(TypedDict):
         backups: list[BackupSet]
@@ -1571,9 +1571,9 @@ if TYPE_CHECKING:
         name: str
         time: str
         machine: str
-        sites: list[SavedSite]
+        sites: list[BackedUpApp]
 
-    class SavedSite(TypedDict):
+    class BackedUpApp(TypedDict):
         name: str
         bytes: int
 
@@ -1581,14 +1581,14 @@ if TYPE_CHECKING:
         label: str
         machine: str
         until: str
-        sites: list[PlannedSite]
+        sites: list[AppToRestore]
         settings: str | None
         missing: list[str]
         done: list[str]
         otherParts: dict[str, list[str]]
         packages: list[list[str]]
 
-    class PlannedSite(TypedDict):
+    class AppToRestore(TypedDict):
         name: str
         time: str
         bytes: int
@@ -1601,7 +1601,7 @@ if TYPE_CHECKING:
         size: int
         release: str
         outside: list[str]
-        gaps: list[Gap]
+        gaps: list[DataGap]
         undo: str
         notes: list[str]
         httpPort: int
@@ -1611,7 +1611,7 @@ if TYPE_CHECKING:
         machine: str
         sources: list[str]
         notes: list[str]
-        gaps: list[Gap]
+        gaps: list[DataGap]
 
     class Effect(TypedDict):
         notInEffect: list[EffectNotInEffect]
@@ -1751,11 +1751,11 @@ if TYPE_CHECKING:
         tasks: NotRequired[list[TaskProgress]]
 
     class PlanChanges(TypedDict):
-        entries: list[Entry]
+        entries: list[PlanEntry]
         findings: list[PlanFinding]
         suggestions: list[Suggestion]
         variables: list[VariableRow]
-        removed: list[Entry]
+        removed: list[PlanEntry]
         omitted: int
         part: str
 

@@ -31,7 +31,7 @@ def list_deaths(app: str) -> Request[responses.DeathList]:
     return Request("GET", app_path(app, "deaths"))
 
 
-def get_history(app: str) -> Request[responses.History]:
+def get_history(app: str) -> Request[responses.StatsHistory]:
     return Request("GET", app_path(app, "history"))
 
 
@@ -39,7 +39,7 @@ def list_traffic() -> Request[responses.SiteTrafficList]:
     return Request("GET", "/traffic")
 
 
-def get_traffic(app: str) -> Request[responses.SiteTraffic]:
+def get_traffic(app: str) -> Request[responses.AppTraffic]:
     return Request("GET", app_path(app, "traffic"))
 
 
@@ -199,11 +199,11 @@ def get_catalog() -> Request[responses.Catalog]:
     return Request("GET", "/catalog")
 
 
-def clone_app(app: str) -> ProgressRequest[responses.Cloned]:
+def clone_app(app: str) -> ProgressRequest[responses.CloneResult]:
     return ProgressRequest("POST", app_path(app, "clones"))
 
 
-def rehearse_update(app: str) -> ProgressRequest[responses.Rehearsal]:
+def rehearse_update(app: str) -> ProgressRequest[responses.RehearsalResult]:
     return ProgressRequest("POST", app_path(app, "rehearsal"))
 
 
@@ -227,7 +227,7 @@ def publish_app(app: str) -> Request[responses.ChangedStatus]:
     return Request("POST", app_path(app, "publish"))
 
 
-def rename_app(app: str) -> Request[responses.Renamed]:
+def rename_app(app: str) -> Request[responses.RenameResult]:
     return Request("POST", app_path(app, "rename"))
 
 
@@ -279,7 +279,7 @@ def renew_service() -> Request[None]:
     return Request("POST", "/renew")
 
 
-def get_confinement() -> Request[responses.ConfinementStatus]:
+def get_confinement() -> Request[responses.SandboxStatus]:
     return Request("GET", "/confinement")
 
 
@@ -347,7 +347,7 @@ def make_login_code() -> Request[responses.LoginCode]:
     return Request("POST", "/login-code")
 
 
-def get_session() -> Request[responses.Who]:
+def get_session() -> Request[responses.Caller]:
     return Request("GET", "/session")
 
 
@@ -475,7 +475,7 @@ def list_file_backups(app: str) -> Request[responses.FileBackupList]:
     return Request("GET", app_path(app, "files/backups"))
 
 
-def restore_file(app: str) -> ProgressRequest[responses.BackupStatus | responses.Restored]:
+def restore_file(app: str) -> ProgressRequest[responses.BackupStatus | responses.RestoreResult]:
     return ProgressRequest("POST", app_path(app, "files/restore"))
 
 
@@ -523,7 +523,7 @@ def remove_database(app: str, engine: str) -> Request[None]:
     return Request("DELETE", app_path(app, f"databases/{segment(engine)}"))
 
 
-def remove_database_with_copy(app: str, engine: str) -> Request[responses.Replaced]:
+def remove_database_with_copy(app: str, engine: str) -> Request[responses.ReplacementResult]:
     return Request("POST", app_path(app, f"databases/{segment(engine)}/remove"))
 
 
@@ -543,11 +543,11 @@ def load_database(app: str, engine: str) -> Request[None]:
     return Request("POST", app_path(app, f"databases/{segment(engine)}/load"))
 
 
-def replace_database(app: str, engine: str) -> Request[responses.Replaced]:
+def replace_database(app: str, engine: str) -> Request[responses.ReplacementResult]:
     return Request("PUT", app_path(app, f"databases/{segment(engine)}/content"))
 
 
-def dismiss_signs(app: str) -> Request[responses.Dismissed]:
+def dismiss_signs(app: str) -> Request[responses.DismissedAlerts]:
     return Request("POST", app_path(app, "dismiss"))
 
 
@@ -555,7 +555,7 @@ def dismiss_step(app: str, step: str) -> Request[None]:
     return Request("DELETE", app_path(app, f"steps/{segment(step)}"))
 
 
-def renew_secrets(app: str) -> Request[responses.Renewal]:
+def renew_secrets(app: str) -> Request[responses.RotationResult]:
     return Request("POST", app_path(app, "renew-secrets"))
 
 
@@ -603,7 +603,7 @@ def merge_unsynced_files(app: str) -> Request[responses.MergedFiles]:
     return Request("POST", app_path(app, "unsynced/merge"))
 
 
-def get_cluster_backup() -> Request[responses.Backup]:
+def get_cluster_backup() -> Request[responses.ClusterBackup]:
     return Request("GET", "/cluster/backup")
 
 
@@ -671,7 +671,7 @@ def plan_restore() -> Request[responses.RestorePlan]:
     return Request("POST", "/backups/plan")
 
 
-def restore_backup() -> ProgressRequest[responses.Restored]:
+def restore_backup() -> ProgressRequest[responses.RestoreResult]:
     return ProgressRequest("POST", "/backups/restore")
 
 

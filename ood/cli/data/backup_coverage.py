@@ -9,7 +9,7 @@ from ood.model.security.sandbox import ON
 
 
 def coverage_limits(
-    status: responses.BackupStatus, sandbox: responses.ConfinementStatus
+    status: responses.BackupStatus, sandbox: responses.SandboxStatus
 ) -> Iterator[str]:
     """Yield a sentence for each reason why a backup isn't known to contain everything."""
     can_write_anywhere = {

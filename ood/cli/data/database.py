@@ -374,7 +374,7 @@ def load(
         async def work(session: CommandContext) -> None:
             request = routes.replace_database(app, await _engine_in_use(session, app, engine))
 
-            async def attempt(anyway: bool) -> responses.Replaced:
+            async def attempt(anyway: bool) -> responses.ReplacementResult:
                 with session.unstoppable("The load", app), session.waiting(f"loading {file}"):
                     body = {"path": path, "overwrite": anyway}
                     return await session.client.ask(request, body)
@@ -438,7 +438,7 @@ def remove(
             question = f"Detach {what}?" if found["external"] else question
             require_confirmation(session.output, question, _line(words, overwrite=overwrite))
 
-        async def attempt(anyway: bool) -> responses.Replaced:
+        async def attempt(anyway: bool) -> responses.ReplacementResult:
             with session.unstoppable("The removal", app), session.waiting(f"removing {what}"):
                 request = routes.remove_database_with_copy(app, found["engine"])
                 return await session.client.ask(request, {"overwrite": anyway})

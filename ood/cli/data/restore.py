@@ -72,7 +72,7 @@ class RestoreRunner:
         if not yes and not confirm(f"Restore {what}? {effect}", default=True):
             raise click.Abort
 
-    def _show_part(self, what: str, result: responses.Restored) -> None:
+    def _show_part(self, what: str, result: responses.RestoreResult) -> None:
         self._output.result(result, f"Restored {what}.")
         self._report_gaps(result)
         (replaced,) = result["results"].values()
@@ -124,7 +124,7 @@ class RestoreRunner:
         if not confirm(f"Restore now?{kept}", default=True):
             raise click.Abort
 
-    async def _attempt(self) -> responses.Restored:
+    async def _attempt(self) -> responses.RestoreResult:
         """Run the restore, retrying after installing a package or confirming an overwrite."""
         restore = partial(run_with_progress, self._session, routes.restore_backup(), self._order)
         while True:
@@ -157,7 +157,7 @@ class RestoreRunner:
                 self._output.error(error)
         return installed
 
-    def _ask_about(self, result: responses.Restored) -> bool:
+    def _ask_about(self, result: responses.RestoreResult) -> bool:
         """Ask about the apps that were left out to avoid a loss; return whether to try again."""
         if self._ask_to_overwrite({name: result["failed"][name] for name in result["unsafe"]}):
             return True
@@ -174,7 +174,7 @@ class RestoreRunner:
         self._order["overwrite"] += accepted
         return bool(accepted)
 
-    async def _show(self, result: responses.Restored) -> None:
+    async def _show(self, result: responses.RestoreResult) -> None:
         output = self._output
         if output.json:
             output.value(result)
@@ -192,12 +192,12 @@ class RestoreRunner:
         if restored := [app for app in apps if app["name"] in result["sites"]]:
             (await ask_findings(self._session)).about(result["sites"]).show(output, restored)
 
-    def _report_gaps(self, result: responses.Restored) -> None:
+    def _report_gaps(self, result: responses.RestoreResult) -> None:
         report_gaps(self._session.invocation, result["gaps"])
         report_gaps(self._session.invocation, result["unrestored"], NOT_RESTORED)
 
 
-def _raise_problems(result: responses.Restored) -> None:
+def _raise_problems(result: responses.RestoreResult) -> None:
     problems = [f"{name} could not be restored: {why}" for name, why in result["failed"].items()]
     problems += (f"{name} was restored, but {why}" for name, why in result["down"].items())
     if problems:
@@ -230,7 +230,7 @@ def _restored(times: Mapping[str, str]) -> Iterator[str]:
         yield f"Restored{' from an older backup,' if number else ''} {_as_of(time)}: {names}"
 
 
-def _unchanged(answer: responses.RestorePlan | responses.Restored) -> Iterator[str]:
+def _unchanged(answer: responses.RestorePlan | responses.RestoreResult) -> Iterator[str]:
     """Yield lines about the apps that a plan or a result leaves unchanged."""
     if answer["done"]:
         yield (
@@ -244,7 +244,9 @@ def _unchanged(answer: responses.RestorePlan | responses.Restored) -> Iterator[s
         )
 
 
-def _merged(first: responses.Restored, second: responses.Restored) -> responses.Restored:
+def _merged(
+    first: responses.RestoreResult, second: responses.RestoreResult
+) -> responses.RestoreResult:
     """Combine the results of two attempts; only the second one's failures count."""
     return {
         **second,

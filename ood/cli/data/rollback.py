@@ -134,7 +134,7 @@ async def retry_with_overwrite(
 
 
 def show_replacement_notes(
-    session: CommandContext, replaced: responses.Replaced, lead: str = NOT_RESTORED
+    session: CommandContext, replaced: responses.ReplacementResult, lead: str = NOT_RESTORED
 ) -> None:
     """Print the notes, omissions and undo command after an app's data has been replaced.
 

@@ -209,7 +209,7 @@ class _MoveCoordinator:
         self._here = MoveParticipant(session.client, steps, app)
         self._there = MoveParticipant(there, steps, app, peer.ssh.host)
         self._has_cut_over = False
-        self._gaps: Sequence[responses.Gap] = ()
+        self._gaps: Sequence[responses.DataGap] = ()
         self._heartbeat = PeriodicCall(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
     async def run(self) -> responses.MoveState:

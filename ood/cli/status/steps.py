@@ -9,12 +9,12 @@ from ood.cli.console.output import Output
 from ood.cli.console.text import pluralize
 
 
-def steps_of(status: responses.AppStatus) -> list[responses.AppFinding]:
+def steps_of(status: responses.AppStatus) -> list[responses.Finding]:
     return [remark for remark in status.get("remarks", ()) if remark.get("isStep")]
 
 
 def show_steps(
-    output: Output, app: str, steps: Sequence[responses.AppFinding | responses.Problem]
+    output: Output, app: str, steps: Sequence[responses.Finding | responses.Problem]
 ) -> None:
     """Print an app's steps, if it has any, each with its commands."""
     if not steps or output.json:

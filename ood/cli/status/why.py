@@ -179,11 +179,11 @@ def _without_pointer(finding: responses.Problem) -> responses.Problem:
     return {**finding, "command": "", "remedies": remedies}
 
 
-def _alerts_in(status: responses.AppStatus) -> list[responses.Finding]:
+def _alerts_in(status: responses.AppStatus) -> list[responses.SecurityFinding]:
     return [finding for finding in status.get("findings", ()) if finding["kind"] == INTRUSION]
 
 
-def _show_alerts(output: Output, app: str, alerts: Sequence[responses.Finding]) -> None:
+def _show_alerts(output: Output, app: str, alerts: Sequence[responses.SecurityFinding]) -> None:
     """Show intrusion alerts, and what to do about them."""
     if not alerts:
         return
@@ -197,7 +197,9 @@ def _show_alerts(output: Output, app: str, alerts: Sequence[responses.Finding]) 
     output.say()
 
 
-def _show_scaling_events(output: Output, app: str, events: Sequence[responses.Resizing]) -> None:
+def _show_scaling_events(
+    output: Output, app: str, events: Sequence[responses.ScalingEvent]
+) -> None:
     """Show how ood has changed the number of an app's workers."""
     for one in events:
         what = (
@@ -211,7 +213,7 @@ def _show_scaling_events(output: Output, app: str, events: Sequence[responses.Re
         output.say()
 
 
-def _show_denials(output: Output, app: str, denials: Sequence[responses.Refusal]) -> None:
+def _show_denials(output: Output, app: str, denials: Sequence[responses.SandboxDenial]) -> None:
     """Show the operations that the sandbox has denied."""
     for denial in denials:
         where = f" on {denial['machine']}" if "machine" in denial else ""
