@@ -13,7 +13,7 @@ class RemedyTests(SynchronousTestCase):
         remedies = (Remedy("start it", "ood start APP"), "wait; then try again")
         self.error = OodError("it failed", remedies).with_details("nothing was changed")
 
-    def test_hint_has_details_and_remedies_for_older_clients(self) -> None:
+    def test_hint_has_details_and_remedies_in_one_line(self) -> None:
         hint = "nothing was changed; start it: ood start APP; wait; then try again"
         self.assertEqual(self.error.json_fields()["hint"], hint)
 
@@ -26,7 +26,7 @@ class RemedyTests(SynchronousTestCase):
         fields = self.error.json_fields()
         self.assertEqual(ApiError(fields).json_fields(), fields)
 
-    def test_hint_of_an_older_service_is_one_remedy(self) -> None:
+    def test_hint_without_remedies_is_one_remedy(self) -> None:
         error = ApiError({"code": "failed", "message": "it failed", "hint": "this; or that"})
         self.assertEqual(error.remedies, (Remedy("this; or that"),))
 

@@ -40,7 +40,7 @@ ALIASES: Mapping[str, str] = {
     "upgrade": "update",
     "users": "user",
 }
-"""Former names, and equivalents of PM2, systemd, Docker, Heroku and git commands."""
+"""Other spellings, and equivalents of PM2, systemd, Docker, Heroku and git commands."""
 
 ALTERNATIVES: Mapping[str, str] = {
     "conf": "ood config",

@@ -11,31 +11,12 @@ FOLDERS = (GUIDES, REFERENCE, "internals")
 INSTALLED = "share/doc/ood"
 """Directory of the pages in an installation (``setup.cfg``)."""
 ALIASES = {
-    "assets": "static-files",
     "audit": "vulnerabilities",
     "cloudflare": "behind-cloudflare",
-    "cluster-changes": "cluster",
-    "cluster-rights": "cluster",
-    "confinement": "sandbox",
-    "edge-tests": "security-tests",
-    "files": "static-files",
     "jobs": "cron",
-    "moving": "migrating",
-    "page": "web-interface",
-    "placement": "cluster",
-    "plans": "plan",
-    "private-tmp": "sandbox",
-    "problems": "monitoring",
-    "public": "access",
-    "rehearsals": "staging",
-    "signs": "intrusions",
-    "sites": "request-rules",
-    "trouble": "troubleshooting",
-    "watching": "monitoring",
-    "web": "web-sessions",
-    "web-page": "web-interface",
+    "web": "web-interface",
 }
-"""Other names of pages, including the topics of earlier releases."""
+"""Other words under which users look for a page."""
 
 
 def _root() -> Path:

@@ -23,7 +23,7 @@ EXPOSED = "exposed"
 SEVERAL_PORTS = "several_ports"
 """Advice code for an app with several servers that could be meant for visitors."""
 NO_PASSWORD = "no_password"  # noqa: S105
-"""Kind of the problem that anybody can administer an app; advice in earlier versions."""
+"""Kind of the problem that anybody can administer an app."""
 NOT_READY = "not_ready"
 """Trouble code of an app whose database or home page fails, which makes a command incomplete."""
 HOME_PAGE_FAILS = "home_page_fails"
@@ -55,34 +55,6 @@ LOSSES_HEADER = "Ood-Losses"
 ASK = "ask"
 """In that header, it makes ood 1.1 stop before a loss too."""
 
-_LEGACY_PREFIXES = {
-    "runs with older settings: a restart is pending": OLDER_SETTINGS,
-    "gets no requests yet: others serve": HELD,
-    "other machines can connect to its workers directly": EXPOSED,
-    "anyone who finds this app can use": NO_PASSWORD,
-    "it is not ready": NOT_READY,
-    "its home page fails": HOME_PAGE_FAILS,
-    "its home page redirects to itself": HOME_PAGE_LOOPS,
-}
-"""The wording of versions without codes. Their clients match it, so the service keeps it."""
-
-
-def _legacy_code(text: str) -> str:
-    """Return the code for a remark from a service that is too old to send codes."""
-    if text.endswith("; this applies there as soon as possible"):
-        return MISSED
-    return next((code for start, code in _LEGACY_PREFIXES.items() if text.startswith(start)), "")
-
-
-def reason_code(worker: Mapping[str, Any]) -> str:
-    """Return the code of the reason in a worker's JSON status; empty if it has none."""
-    return str(worker["reasonCode"]) if "reasonCode" in worker else _legacy_code(worker["reason"])
-
-
-def advice_code(advice: Mapping[str, Any]) -> str:
-    """Return the code of a piece of advice; for older services, derive it from the text."""
-    return str(advice["code"]) if "code" in advice else _legacy_code(advice["text"])
-
 
 def restart_remedy(name: str) -> Remedy:
     return Remedy("restart it to apply changed settings", f"ood restart {quote(name)}")
@@ -90,9 +62,7 @@ def restart_remedy(name: str) -> Remedy:
 
 def trouble_with(app: Mapping[str, Any], *codes: str) -> list[str]:
     """Return the entries of ``trouble`` in an app's JSON status that have one of ``codes``."""
-    if "codedTrouble" in app:
-        return [remark["text"] for remark in app["codedTrouble"] if remark["code"] in codes]
-    return [text for text in app["trouble"] if _legacy_code(text) in codes]
+    return [remark["text"] for remark in app["codedTrouble"] if remark["code"] in codes]
 
 
 def needs_attention(app: Mapping[str, Any]) -> bool:

@@ -109,5 +109,5 @@ def need_new_code(remedies: Iterable[Remedy]) -> bool:
 
 
 def advice_text(remedies: Iterable[Remedy]) -> str:
-    """Return remedies in one line, for the fields that older clients show."""
+    """Return remedies in one line, as in ``hint``."""
     return "; ".join(map(str, remedies))

@@ -195,7 +195,7 @@ class Service(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def document(self) -> dict[str, object]:
         """Return the JSON object for the API.
 
-        Fields that older clients don't know are only included if they were set.
+        Optional fields are only included if they were set.
         """
         answer: dict[str, object] = {
             "id": self.id,

@@ -7,9 +7,9 @@ import msgspec
 from ood.model.cluster.standbys import StandbyStatus
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.monitoring.conditions import AppCondition
+from ood.model.monitoring.derived_fields import Advice, Remark, derived_fields
 from ood.model.monitoring.findings import Finding
 from ood.model.monitoring.problems import Problem
-from ood.model.monitoring.released_fields import Advice, Remark, released_fields
 from ood.model.security.findings import SecurityFinding
 from ood.model.values.revisions import UpdateStatus
 
@@ -333,7 +333,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     def with_findings(self, *findings: Finding) -> AppStatus:
         """Return this status with more findings."""
-        fields = {**released_fields(findings), "remarks": findings}
+        fields = {**derived_fields(findings), "remarks": findings}
         return msgspec.structs.replace(
             self, **{name: getattr(self, name) + more for name, more in fields.items()}
         )

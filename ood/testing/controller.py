@@ -224,8 +224,6 @@ class MemoryController:
     def send_signal(self, name: str, signal: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name), "signal", name, signal)
 
-    notify = send_signal  # its released name
-
     def run_job(self, name: str, job: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name), "run-job", name, job)
 

@@ -109,8 +109,6 @@ class MemoryApp:
     async def send_signal(self, signal: Signals) -> None:
         """Accept any signal and do nothing."""
 
-    notify = send_signal  # its released name
-
     def restart(
         self, candidate: App | None = None, _: Verification = Verification.SKIP
     ) -> Deferred[None]:

@@ -123,6 +123,3 @@ class WordingTests(SynchronousTestCase):
                 "  demo: all data (backups is false)",
             ],
         )
-
-    def test_nothing_is_claimed_for_an_older_service(self) -> None:
-        self.assertEqual(list(loss_lines({"apps": {"shop": {"state": "good"}}}, NIGHT)), [])

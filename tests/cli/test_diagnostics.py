@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from treq.testing import StubTreq
 from zope.interface import implementer
 
-from ood.api.operations.diagnostics import DiagnosticsHandlers
 from ood.api.site import Api
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.html_report import SOURCES, report_template
@@ -118,12 +117,6 @@ No worker of shop.example has crashed.
         )
         self.assertEqual(self.why().count("\\x0a\\u202e"), 5)
         self.assertNotIn("\x1b", self.why())
-
-    def test_older_service_still_gives_the_last_logged_error(self) -> None:
-        self.patch(DiagnosticsHandlers, "operations", list)
-        self.controller.dead = DeathList(symptoms=("logged",))
-        self.serve(FAILING)
-        self.assertEqual(self.why().splitlines()[0], "shop.example: logged")
 
 
 class ReportTests(DiagnosticsCase):

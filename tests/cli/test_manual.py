@@ -42,7 +42,7 @@ class ManualTests(CliCase):
     def test_released_topics_and_aliases_have_pages(self) -> None:
         for topic in (*released("topics.txt"), *ALIASES):
             self.assertIsNotNone(find_page(topic), topic)
-        self.assert_shows("confinement", "reference/sandbox")
+        self.assert_shows("cloudflare", "guides/behind-cloudflare")
 
     def test_terminal_shows_links_as_commands(self) -> None:
         environment = {**os.environ, "PAGER": "cat"}

@@ -7,7 +7,6 @@ from pathlib import Path
 from msgspec.structs import replace
 from treq.testing import StubTreq
 
-from ood.api.operations.problems import ProblemHandlers
 from ood.api.site import Api
 from ood.errors import LossyRemedy, Remedy
 from ood.model.monitoring.problems import Trouble
@@ -87,13 +86,3 @@ class ProblemTests(CliCase):
         for id_ in ("0123abcd", "../apps", "shop.example"):
             self.assertIn("ood problems", self.ood("problems", "silence", id_).err)
         self.assertIsNone(self.problems.unresolved()[0].silenced_until)
-
-    def test_status_and_why_work_with_an_older_service(self) -> None:
-        self.patch(ProblemHandlers, "operations", staticmethod(list))
-        self.stub = StubTreq(Api(self.controller, TOKEN).root)
-        self.assertEqual((self.ood("status").status, self.ood("why").status), (0, 0))
-        self.successResultOf(self.controller.start("shop.example"))
-        self.controller.trouble = ("its port is taken",)
-        result = self.ood("status")
-        self.assertEqual(result.status, 3)
-        self.assertIn("its port is taken", result.out)

@@ -30,11 +30,8 @@ class OlderServiceTests(CliCase):
     def setUp(self) -> None:
         super().setUp()
         always, ask = released_words(ALWAYS_SENT), ApiClient.ask
-        snapshot = {"name": "first", "time": "2026-01-02T03:04:05.000Z", "release": "", "size": 1}
 
         async def ask_older(client: ApiClient, request: Request[Any], *args: Any, **kw: Any) -> Any:
-            if request.path.endswith("/copies"):
-                return {"copies": [{**snapshot, "outside": [], "previous": True}]}
             answer = await ask(client, request, *args, **kw)
             for name in ("App", "AppStatus", "DeathList"):
                 if answer and always[name] <= answer.keys():
@@ -48,7 +45,6 @@ class OlderServiceTests(CliCase):
             "init other.example --upstream http://127.0.0.1:9",
             "status shop.example",
             "why shop.example",
-            "snapshots shop.example",
             "config -a shop.example -s env.VITE_TITLE Shop",
             "delete shop.example",
         ):

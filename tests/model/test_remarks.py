@@ -22,15 +22,6 @@ class CodeTests(SynchronousTestCase):
         self.assertEqual(app["trouble"], ("it is not ready to sleep", "broken"))
         self.assertEqual(remarks.trouble_with(app, remarks.NOT_READY), ["broken"])
 
-    def test_response_of_an_older_service_is_read_by_its_wording(self) -> None:
-        unready = remarks.not_ready_text("it has no tables")
-        missed = "b doesn't respond; this applies there as soon as possible"
-        app = {"name": "shop", "trouble": [unready, missed]}
-        self.assertEqual(remarks.about_app(app, unready), "shop is not ready: it has no tables")
-        self.assertEqual(remarks.trouble_with(app, remarks.MISSED), [missed])
-        worker = {"reason": "gets no requests yet: others serve"}
-        self.assertEqual(remarks.reason_code(worker), remarks.HELD)
-
     def test_problem_stored_without_codes_gets_them_from_its_cause(self) -> None:
         cause = "shop fails on every request. Its home page fails."
         stored = {"id": "1", "kind": "errors", "subject": "shop", "since": "", "cause": cause}

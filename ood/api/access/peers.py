@@ -17,9 +17,6 @@ class AccountPeers(Protocol):
     async def claim(self, code: str) -> bool:
         """Use up a one-time code; return False if another server has just accepted it."""
 
-    async def remove(self, path: str) -> None:
-        """Send the removal of the account at a path of the API, also to older versions of ood."""
-
 
 class NoPeers:
     """The :class:`AccountPeers` of a standalone server."""
@@ -32,6 +29,3 @@ class NoPeers:
 
     async def claim(self, code: str) -> bool:  # noqa: ARG002
         return True
-
-    async def remove(self, path: str) -> None:
-        pass

@@ -135,8 +135,8 @@ class SshKeyHandlers(OperationGroup):
         place=RunsOn.THIS,
         action=ActionTemplate("Remove the SSH key {key}"),
     )
-    async def remove_ssh_key(self, request: WebRequest, key: str) -> None:
+    async def remove_ssh_key(self, _request: WebRequest, key: str) -> None:
         """Remove an SSH key, and end its sessions."""
         await self._keys.peers.sync()
         self._keys.remove(key)
-        await self._keys.peers.remove(request.path.decode())
+        await self._keys.peers.sync()

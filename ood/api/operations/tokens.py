@@ -143,8 +143,8 @@ class TokenHandlers(OperationGroup):
         place=RunsOn.THIS,
         action=ActionTemplate("Revoke the API token {token}"),
     )
-    async def revoke_token(self, request: WebRequest, token: str) -> None:
+    async def revoke_token(self, _request: WebRequest, token: str) -> None:
         """Revoke an API token by its name, and end its open requests."""
         await self._tokens.peers.sync()
         self._tokens.revoke(token)
-        await self._tokens.peers.remove(request.path.decode())
+        await self._tokens.peers.sync()

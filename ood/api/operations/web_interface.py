@@ -193,7 +193,7 @@ class WebInterfaceHandlers(OperationGroup):
         await self._users.peers.sync()
         self._users.remove(user)
         self._sessions.end_all_of(user, request)
-        await self._users.peers.remove(request.path.decode())
+        await self._users.peers.sync()
 
     @operation("POST /password-hash", "PasswordHash", body=PASSWORD, place=RunsOn.ANY, action=None)
     async def hash_password(self, request: WebRequest) -> object:

@@ -86,7 +86,7 @@ async def add(
         raise click.UsageError("--app or --metrics is missing")
     lifetime = {} if expires is None else {"seconds": expires}
     wanted = {"name": name, "apps": apps, "readOnly": read_only, **lifetime}
-    if shell:  # an older service doesn't know the key
+    if shell:
         wanted["shell"] = True
     if metrics:
         wanted["metrics"] = True

@@ -30,16 +30,13 @@ from ood.model.remarks import (
     NO_PASSWORD,
     OPEN_PORTS,
     SEVERAL_PORTS,
-    advice_code,
     restart_remedy,
 )
 
 ALL = "all"
 """Means every app, unless one has this name."""
 CONFIRMED_ALIASES = frozenset(("destroy", "remove", "rm"))
-"""Aliases of ``ood delete`` that need ``--yes`` in scripts. ``delete`` itself is exempt, because
-scripts written for earlier releases call it without.
-"""
+"""Aliases of ``ood delete`` that need ``--yes`` in scripts. ``delete`` itself doesn't."""
 
 AppAction = Callable[[CommandContext, str], Awaitable["responses.AppStatus"]]
 
@@ -122,7 +119,7 @@ async def _select_apps(
     if any(one["name"] == ALL for one in known):
         return [ALL]
     chosen = [app for app in known if app["running"] is not (action is _start)]
-    components = {component for app in chosen for component in app.get("parts", ())}
+    components = {component for app in chosen for component in app["parts"]}
     # Starting a job by its own name would run it.
     return [app["name"] for app in chosen if app["type"] != "job" or app["name"] not in components]
 
@@ -162,7 +159,7 @@ async def _show(
     if session.output.json:
         session.output.value(status)
     else:
-        if with_link and status.get("private"):
+        if with_link and status["private"]:
             await show_private_status(session, status)
         else:
             session.output.sentence(one_line_status(status))
@@ -178,7 +175,7 @@ async def _show(
 
 def _is_about_access(advice: responses.Advice) -> bool:
     codes = EXPOSED, NO_PASSWORD, SEVERAL_PORTS
-    return advice["key"] == OPEN_PORTS or advice_code(advice) in codes
+    return advice["key"] == OPEN_PORTS or advice["code"] in codes
 
 
 @command("signal", "ood signal example.com USR2", "ood signal example.com HUP")

@@ -28,7 +28,7 @@ async def private_command(session: CommandContext, app: str, *, new_link: bool) 
     The link sets a cookie, so it works alongside the app's own login. See: ood help access-rules
     """
     status = await session.client.ask(routes.get_app(app))
-    if changed := new_link or not status.get("private"):
+    if changed := new_link or not status["private"]:
         await session.client.ask(routes.make_private(app), {"newLink": new_link})
     if session.output.json:
         link = await session.client.ask(routes.private_link(app))
@@ -52,7 +52,7 @@ async def show_private_status(session: CommandContext, status: responses.AppStat
         output.say(f"  {note.replace('{app}', quote(name))}")
     if not found["ownLogin"]:
         output.say("It has no login of its own, so anyone with this link can administer it.")
-    elif not status.get("cloneOf"):
+    elif not status["cloneOf"]:
         text = "Then" if found["needsAccount"] else "To open it to everyone"
         output.advise(text, f"ood publish {quote(name)}")
 

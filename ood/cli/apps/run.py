@@ -133,5 +133,5 @@ def _connect(home: Path) -> socket.socket:
     except OSError as error:
         reason = f"can't connect to {home / COMMANDS_SOCKET}: {error.strerror}"
         raise UnavailableError(
-            reason, Remedy("if an older version of ood is still running", "sudo ood install")
+            reason, Remedy("to repair the service", "sudo ood install")
         ) from None

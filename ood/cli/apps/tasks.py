@@ -12,7 +12,7 @@ from ood.cli.connection import responses, routes
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext
-from ood.cli.status.describe import task_sentence, tasks_of
+from ood.cli.status.describe import task_sentence
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, Remedy, WorkerError
 from ood.model.apps.program import SCHEDULE
 from ood.model.apps.tasks import derive_task_name
@@ -177,7 +177,7 @@ async def _remove(session: CommandContext, app: str, kind: str, name: str) -> No
 def _find(app: responses.AppStatus, kind: str, name: str) -> responses.TaskStatus | None:
     """Return a task's status; None if no machine has reported it yet."""
     return next(
-        (task for task in tasks_of(app) if (task["kind"], task["name"]) == (kind, name)), None
+        (task for task in app["tasks"] if (task["kind"], task["name"]) == (kind, name)), None
     )
 
 
@@ -197,11 +197,11 @@ async def _watch_start(session: CommandContext, app: str, name: str) -> response
         if task and any(process["restarts"] for process in task["workers"]):
             reason = f"the background worker {name} of {app} was added, but exits when it starts"
             deaths = (await session.client.ask(routes.list_deaths(app)))["deaths"]
-            death = next((one for one in deaths if one.get("task") == f"{WORKER}.{name}"), None)
+            death = next((one for one in deaths if one["task"] == f"{WORKER}.{name}"), None)
             if death is None:
                 raise WorkerError(reason, see_why(app))
             reason += f": {death['explanation'] or death['reason']}"
-            remedies = (Remedy(**remedy) for remedy in death.get("remedies", ()))
+            remedies = (Remedy(**remedy) for remedy in death["remedies"])
             raise WorkerError(reason, (*remedies, see_why(app)), tuple(death["log"]))
         await deferLater(clock, POLL_SECONDS)
 

@@ -85,7 +85,7 @@ async def status(session: CommandContext) -> None:
         if costs:
             output.table(risks.COLUMNS, [risks.risk_row(risk, wall_time()) for risk in costs])
             output.say()
-        if successor := status.get("successor"):
+        if successor := status["successor"]:
             _explain_passivity(output, status, successor)
         elif status["majority"] or status["removed"]:
             _explain_status(output, status, costs)
@@ -100,7 +100,7 @@ def _row(one: responses.MachineStatus, status: responses.ClusterStatus) -> list[
     state = "online" if one["answering"] else "unreachable"
     if status["removed"] and one["here"]:
         state = "removed"
-    elif status.get("successor") and one["here"]:
+    elif status["successor"] and one["here"]:
         state = "passive"
     elif not status["majority"]:  # then the others' state is unknown
         state = "no quorum" if one["here"] else "unknown"
@@ -127,7 +127,7 @@ async def _explain_outage(session: CommandContext) -> None:
     remedies: Sequence[Remedy] = QUORUM_REMEDIES
     with suppress(ApiError):  # the service is older
         for problem in (await session.client.ask(routes.list_problems()))["problems"]:
-            if problem["subject"] == "the cluster" and (listed := problem.get("remedies")):
+            if problem["subject"] == "the cluster" and (listed := problem["remedies"]):
                 cause, remedies = problem["cause"], [Remedy(**remedy) for remedy in listed]
     session.output.sentence(cause)
     for remedy in remedies:
@@ -151,7 +151,7 @@ def _explain_status(
     unreachable = [one["name"] for one in machines if not one["answering"]]
     spare = len(machines) - len(unreachable) - (len(machines) // 2 + 1)
     for machine in machines:
-        for text in machine.get("troubles", ()):
+        for text in machine["troubles"]:
             output.sentence(f"{machine['name']}: {text}")
     if unreachable:
         output.sentence(

@@ -124,12 +124,12 @@ async def leave_cluster(session: CommandContext, *, force: bool) -> None:
     if session.output.json:
         session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
     else:
-        if before and (successor := before.get("successor")):
+        if before and (successor := before["successor"]):
             session.output.sentence(
                 f"This server is standalone, and starts its apps although {successor} may run "
                 "them too."
             )
-        elif before and before.get("removed"):
+        elif before and before["removed"]:
             session.output.sentence(
                 "This server is standalone and runs its apps with their previous data. Jobs and "
                 "apps of type worker stay stopped until you start them. Cron jobs and background "

@@ -30,7 +30,7 @@ async def recover(session: CommandContext, address: str | None, *, yes: bool) ->
         output.flush()
         again = join(("ood", "cluster", "recover", *(("--address", address) if address else ())))
         require_confirmation(output, "Continue without the other servers?", again)
-    floating = [*plan.get("floating", ())] or await membership.floating_addresses(session)
+    floating = [*plan["floating"]] or await membership.floating_addresses(session)
     if status is None or not (status["majority"] or plan.get("recovered")):
         with session.waiting("creating a new cluster"):
             if status is not None:
@@ -95,7 +95,7 @@ def _check(status: responses.ClusterStatus | None, plan: responses.RecoveryPlan)
     if status is None:
         if not (plan["machine"] or plan["copies"]):
             raise ConflictError("this server has no cluster to recover")
-    elif successor := status.get("successor"):
+    elif successor := status["successor"]:
         raise ConflictError(f"{successor} has already recovered this cluster", see)
     elif status["removed"]:
         raise ConflictError("the cluster has removed this server, and continues without it", see)

@@ -35,7 +35,7 @@ def _outage(risk: responses.LossRisk) -> str:
 def _loss(risk: responses.LossRisk, now: datetime) -> str:
     data = [*risk["databases"], *(["files"] if risk["files"] else [])]
     if risk["outage"] == FAILOVER:
-        return standby_loss(risk.get("gap", ""))
+        return standby_loss(risk["gap"])
     if not risk["known"]:
         return f"unknown: no report from {risk['machine']}"
     return f"{describe_loss(risk['offSite'], now)} ({', '.join(data)})" if data else "nothing"

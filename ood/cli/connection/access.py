@@ -42,7 +42,7 @@ class ApiError(OodError):
 
     def __init__(self, error: responses.ErrorBody, step: str = "") -> None:
         super().__init__(str(error.get("message", "")), str(error.get("hint", "")))
-        if "remedies" in error:  # an older service sends only the hint
+        if "remedies" in error:
             self.set_remedies(
                 *(Remedy(each["text"], each["command"]) for each in error["remedies"])
             )

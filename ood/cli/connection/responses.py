@@ -137,7 +137,6 @@ if TYPE_CHECKING:
         key: str
         value: str
         code: str
-        summary: str
 
     class StandbyStatus(TypedDict):
         app: str

@@ -113,7 +113,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         session.output.sentence(f"{saved} {repository}. Backups will run every night.")
     for limit in limits:
         session.output.sentence(limit)
-    if status.get("appendOnly"):
+    if status["appendOnly"]:
         session.output.advise(
             "The repository is append-only. To remove old backups, run this on the backup server",
             "sudo ood backup prune DIRECTORY --key-file FILE",
@@ -198,7 +198,7 @@ async def check(session: CommandContext) -> None:
     """Test whether the newest backup can be restored, without affecting any app."""
     status = await _follow_with_gaps(session, routes.check_backup())
     text = "A test restore of each app's newest backup succeeded."
-    if names := ", ".join(status.get("onlyRead", ())):
+    if names := ", ".join(status["onlyRead"]):
         text = (
             "Each app's newest backup is intact. The disk has no room for a full test restore of "
             f"{names}, so the data that didn't fit was only verified by checksum."

@@ -115,7 +115,7 @@ def _server(one: responses.Database) -> str:
 
 
 def _note(one: responses.Database) -> str:
-    unused = "replaced by another copy" if one.get("replaced") else "app deleted"
+    unused = "replaced by another copy" if one["replaced"] else "app deleted"
     remarks = {"external": "external", "deleted": unused, "moved": "app moved"}
     return ", ".join(text for key, text in remarks.items() if one.get(key))
 
@@ -146,13 +146,13 @@ def add(
 
     async def work(session: CommandContext) -> None:
         added = await add_database(session, app, wanted, silent=session.output.json)
-        if added.get("needsRelease"):
+        if added["needsRelease"]:
             await _create_tables(session, app)
         if session.output.json:
             session.output.value(added)
         elif url is not None and not added["variables"]:
             session.output.advise("The next backup includes it. To make one now", "ood backup")
-        elif not added.get("needsRelease"):
+        elif not added["needsRelease"]:
             session.output.advise("To start using it", f"ood restart {quote(app)}")
 
     invocation.run(work)
@@ -248,7 +248,7 @@ async def add_database(
     )
     name = f"the database {added['database']} in " if _has_name(added) else ""
     session.output.sentence(f"{app} has {name}{added['title']}{variables}")
-    for note in added.get("notes", ()):
+    for note in added["notes"]:
         session.output.sentence(note)
     return added
 
@@ -308,7 +308,7 @@ def _program(
 async def _engine_in_use(session: CommandContext, app: str, engine: str | None) -> str:
     """Return the engine of an app's database; warn if the app no longer uses that database."""
     found = await _find(session, app, engine)
-    if found.get("moved"):
+    if found["moved"]:
         session.invocation.is_incomplete = True
         session.output.remark(
             f"Warning: {app} has moved to another server, and this is its old database. For "
@@ -335,9 +335,7 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> respon
         which = f" in {engine}" if engine else ""
         hint = Remedy("to add one", f"ood database add {quote(app)} {quote(engine or 'postgres')}")
         apps = (await session.client.ask(routes.list_apps()))["apps"]
-        components = [
-            component for one in apps if one["name"] == app for component in one.get("parts", ())
-        ]
+        components = [component for one in apps if one["name"] == app for component in one["parts"]]
         for component in (
             entry["app"] for entry in answer["databases"] if entry["app"] in components
         ):

@@ -165,30 +165,30 @@ def _confirmed(
     """
     output, apps = session.output, " with ".join(filter(None, app_and_components(app, snapshot)))
     release = f"release {snapshot['release']}" if snapshot["release"] else "its own directory"
-    part = "its code and files" if snapshot.get("filesOnly") else "its database"
+    part = "its code and files" if snapshot["filesOnly"] else "its database"
     what = part if snapshot.get("partial") else f"{release} and its data"
     what = (
         what
         if snapshot.get("partial") or app in (snapshot.get("apps") or [app])
         else "its code and data"
     )
-    reason = f", {snapshot_reason(snapshot)}" if snapshot.get("reason") else ""
+    reason = f", {snapshot_reason(snapshot)}" if snapshot["reason"] else ""
     output.remark(
         f"{apps} will be rolled back to {what} from {snapshot_time(snapshot)}{reason}. Data "
         f"written in the {format_age(snapshot['time'], wall_time())} since then will be "
         "replaced; ood keeps a snapshot of it. Visitors wait during the switch."
     )
-    for gap in snapshot.get("gaps", ()):
+    for gap in snapshot["gaps"]:
         output.remark(f"Not in that snapshot: {gap['text']}")
-    if excluded := snapshot.get("excluded"):
+    if excluded := snapshot["excluded"]:
         output.remark(f"Excluded from that snapshot, and left unchanged: {', '.join(excluded)}")
-    if snapshot.get("inProgress"):
+    if snapshot["inProgress"]:
         output.remark("That snapshot is still in progress; the rollback waits for it.")
-    if fuller := snapshot.get("fuller"):
+    if fuller := snapshot["fuller"]:
         output.remark(
             "The snapshot from a later attempt is more complete", command_for(app, fuller)
         )
-    if snapshot.get("doubtful"):
+    if snapshot["doubtful"]:
         output.remark(
             "An earlier failed update, which had no snapshot, may have changed that data. A "
             "backup may have the data from before it",

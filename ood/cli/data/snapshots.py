@@ -83,7 +83,7 @@ async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> 
         output.remark(
             f"That snapshot is from {snapshot_time(snapshot)}, {snapshot_reason(snapshot)}."
         )
-        if snapshot.get("kind") == REPLACED or snapshot.get("hasLosses"):
+        if snapshot["kind"] == REPLACED or snapshot["hasLosses"]:
             output.remark("It may contain data that exists nowhere else.")
         if snapshot["previous"]:
             output.remark("It is the snapshot that a rollback with --data restores.")
@@ -109,24 +109,24 @@ async def _show(session: CommandContext, app: str) -> None:
     else:
         rows = [_row(app, snapshot) for snapshot in found]
         output.table(("snapshot", "time", "reason", "content", "size"), rows, {"size"})
-        example = min(found, key=lambda one: (bool(one.get("failures")), not one["previous"]))
+        example = min(found, key=lambda one: (bool(one["failures"]), not one["previous"]))
         output.sentence("To restore one", rollback_command(app, example["name"]))
 
 
 def _row(app: str, snapshot: responses.Snapshot) -> list[str]:
     reason, size = snapshot_reason(snapshot), decimal_size(snapshot["size"])
-    if snapshot.get("inProgress"):
+    if snapshot["inProgress"]:
         size = "in progress"
-    elif snapshot.get("gaps"):
+    elif snapshot["gaps"]:
         reason += " (incomplete)"
     return [snapshot["name"], snapshot_time(snapshot), reason, _content(app, snapshot), size]
 
 
 def _content(app: str, snapshot: responses.Snapshot) -> str:
     own, components = app_and_components(app, snapshot)
-    if snapshot.get("filesOnly"):
+    if snapshot["filesOnly"]:
         return f"the files of {components}" if components else "its files"
-    if snapshot.get("partial"):
+    if snapshot["partial"]:
         return f"the database of {components}" if components else "its database"
     return ", ".join(
         filter(None, (own and (snapshot["release"] or "its own directory"), components))
@@ -138,13 +138,13 @@ def app_and_components(app: str, snapshot: responses.Snapshot) -> tuple[str, str
 
     The first item is empty if the snapshot doesn't contain ``app`` itself.
     """
-    apps = snapshot.get("apps") or [app]
+    apps = snapshot["apps"] or [app]
     return app if app in apps else "", ", ".join(other for other in apps if other != app)
 
 
 def snapshot_reason(snapshot: responses.Snapshot) -> str:
     """Describe why a snapshot was taken, such as ``taken manually``."""
-    if snapshot.get("kind") == MANUAL:
+    if snapshot["kind"] == MANUAL:
         return "taken manually"
     return f"before {snapshot.get('reason') or 'an update or a restore'}"
 

@@ -22,9 +22,9 @@ async def catalog_command(session: CommandContext) -> None:
         (
             app["source"],
             format_size(app["memoryBytes"]),
-            format_size(app.get("installMemoryBytes", app["memoryBytes"])),
+            format_size(app["installMemoryBytes"]),
             app["database"] or "-",
-            app.get("license", "").partition(";")[0] or "-",
+            app["license"].partition(";")[0] or "-",
             app["description"],
         )
         for app in answer["apps"]

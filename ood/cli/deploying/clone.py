@@ -54,7 +54,7 @@ async def clone_command(session: CommandContext, app: str, name: str, **options:
         output.value({**cloned, "notes": steps.notes})
         return
     show_release(session, cloned["app"])
-    if cloned["app"].get("private"):
+    if cloned["app"]["private"]:
         output.say(f"  Link      {(await session.client.ask(routes.private_link(name)))['link']}")
     if cloned["password"]:
         output.say(f"  User      {cloned['user']}")

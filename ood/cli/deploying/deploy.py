@@ -322,7 +322,6 @@ def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **opti
     options["verify"] = False if options.pop("no_verify") else None
     options["wait"] = options["wait"] or None
     options["prebuilt"] = options["prebuilt"] or None
-    # an outdated service would refuse unknown keys
     order = {key: value for key, value in options.items() if value is not None}
     if directory:
         order["answers"] = {"directory": directory}

@@ -59,7 +59,7 @@ async def offer_scale_to_zero(
     session: CommandContext, app: str, status: responses.AppStatus
 ) -> None:
     """If memory is short, offer to let a new app sleep while it has no visitors."""
-    for advice in status.get("advice", ()):
+    for advice in status["advice"]:
         if advice["key"] == "instances":
             from ood.cli.apps.lifecycle import offer_setting
 
@@ -96,7 +96,7 @@ async def show_readiness(session: CommandContext, status: responses.AppStatus) -
 
     A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
     """
-    app, components = status["name"], status.get("parts", ())
+    app, components = status["name"], status["parts"]
     start = f"ood start {quote(app)}"
     states = [
         await _describe_missing(session, name, start, is_component=name != app)

@@ -146,7 +146,7 @@ async def _show_current(session: CommandContext, app: str) -> None:
         return
     plans = {
         name: msgspec.convert(await session.client.ask(routes.get_plan(name)), Plan)
-        for name in (app, *status.get("parts", ()))
+        for name in (app, *status["parts"])
     }
     _show(session.output, app, plans, is_current=True)
 

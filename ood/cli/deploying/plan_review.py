@@ -38,8 +38,6 @@ from ood.model.variable_table import VariableRow
 
 UNATTENDED_SECONDS = 30
 """Wait for the first answer: a script may have a terminal, too, and must not hang."""
-LEFT_TO_INIT = frozenset({"conflict", "no_route"})
-"""Errors of a dry run that init may not have: the app exists, or the service is older."""
 FILL_IN = "v"
 """The answer that asks for each unset variable."""
 
@@ -68,7 +66,7 @@ async def review_plan(session: CommandContext, app: str, order: Order) -> Review
     try:
         run = await run_deployment(session, request, order)
     except ApiError as error:
-        if error.code not in LEFT_TO_INIT:
+        if error.code != "conflict":  # the app exists, which init may accept
             raise
         return ReviewResult(order)
     plans, asks = dry_run_plans(run.finished()), is_attended()

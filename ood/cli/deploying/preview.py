@@ -35,7 +35,7 @@ async def list_previews(session: CommandContext, app: str) -> None:
     """List an app's previews, with their password."""
     config, output = await session.client.ask(routes.get_app_config(app)), session.output
     apps = (await session.client.ask(routes.list_apps()))["apps"]
-    found = [status for status in apps if status.get("previewOf") == app]
+    found = [status for status in apps if status["previewOf"] == app]
     if output.json:
         output.value({"previews": found, **_login(config)})
     elif not config.get("previewBranches"):

@@ -28,7 +28,7 @@ START = (
     Remedy("why it stopped", f"journalctl -u {UNIT_NAME} -n 50"),
 )
 APP_KINDS = ("exposed", "pending_restart")
-"""Kinds of advice whose check has the released name ``app``."""
+"""Kinds of advice whose check is named ``app``."""
 WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "node", "processor"})
 """Kinds of problems that don't stop apps from working."""
 
@@ -226,12 +226,12 @@ def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
     for one in facts.certificates:
         is_noted = (
             one["state"] == "pending"
-            and one.get("trouble")
+            and one["trouble"]
             and is_reported(one["trouble"], facts.advice)
         )
         if one["name"] in listed or is_noted:
             continue
-        end = one.get("notAfter")
+        end = one["notAfter"]
         level, text = _certificate(one, facts.days_until(end) if end else None)
         fix = Remedy("", f"ood cert show {quote(one['name'])}") if level != OK else ""
         yield CheckResult(level, "certificate", text, fix)
@@ -239,10 +239,10 @@ def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
 
 def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[str, str]:
     name, state = one["name"], one["state"]
-    problem = f": {one['trouble']}" if one.get("trouble") else ""
+    problem = f": {one['trouble']}" if one["trouble"] else ""
     # a CA's certificates are renewed in time, so few remaining days don't matter
-    auto_renewed = one.get("source") == "acme" and state == "valid"
-    if one.get("source") == "acme" and not one.get("apps"):
+    auto_renewed = one["source"] == "acme" and state == "valid"
+    if one["source"] == "acme" and not one["apps"]:
         remove = f"ood cert remove {quote(name)}"
         return OK, f"no app uses the certificate of {name}; to remove it: {remove}"
     if state in {"failed", "expired"}:

@@ -291,7 +291,7 @@ class _MoveCoordinator:
             self._session.output.error(error, "some settings may not have been copied: ")
             self._session.invocation.is_incomplete = True
         untrusted = "" if not source or is_in_networks(source, trusted) else source
-        notes = [*loaded.get("notes", ()), *_access_rule_notes(config, untrusted)]
+        notes = [*loaded["notes"], *_access_rule_notes(config, untrusted)]
         unloaded = [gap for gap in loaded.get("gaps", ()) if gap not in last["gaps"]]
         return {**last, "notes": notes, "gaps": [*last["gaps"], *unloaded]}
 

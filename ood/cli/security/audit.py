@@ -78,7 +78,7 @@ async def audit_command(
 
 async def _programs(session: CommandContext) -> list[str]:
     apps = (await session.client.ask(routes.list_apps()))["apps"]
-    return [app["name"] for app in apps if app["type"] in PROGRAMS or app.get("release")]
+    return [app["name"] for app in apps if app["type"] in PROGRAMS or app["release"]]
 
 
 async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) -> None:

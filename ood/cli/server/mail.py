@@ -202,7 +202,7 @@ async def _apply(session: CommandContext, app: str) -> None:
             status = await session.client.ask(routes.restart_app(app))
         if not session.output.json:
             session.output.sentence(one_line_status(status))
-    for remark in status.get("remarks", ()):
-        if remark["kind"] == PENDING_REBUILD or remark.get("code") == "mail_blocked":
+    for remark in status["remarks"]:
+        if remark["kind"] == PENDING_REBUILD or remark["code"] == "mail_blocked":
             remedy = remark["remedies"][0]
             session.output.remark(f"{app}: {remark['cause']}; {remedy['text']}", remedy["command"])

@@ -56,7 +56,7 @@ async def _refresh(invocation: Invocation) -> None:
     for app in (await service.ask(routes.list_apps()))["apps"]:
         pids = [worker["pid"] for worker in app["workers"] if worker["pid"]]
         family = processes.family(processes.read_table(), pids)
-        if not app.get("job") and any(_is_outdated(process.pid) for process in family):
+        if not app["job"] and any(_is_outdated(process.pid) for process in family):
             try:
                 await service.ask(routes.restart_app(app["name"]))
             except OodError as error:

@@ -37,7 +37,7 @@ async def _show(session: CommandContext, app: str | None) -> None:
     rows = [[one["version"], ", ".join(one["apps"]) or "none"] for one in versions]
     session.output.table(("node", "apps"), rows)
     for one in versions:
-        if one["apps"] and one.get("shortcoming"):
+        if one["apps"] and one["shortcoming"]:
             session.output.sentence(f"Node.js {one['version']}: {one['shortcoming']}")
 
 

@@ -27,7 +27,7 @@ APPS_SECONDS_MAX = 90.0
 
 
 BUSY_SECONDS_MAX = 90.0
-"""Timeout for an older service to accept the update, which it refuses while a worker starts or
+"""Timeout for the running service to accept the update, which it refuses while a worker starts or
 drains. By default, a worker takes at most 60 s to drain and stop.
 """
 

@@ -120,7 +120,7 @@ async def _carry_out(
     session.client.headers[APPLY_HEADER] = plan.id
     runner = StepRunner(session)
     await runner.run(plan)
-    if plan.id:  # an older service remembers nothing
+    if plan.id:
         await goal.record(session, runner.errors)
     if not runner.errors:
         plan = await _compare(session, goal)

@@ -13,7 +13,7 @@ def pending_action(status: responses.AppStatus, *, running: bool) -> str:
     """Return what an app needs next; empty if nothing."""
     if not running:
         return STOP if status["running"] else ""
-    remarks = {remark["kind"] for remark in status.get("remarks", ())}
+    remarks = {remark["kind"] for remark in status["remarks"]}
     if PENDING_REBUILD in remarks:
         return REBUILD
     if not status["running"]:

@@ -385,7 +385,7 @@ async def _show_app_effects(
         show_app_trouble(session, status)
     if "cache" in changes:
         _show_new_advice(session.output, before, status)
-    rebuilds = [each for each in status.get("remarks", ()) if each["kind"] == PENDING_REBUILD]
+    rebuilds = [each for each in status["remarks"] if each["kind"] == PENDING_REBUILD]
     own_build = "" if rebuilds or values.get("source") else _own_build_line(app, values, changes)
     if line := _redeploy_line(app, values, changes) or own_build:
         session.output.remark(line)

@@ -61,10 +61,10 @@ def show_app_details(
 ) -> None:
     """Print an app's details, disk usage and workers."""
     output.sentence(observed_status(app))
-    usage = storage_details(storage, wall_time(), app.get("standby")) if storage else ()
+    usage = storage_details(storage, wall_time(), app["standby"]) if storage else ()
     for label, text in (*app_details(app), *usage):
         output.sentence(f"  {label:<11} {text}", hang=FACT_CHARACTERS)
-    if app.get("private"):
+    if app["private"]:
         output.advise(f"  {'private':<11} to get its link", f"ood private {quote(app['name'])}")
     if app["workers"]:
         output.say()
@@ -220,7 +220,7 @@ def _show_backups(
             output.sentence(line)
     if backups["running"] and (output.terminal or backups["wanted"]):
         output.sentence(f"Backup task in progress: {backups['running']}")
-    for line in gap_lines(backups.get("gaps", ())):
+    for line in gap_lines(backups["gaps"]):
         (output.sentence if output.terminal else output.remark)(line)
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from typing import Literal
 
@@ -20,7 +20,6 @@ from ood.model.remarks import (
     HELD,
     NOT_SERVING,
     OLDER_SETTINGS,
-    reason_code,
     trouble_with,
 )
 
@@ -46,21 +45,21 @@ NO_CERTIFICATE = {
 
 def standby_state(standby: responses.StandbyStatus) -> str:
     """Say whether a standby is in sync, and why not."""
-    if standby["inSync"] and (gap := standby.get("gap")):
+    if standby["inSync"] and (gap := standby["gap"]):
         return f"incomplete: {gap}"
     return "in sync" if standby["inSync"] else f"not in sync: {standby['reason']}"
 
 
 def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
     """Return the ``(label, text)`` rows that ``ood status APP`` shows about an app."""
-    standby = app.get("standby")
+    standby = app["standby"]
     pairs = (
         ("version", app["version"]),
         ("release", app["release"]),
-        *_update_details(app.get("update")),
-        ("preview of", app.get("previewOf", "")),
-        ("branch", app.get("previewBranch", "")),
-        ("clone of", app.get("cloneOf", "")),
+        *_update_details(app["update"]),
+        ("preview of", app["previewOf"]),
+        ("branch", app["previewBranch"]),
+        ("clone of", app["cloneOf"]),
         ("standby", f"{standby['standby']}, {standby_state(standby)}" if standby else ""),
         ("directory", app["cwd"]),
         ("user", app["user"]),
@@ -71,11 +70,11 @@ def app_details(app: responses.AppStatus) -> list[tuple[str, str]]:
             "  ".join(f"{one['name']} {machine_summary(one)}" for one in app.get("machines", ())),
         ),
         ("proxied for", ", ".join(app["proxiedBecause"])),
-        ("https", _https(app.get("certificate"))),
+        ("https", _https(app["certificate"])),
         ("traffic", _traffic(app)),
-        ("cache", _cache(app.get("cache"))),
+        ("cache", _cache(app["cache"])),
         *job_details(app),
-        *((task["kind"], f"{task['name']}: {task_sentence(app, task)}") for task in tasks_of(app)),
+        *((task["kind"], f"{task['name']}: {task_sentence(app, task)}") for task in app["tasks"]),
     )
     return [(label, text) for label, text in pairs if text]
 
@@ -90,13 +89,13 @@ def _update_details(update: responses.UpdateStatus | None) -> Iterable[tuple[str
     if update["nextUpdate"]:
         skipped = f"; it skips {update['skipped']}" if update["skipped"] else ""
         yield "next update", _in_schedule_zone(update["nextUpdate"]) + skipped
-    if until := update.get("waitingUntil"):
+    if until := update["waitingUntil"]:
         yield "waiting", f"{update.get('waiting')}, old enough from {_in_schedule_zone(until)}"
 
 
 def _traffic(app: responses.AppStatus) -> str:
     """Return rate and latency, if they are measured."""
-    if app.get("latencyP50Ms") is None:
+    if app["latencyP50Ms"] is None:
         return ""
     rates = f"{app['requestsPerSecond']:.1f} requests/s, {app['errorsPerSecond']:.1f} errors/s"
     cells = ((name, format_milliseconds(app.get(key))) for name, key in DURATIONS.items())
@@ -127,7 +126,7 @@ def _https(certificate: responses.AppCertificate | None) -> str:
 
 def name_with_components(app: responses.AppStatus) -> str:
     """Return an app's name together with the names of its components."""
-    components = app.get("parts")  # absent on a machine with an older ood
+    components = app["parts"]
     return f"{app['name']} (with {', '.join(components)})" if components else str(app["name"])
 
 
@@ -139,7 +138,7 @@ def one_line_status(app: responses.AppStatus) -> str:
     if app["type"] == "job":
         return f"{name}: {job_sentence(app)}."
     where = f": {app['urls'][0]}" if app["urls"] else "."
-    if app.get("private"):
+    if app["private"]:
         where = f", private{where}"
     if app["state"] == "asleep":
         return f"{name} is asleep until the next request{where}"
@@ -149,7 +148,7 @@ def one_line_status(app: responses.AppStatus) -> str:
     backends = app["upstreams"] or app["workers"]
     wanted = len(app["upstreams"]) or app["wanted"]
     online = sum(
-        backend["state"] == "online" and reason_code(backend) != HELD for backend in backends
+        backend["state"] == "online" and backend["reasonCode"] != HELD for backend in backends
     )
     workers = (
         pluralize(online, noun) if online == wanted else f"{online} of {pluralize(wanted, noun)}"
@@ -159,7 +158,7 @@ def one_line_status(app: responses.AppStatus) -> str:
 
 def failing_condition(app: responses.AppStatus) -> str:
     """Return "down" or "partly failing"; empty if an app is neither."""
-    return {DOWN: "down", PARTLY_FAILING: "partly failing"}.get(app.get("condition") or "", "")
+    return {DOWN: "down", PARTLY_FAILING: "partly failing"}.get(app["condition"] or "", "")
 
 
 def observed_status(app: responses.AppStatus) -> str:
@@ -182,9 +181,9 @@ def shown_state(app: responses.AppStatus) -> str:
 def worker_lines(app: responses.AppStatus, *, spares: bool = False) -> Iterable[str]:
     """Yield the reasons for the states of an app's workers."""
     for worker in app["workers"]:
-        if spares and reason_code(worker) == HELD:
+        if spares and worker["reasonCode"] == HELD:
             yield f"{_named(worker)} is on standby: other workers serve the requests"
-        elif worker["reason"] and reason_code(worker) not in (HELD, OLDER_SETTINGS):
+        elif worker["reason"] and worker["reasonCode"] not in (HELD, OLDER_SETTINGS):
             yield f"{_named(worker)} is {worker['state']}: {worker['reason']}"
 
 
@@ -235,11 +234,6 @@ def job_sentence(app: responses.AppStatus | responses.TaskStatus) -> str:
     return "; ".join(filter(None, (last, following)))
 
 
-def tasks_of(app: responses.AppStatus) -> Sequence[responses.TaskStatus]:
-    """Return an app's cron jobs and background workers; an older service reports none."""
-    return app.get("tasks", ())
-
-
 def task_sentence(app: responses.AppStatus, task: responses.TaskStatus) -> str:
     """Describe the state of a cron job or a background worker, without its name."""
     if app["running"] and task["state"] == "stopped":
@@ -256,7 +250,7 @@ def state_lines(apps: Iterable[responses.AppStatus]) -> Iterable[str]:
         if condition := failing_condition(app):
             yield f"{app['name']} is {condition}."
         yield from (f"{app['name']}: {line}" for line in worker_lines(app))
-        for task in tasks_of(app) if app["running"] else ():
+        for task in app["tasks"] if app["running"] else ():
             yield f"{app['name']}, {task['kind']} {task['name']}: {task_sentence(app, task)}"
 
 

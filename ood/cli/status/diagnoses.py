@@ -6,11 +6,9 @@ from collections.abc import Container, Mapping, Sequence
 from datetime import timedelta
 from shlex import quote
 
-from ood.cli.connection import responses, routes
-from ood.cli.connection.access import ApiError
+from ood.cli.connection import responses
 from ood.cli.console.output import Output
 from ood.cli.console.text import format_age, local_time, pluralize
-from ood.cli.session import CommandContext
 from ood.common.clock import wall_time
 from ood.errors import Remedy
 from ood.model.monitoring.diagnostics import DIAGNOSED_BY
@@ -20,16 +18,6 @@ ERRORS_SHOWN = 5
 """Error groups to show; --json and the report have them all."""
 RECENT = timedelta(days=1)
 """Older errors don't explain what is wrong now."""
-
-
-async def ask_diagnostics(session: CommandContext, app: str) -> responses.AppDiagnostics:
-    """Fetch an app's diagnoses and errors; an older service reports none."""
-    try:
-        return await session.client.ask(routes.get_diagnostics(app))
-    except ApiError as error:
-        if error.code != "no_route":
-            raise
-        return {"enabled": True, "diagnoses": [], "errors": []}
 
 
 def show_diagnoses(
@@ -65,9 +53,7 @@ def show_diagnosis(
 
 
 def _remedies(diagnosis: responses.Diagnosis) -> list[Remedy]:
-    """Return a diagnosis's remedies; an older service sends only one command."""
-    older = [Remedy(diagnosis["advice"], diagnosis["command"])] if diagnosis["command"] else []
-    return [Remedy(**remedy) for remedy in diagnosis.get("remedies", ())] or older
+    return [Remedy(**remedy) for remedy in diagnosis["remedies"]]
 
 
 def without_diagnosis(

@@ -112,12 +112,12 @@ class LiveApps:
         try:
             await self._client.events(STATUS_EVENT, self._app, self._event)
         except ApiError as error:
-            if error.code not in {"no_route", UnavailableError.code}:
+            if error.code != UnavailableError.code:
                 raise
             await self._ask()
 
     async def _ask(self) -> None:
-        """Poll a service that doesn't support events."""
+        """Poll a service that can't send events now."""
         while True:
             if self._app:
                 apps = [await self._client.ask(routes.get_app(self._app))]

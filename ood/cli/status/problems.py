@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from itertools import filterfalse
 
 from ood.cli.connection import responses, routes
-from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.console.text import format_age, format_time
 from ood.cli.session import CommandContext
@@ -50,8 +49,8 @@ class Findings:
         return is_reported(text.partition("; ")[0], (*self.problems, *self.advice))
 
     def unlisted(self, app: responses.AppStatus) -> list[str]:
-        """Return faults that the list lacks, as during a command or with an older service."""
-        urgent = (found["cause"] for found in app.get("findings", ()) if found["urgent"])
+        """Return faults that the list lacks, as during a command."""
+        urgent = (found["cause"] for found in app["findings"] if found["urgent"])
         texts = () if self.affects(app["name"]) else (*app["trouble"], *urgent)
         return [text for text in texts if not self.mentions(text)]
 
@@ -60,7 +59,7 @@ class Findings:
         if self.affects(app["name"]):
             return False
         if not app["running"]:
-            return any(found["urgent"] for found in app.get("findings", ()))
+            return any(found["urgent"] for found in app["findings"])
         return bool(self.unlisted(app)) or not _is_up(app)
 
     def notes(self) -> Iterator[tuple[str, responses.Problem]]:
@@ -87,11 +86,11 @@ class Findings:
         return [*map(cause_of, self.problems), *self.note_lines(apps)]
 
     def show(self, output: Output, apps: Iterable[responses.AppStatus] = ()) -> None:
-        notes = [note for note in self.advice if not note.get("isStep")]
+        notes = [note for note in self.advice if not note["isStep"]]
         for line in Findings(self.problems, notes).note_lines(apps):
             output.sentence(line)
         by_app: dict[str, dict[str, responses.Problem]] = {}
-        for step in (note for note in self.advice if note.get("isStep")):
+        for step in (note for note in self.advice if note["isStep"]):
             by_app.setdefault(step["subject"], {})[step["cause"]] = step  # members repeat them
         for app, steps in by_app.items():
             show_steps(output, app, [*steps.values()])
@@ -100,14 +99,8 @@ class Findings:
 
 
 async def ask_findings(session: CommandContext) -> Findings:
-    """Fetch the list from the service; an older service has none."""
-    try:
-        answer = await session.client.ask(routes.list_problems())
-    except ApiError as error:
-        if error.code != "no_route":
-            raise
-        return Findings()
-    return Findings(answer["problems"], answer.get("advice", ()))
+    answer = await session.client.ask(routes.list_problems())
+    return Findings(answer["problems"], answer["advice"])
 
 
 def _is_up(app: responses.AppStatus) -> bool:
@@ -140,8 +133,8 @@ def cause_of(problem: responses.Problem) -> str:
 
 
 def remedies_in(finding: responses.Problem) -> list[Remedy]:
-    """Return a finding's remedies; an older service sends only a command."""
-    remedies = [Remedy(each["text"], each["command"]) for each in finding.get("remedies", ())]
+    """Return a finding's remedies; one that an earlier ood has stored has only a command."""
+    remedies = [Remedy(each["text"], each["command"]) for each in finding["remedies"]]
     return remedies or ([Remedy("", finding["command"])] if finding["command"] else [])
 
 
@@ -151,7 +144,7 @@ def _show_problem(output: Output, problem: responses.Problem) -> None:
     head = f"Problem {problem['id']}, for {format_age(problem['since'], wall_time())}{silenced}:"
     output.say_coloured(head, "" if until else "red")
     output.sentence(f"  {cause_of(problem)}", hang=2)
-    for line in problem.get("evidence", ()):
+    for line in problem["evidence"]:
         output.say(f"    {line}")
     for remedy in remedies_in(problem):
         if remedy.text:

@@ -36,20 +36,20 @@ async def list_problems(session: CommandContext) -> None:
     if output.json:
         output.value(answer)
     else:
-        findings = Findings(answer["problems"], answer.get("advice", ())).about()
+        findings = Findings(answer["problems"], answer["advice"]).about()
         Findings(findings.problems).show(output)
         if not findings.problems:
             output.say("There are no problems.")
         if findings.advice:
             output.say()
-            if not all(note.get("isStep") for note in findings.advice):
+            if not all(note["isStep"] for note in findings.advice):
                 output.say("Good to know:")
             Findings(advice=findings.advice).show(output)
         if answer["ended"]:
             output.say()
         for problem in answer["ended"][:ENDED_SHOWN]:
             assert problem["ended"], "it is listed as ended"
-            label = "Expired" if problem.get("expired") else "Resolved"
+            label = "Expired" if problem["expired"] else "Resolved"
             output.sentence(f"{label} at {format_time(problem['ended'])}: {cause_of(problem)}")
     if any_unsilenced(answer["problems"]):
         raise DegradedError

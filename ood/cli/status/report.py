@@ -33,7 +33,7 @@ async def report_command(session: CommandContext, app: str, file: str | None) ->
         request = Request[object]("GET", source.path.format(app=segment(name)))
         try:
             data[source.key] = source.select(await session.client.ask(request))
-        except ApiError as error:  # an older service, or a cluster member that is down
+        except ApiError as error:  # a cluster member that is down
             missing.append(f"{source.key} ({error.message})")
             session.output.remark(f"Not included: {missing[-1]}")
     file = file or f"{name}-report.html"

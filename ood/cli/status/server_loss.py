@@ -30,16 +30,16 @@ def standby_loss(gap: str) -> str:
 def loss_with_interval(
     backup: responses.AppBackup, now: datetime, standby: responses.StandbyStatus | None
 ) -> str:
-    """Describe what an app would lose, and why; empty if the service is too old to tell."""
+    """Describe what an app would lose, and why; empty if it has no backup interval."""
     if standby and standby["inSync"]:
         return f"{standby_loss(standby.get('gap', ''))} (standby on {standby['standby']})"
-    if not (milliseconds := backup.get("intervalMs")):
+    if not (milliseconds := backup["intervalMs"]):
         return ""
-    loss = describe_loss(backup.get("offSite"), now)
-    if not backup.get("offSite"):
+    loss = describe_loss(backup["offSite"], now)
+    if not backup["offSite"]:
         return f"{loss} (no off-site backup)"
     length = format_duration_ms(milliseconds)
-    reason = NIGHTLY_REASONS.get(backup.get("intervalReason", ""), "")
+    reason = NIGHTLY_REASONS.get(backup["intervalReason"], "")
     return f"{loss} (backed up {NAMED_INTERVALS.get(length, f'every {length}')}{reason})"
 
 
@@ -48,11 +48,11 @@ def loss_lines(
 ) -> Iterator[str]:
     """Yield what losing the server would cost; apps with the same loss share a line."""
     apps: dict[str, list[str]] = {}
-    standbys = {app["name"]: app.get("standby") for app in statuses}
-    for name, backup in sorted(status.get("apps", {}).items()):
+    standbys = {app["name"]: app["standby"] for app in statuses}
+    for name, backup in sorted(status["apps"].items()):
         if loss := loss_with_interval(backup, now, standbys.get(name)):
             apps.setdefault(loss, []).append(name)
-    if excluded := [name for name in status.get("excluded", ()) if not standbys.get(name)]:
+    if excluded := [name for name in status["excluded"] if not standbys.get(name)]:
         apps["all data (backups is false)"] = sorted(excluded)
     if apps:
         yield "Losing this server now would cost:"

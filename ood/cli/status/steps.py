@@ -10,7 +10,7 @@ from ood.cli.console.text import pluralize
 
 
 def steps_of(status: responses.AppStatus) -> list[responses.Finding]:
-    return [remark for remark in status.get("remarks", ()) if remark.get("isStep")]
+    return [remark for remark in status["remarks"] if remark["isStep"]]
 
 
 def show_steps(
@@ -21,9 +21,9 @@ def show_steps(
         return
     output.say_coloured(f"{app} has {pluralize(len(steps), 'step')} left:", "yellow")
     for number, step in enumerate(steps, 1):
-        places = (f" ({line})" for line in step.get("evidence", ()) if line not in step["cause"])
+        places = (f" ({line})" for line in step["evidence"] if line not in step["cause"])
         output.sentence(f"  {number}. {step['cause']}{''.join(places)}", hang=5)
-        for remedy in step.get("remedies", ()):
+        for remedy in step["remedies"]:
             if remedy["text"]:
                 output.sentence(f"     {remedy['text']}", remedy["command"])
             else:

@@ -189,7 +189,7 @@ def cluster_table(
     rows = [
         [
             app["name"],
-            DOWN if app.get("condition") == DOWN and app["state"] == UNKNOWN else app["state"],
+            DOWN if app["condition"] == DOWN and app["state"] == UNKNOWN else app["state"],
             *there,
             *_sums(app),
         ]

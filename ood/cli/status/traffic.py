@@ -13,7 +13,7 @@ from ood.cli.console.text import format_milliseconds, format_time, local_time, p
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
-from ood.cli.status.diagnoses import ask_diagnostics, show_diagnosis
+from ood.cli.status.diagnoses import show_diagnosis
 from ood.cli.status.logs import MOMENTS, parse_moment
 from ood.common.clock import wall_time
 from ood.model.monitoring.routes import PERIOD_SECONDS_MAX
@@ -39,7 +39,7 @@ async def traffic_command(session: CommandContext, app: str, since: str) -> None
         raise click.BadParameter(f"{since!r} is in the future", param_hint="--since")
     query = {"seconds": min(seconds, PERIOD_SECONDS_MAX)}
     traffic = await session.client.ask(routes.get_routes(app).with_query(query))
-    diagnoses = (await ask_diagnostics(session, app))["diagnoses"]
+    diagnoses = (await session.client.ask(routes.get_diagnostics(app)))["diagnoses"]
     floods = [diagnosis for diagnosis in diagnoses if diagnosis["kind"] == "flood"]
     if session.output.json:
         session.output.value({**traffic, "floods": floods})

@@ -15,7 +15,6 @@ from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.cli.status.diagnoses import (
-    ask_diagnostics,
     is_diagnosed,
     recent_errors,
     show_diagnoses,
@@ -65,11 +64,12 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     warn_of_unreachable(output, found.get("silent", ()), "crashes")
     status = await session.client.ask(routes.get_app(app))
     alerts = _alerts_in(status)
-    findings = (await ask_findings(session)).about([status["name"], *status.get("parts", ())])
+    findings = (await ask_findings(session)).about([status["name"], *status["parts"]])
     variables = await _variables_of_ood(session, app) if status["release"] else []
     name = status["name"]
     diagnostics = {
-        part: await ask_diagnostics(session, part) for part in (name, *status.get("parts", ()))
+        part: await session.client.ask(routes.get_diagnostics(part))
+        for part in (name, *status["parts"])
     }
     own = diagnostics[name]
     if output.json:
@@ -89,13 +89,13 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     show_diagnoses(output, diagnostics, implied=name)
     _show_findings(output, findings, diagnostics)
     _show_alerts(output, app, alerts)
-    _show_scaling_events(output, app, found.get("resizings", ())[:number])
-    _show_denials(output, app, found.get("refusals", ()))
-    for text in found.get("needs", ()):
+    _show_scaling_events(output, app, found["resizings"][:number])
+    _show_denials(output, app, found["refusals"])
+    for text in found["needs"]:
         if not findings.mentions(text):
             output.sentence(not_ready_text(text, app))
-    grouped = found.get("lastErrors", []) if recent_errors(own) else []
-    for text in found.get("symptoms", ()):
+    grouped = found["lastErrors"] if recent_errors(own) else []
+    for text in found["symptoms"]:
         if text not in grouped and not findings.mentions(text):
             output.sentence(f"{app}: {text}")
     show_errors(output, app, own, deaths)
@@ -180,7 +180,7 @@ def _without_pointer(finding: responses.Problem) -> responses.Problem:
 
 
 def _alerts_in(status: responses.AppStatus) -> list[responses.SecurityFinding]:
-    return [finding for finding in status.get("findings", ()) if finding["kind"] == INTRUSION]
+    return [finding for finding in status["findings"] if finding["kind"] == INTRUSION]
 
 
 def _show_alerts(output: Output, app: str, alerts: Sequence[responses.SecurityFinding]) -> None:
@@ -243,7 +243,10 @@ async def _latest(session: CommandContext, number: int) -> None:
     apps = await session.client.ask(routes.list_apps())
     warn_of_unreachable(session.output, unreachable_servers(apps), "crashes")
     findings = (await ask_findings(session)).about()
-    diagnostics = {app["name"]: await ask_diagnostics(session, app["name"]) for app in apps["apps"]}
+    diagnostics = {
+        app["name"]: await session.client.ask(routes.get_diagnostics(app["name"]))
+        for app in apps["apps"]
+    }
     if not session.output.json:
         show_diagnoses(session.output, diagnostics)
         _show_findings(session.output, findings, diagnostics)
@@ -273,7 +276,7 @@ async def _latest(session: CommandContext, number: int) -> None:
 
 
 def _show(output: Output, app: str, death: responses.DeathReport) -> None:
-    who = death.get("task") or f"worker {death['instance']}"
+    who = death["task"] or f"worker {death['instance']}"
     if "machine" in death:
         who += f" on {death['machine']}"
     if death["pid"] is not None:

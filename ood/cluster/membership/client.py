@@ -290,7 +290,7 @@ def _error_of(status: int, remote: _Error) -> OodError:
         error = kind(remote.message, remote.hint, remote.log)
     else:
         error = _PLAIN.get(remote.code, OodError)(remote.message, remote.hint)
-    if remote.remedies is not None:  # an older member sends only the hint
+    if remote.remedies is not None:
         error.details, error.remedies = remote.details, remote.remedies
     error.code, error.http_status = remote.code, status
     return error

@@ -39,10 +39,8 @@ VERIFYING = "verifying the home page"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
 WATCHING = "waiting for the verdict"
-_FORMER_STEPS = ("starting it beside the old one", "stopping the old one, then starting it")
-"""How services of earlier releases report ``STARTING`` and ``REPLACING``."""
 UNCANCELLABLE_STEPS = frozenset(
-    {TAKING_SNAPSHOT, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, WATCHING, *_FORMER_STEPS}
+    {TAKING_SNAPSHOT, STARTING, REPLACING, VERIFYING, SWITCHING, REMOVING, WATCHING}
 )
 """Steps during which a deployment continues even if the client disconnects."""
 
@@ -121,7 +119,7 @@ class DeployOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class AttributedOrder(DeployOrder, frozen=True, kw_only=True):
     """A deployment request with its sender, whom clients of the API can't specify.
 
-    :ivar by: None if a cluster member with an older ood has passed it on.
+    :ivar by: None if unknown.
     """
 
     by: Actor | None = None

@@ -61,11 +61,11 @@ class Server:
         self.problems = ProblemService(home / "problems.json", Clock(), EventBus())
         self.problems.startService()
 
-    def start(self, **older: Any) -> Server:
+    def start(self) -> Server:
         deps = SimpleNamespace(
             **{**vars(self), "home": SimpleNamespace(path=self.home)}, clock=Clock()
         )
-        cluster = ClusterContext(Members("server", older), self.link, MemberRoutes())
+        cluster = ClusterContext(Members("server", {}), self.link, MemberRoutes())
         service.connect(cluster, cast(FeatureDependencies, deps))
         self.service.startService()
         return self
@@ -152,15 +152,6 @@ class MigrationTests(AccountCase):
         self.assertEqual(three.problems.refresh().problems[0].command, "ood user remove ann")
         self.one.set_users()
         self.assertEqual((three.users.stored, three.problems.refresh().problems), ({}, ()))
-
-    def test_revocation_reaches_an_older_member_now_or_at_its_upgrade(self) -> None:
-        asked: list[Any] = []
-        old, new = self.server(), self.server().start(old=lambda *request: asked.append(request))
-        secret = old.add_token("ci")
-        new.add_token("ci")
-        new.revoke("ci")
-        self.assertEqual(asked, [("DELETE", "/tokens/ci", None)])
-        self.assertIsNone(old.start().tokens.authenticate(secret))
 
     def test_joining_accounts_keep_only_the_apps_that_they_bring(self) -> None:
         three = self.server()

@@ -14,7 +14,7 @@ export const standbyLoss = (gap) =>
   gap ? `data that the standby misses: ${gap}` : "no rows; up to 30s of other changes";
 const NAMED_INTERVALS = { 3600000: "hourly", 86400000: "nightly" };
 
-/** What an app would lose with its server; empty if that server's ood is too old to tell. */
+/** What an app would lose with its server; empty if it has no backup interval. */
 export function serverLoss(name, { offSite, intervalMs, intervalReason }) {
   const standby = apps.get(name)?.standby;
   if (standby?.inSync) return `${standbyLoss(standby.gap)} (standby on ${standby.standby})`;

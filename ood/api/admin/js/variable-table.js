@@ -44,7 +44,7 @@ function tableOf(rows, ...more) {
 export function appVariables(app) {
   const node = h('section.stack', { hidden: true });
   async function load() {
-    // The editor works without the table, which an older member of a cluster lacks.
+    // The editor works without the table, as when the app's server is down.
     const { variables = [] } = await request('GET', appPath(app, 'variables')).catch(() => ({}));
     node.replaceChildren(h('h2', TITLE), tableOf(variables));
     show(node, variables.length);

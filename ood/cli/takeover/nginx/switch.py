@@ -130,7 +130,7 @@ class PortSwitch:
     async def _remove_certificates(self) -> None:
         files = {certificate.cert for certificate in self._record.certificates}
         for known in (await self._ask(routes.list_certificates()))["certificates"] if files else ():
-            if files.intersection(known.get("files", ())):
+            if files.intersection(known["files"]):
                 await self._ask(routes.remove_certificate(known["name"]))
 
     async def _revert(self, change: AppChange) -> None:

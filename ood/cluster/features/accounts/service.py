@@ -7,14 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from http import HTTPStatus
 from shlex import quote
 
 from twisted.internet import defer
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-import ood
 from ood.api.access.tokens import StoredToken
 from ood.api.commands.ssh_keys import StoredKey
 from ood.api.sessions import digest_of
@@ -131,23 +129,6 @@ class SharedAccounts(BackgroundService):
             if await self._shared.swap(USED_CODES, content, new):
                 return True
         return False
-
-    async def remove(self, path: str) -> None:
-        await self.sync()
-        failures = []
-        for name in sorted(self._members.answering - {self._members.me}):
-            machine = self._members.machines.get(name)
-            if machine and machine.version != ood.__version__:  # it may share no accounts
-                try:
-                    await self._members.ask(name, "DELETE", path)
-                except OodError as error:
-                    if error.http_status != HTTPStatus.NOT_FOUND:
-                        failures.append(f"{name} ({error.message})")
-        if failures:
-            raise UnavailableError(
-                f"it is removed here, but may still be valid on {', '.join(failures)}",
-                "repeat the command there",
-            )
 
     def troubles(self) -> Iterator[Trouble]:
         """Report the names that mean another account here than on the other members."""

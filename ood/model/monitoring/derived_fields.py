@@ -1,4 +1,4 @@
-"""Derives the older JSON fields of an app's status from its findings."""
+"""Derives ``trouble``, ``codedTrouble`` and ``advice`` in an app's status from its findings."""
 
 from __future__ import annotations
 
@@ -18,14 +18,12 @@ class Advice(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar key: the setting to change, if any.
     :ivar value: its recommended value.
     :ivar code: identifies advice without a setting: ``exposed``, ``several_ports``, or empty.
-    :ivar summary: the text without its command, if it has one.
     """
 
     text: str
     key: str = ""
     value: str = ""
     code: str = ""
-    summary: str = ""
 
 
 class Remark(msgspec.Struct, frozen=True):
@@ -40,7 +38,7 @@ class Remark(msgspec.Struct, frozen=True):
     text: str
 
 
-def released_fields(findings: Sequence[Finding]) -> dict[str, tuple[object, ...]]:
+def derived_fields(findings: Sequence[Finding]) -> dict[str, tuple[object, ...]]:
     """Return the entries that findings add to ``trouble``, ``coded_trouble`` and ``advice``."""
     advice = [each for each in findings if each.severity == ADVICE and each.kind != DOUBT]
     faults = [finding for finding in findings if finding not in advice]
@@ -59,6 +57,4 @@ def _advice(finding: Finding) -> Advice:
             case ["ood", "config", "-a", _, "-s", key, value, *_]:
                 text = "; ".join(filter(None, (finding.cause, remedy.text)))
                 return Advice(text=text, key=key, value=value, code=code)
-            case [_, *_]:
-                return Advice(text=str(finding), code=code, summary=finding.cause)
     return Advice(text=str(finding), code=code)
