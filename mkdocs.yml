@@ -73,6 +73,7 @@ nav:
           - reference/limits.md
           - reference/exit-codes.md
           - reference/glossary.md
+          - reference/changelog.md
           - reference/api.md
           - reference/service.md
           - reference/takeover.md

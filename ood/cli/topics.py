@@ -14,6 +14,7 @@ ALIASES = {
     "audit": "vulnerabilities",
     "cloudflare": "behind-cloudflare",
     "jobs": "cron",
+    "problems": "monitoring",
     "web": "web-interface",
 }
 """Other words under which users look for a page."""

@@ -113,8 +113,8 @@ class SelectionTests(SynchronousTestCase):
 
 class WordingTests(SynchronousTestCase):
     def test_each_app_is_listed_with_what_it_would_lose(self) -> None:
-        recent = {"offSite": "2026-03-04T01:56:00Z", "intervalMs": 300_000}
-        apps = {"api": recent, "shop": recent, "new": {"intervalMs": 3_600_000}}
+        recent = {"offSite": "2026-03-04T01:56:00Z", "intervalMs": 300_000, "intervalReason": ""}
+        apps = {"api": recent, "shop": recent, "new": {"offSite": None, "intervalMs": 3_600_000}}
         self.assertEqual(
             list(loss_lines({"apps": apps, "excluded": ["demo"]}, NIGHT))[1:],
             [

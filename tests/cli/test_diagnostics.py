@@ -14,6 +14,7 @@ from ood.api.site import Api
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.html_report import SOURCES, report_template
 from ood.diagnostics.merging import merge_diagnoses, merge_machines
+from ood.errors import Remedy
 from ood.interfaces.diagnostics import IDiagnostics
 from ood.model.death import DeathList, DeathReport
 from ood.model.monitoring.diagnostics import (
@@ -43,9 +44,7 @@ FAILING = Diagnosis(
     summary="POST /checkout/:id fails.",
     evidence=(DiagnosisEvidence(kind="error", text=ERROR.message, location=ERROR.location),),
     time=NOW,
-    advice="To go back",
-    command="ood rollback shop.example",
-)
+).with_remedies(Remedy("To go back", "ood rollback shop.example"))
 
 
 @implementer(IDiagnostics)

@@ -38,7 +38,7 @@ def check_dns(facts: MachineFacts) -> Iterator[CheckResult]:
     reached = {
         one["name"]
         for one in facts.certificates
-        if one["source"] == "acme" and one["state"] == "valid"
+        if one.get("source") == "acme" and one["state"] == "valid"
     }
     listed = {one["subject"] for one in (*facts.problems, *facts.advice) if one["kind"] == "dns"}
     for name, found in facts.names.items():

@@ -111,7 +111,7 @@ def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | No
         answers["settings"] = await get(routes.get_settings())
         with suppress(ApiError):  # the service may lack this route, or one of those below
             listed = await get(routes.list_problems())
-            answers["problems"], answers["advice"] = listed["problems"], listed["advice"]
+            answers["problems"], answers["advice"] = listed["problems"], listed.get("advice", [])
         with suppress(ApiError):
             apps = await get(routes.list_apps())
             answers["apps"], is_cluster = apps["apps"], "machines" in apps

@@ -226,12 +226,12 @@ def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
     for one in facts.certificates:
         is_noted = (
             one["state"] == "pending"
-            and one["trouble"]
+            and one.get("trouble")
             and is_reported(one["trouble"], facts.advice)
         )
         if one["name"] in listed or is_noted:
             continue
-        end = one["notAfter"]
+        end = one.get("notAfter")
         level, text = _certificate(one, facts.days_until(end) if end else None)
         fix = Remedy("", f"ood cert show {quote(one['name'])}") if level != OK else ""
         yield CheckResult(level, "certificate", text, fix)
@@ -239,10 +239,10 @@ def check_certificates(facts: MachineFacts) -> Iterator[CheckResult]:
 
 def _certificate(one: responses.CertificateStatus, days: int | None) -> tuple[str, str]:
     name, state = one["name"], one["state"]
-    problem = f": {one['trouble']}" if one["trouble"] else ""
+    problem = f": {one['trouble']}" if one.get("trouble") else ""
     # a CA's certificates are renewed in time, so few remaining days don't matter
-    auto_renewed = one["source"] == "acme" and state == "valid"
-    if one["source"] == "acme" and not one["apps"]:
+    auto_renewed = one.get("source") == "acme" and state == "valid"
+    if one.get("source") == "acme" and not one.get("apps"):
         remove = f"ood cert remove {quote(name)}"
         return OK, f"no app uses the certificate of {name}; to remove it: {remove}"
     if state in {"failed", "expired"}:

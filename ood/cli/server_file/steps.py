@@ -85,7 +85,7 @@ class StepRunner:
             show_warnings(session.output, await self._ask(routes.change_settings(), body))
         elif step.action == ADD_DATABASE:
             added = await add_database(session, app, body, silent=session.output.json)
-            if added["needsRelease"] and not deploys_later:
+            if added.get("needsRelease") and not deploys_later:
                 await self._rebuild(app)
             elif not deploys_later:
                 self._with_new_database.add(app)

@@ -148,7 +148,7 @@ def one_line_status(app: responses.AppStatus) -> str:
     backends = app["upstreams"] or app["workers"]
     wanted = len(app["upstreams"]) or app["wanted"]
     online = sum(
-        backend["state"] == "online" and backend["reasonCode"] != HELD for backend in backends
+        backend["state"] == "online" and backend.get("reasonCode") != HELD for backend in backends
     )
     workers = (
         pluralize(online, noun) if online == wanted else f"{online} of {pluralize(wanted, noun)}"

@@ -81,7 +81,7 @@ class Server:
 
     def revoke(self, name: str) -> None:
         self.tokens.revoke(name)
-        Deferred.fromCoroutine(self.tokens.peers.remove(f"/tokens/{name}"))
+        Deferred.fromCoroutine(self.tokens.peers.sync())
 
     def log_in(self, code: str) -> Deferred[Any]:
         return Deferred.fromCoroutine(self.api.accounts.log_in("ann", PASSWORD, code, ""))
