@@ -11,13 +11,8 @@ OLDEST_SERIES = "1.1"
 EARLIER_SERIES = ("0.", "1.0.")
 
 
-def unsupported_machines(machines: Iterable[Machine]) -> list[str]:
-    """Return the names of the machines whose ood is older than :data:`OLDEST_SERIES`."""
-    return sorted(
-        machine.name
-        for machine in machines
-        if not machine.version or machine.version.startswith(EARLIER_SERIES)
-    )
+def _is_too_old(machine: Machine) -> bool:
+    return not machine.version or machine.version.startswith(EARLIER_SERIES)
 
 
 def check_versions(machines: Iterable[Machine]) -> None:
@@ -25,7 +20,7 @@ def check_versions(machines: Iterable[Machine]) -> None:
 
     :raises ConflictError: one is too old, and might ignore a change or an access rule.
     """
-    if old := ", ".join(unsupported_machines(machines)):
+    if old := ", ".join(sorted(machine.name for machine in machines if _is_too_old(machine))):
         raise ConflictError(
             f"ood on {old} is older than {OLDEST_SERIES}, and can't work with later versions",
             Remedy(f"upgrade every server to {OLDEST_SERIES} first; see", "ood help upgrading"),

@@ -173,10 +173,6 @@ class Machines:
         """Return the other machines that respond."""
         return () if self.cluster is None else self.cluster.others()
 
-    def outdated(self) -> Sequence[str]:
-        """Return the machines that run ood 0.1, beside which no later setting can be stored."""
-        return () if self.cluster is None else self.cluster.outdated()
-
     def has_one_version(self) -> bool:
         """Whether all machines run the same ood, and so can read every setting."""
         return self.cluster is None or self.cluster.has_one_version()

@@ -40,7 +40,6 @@ from ood.cluster.locks.leased import LOCK_LEASE_SECONDS
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import cancel_if_gone, wait_until_gone
 from ood.cluster.membership.standing import MemberState
-from ood.cluster.versions import unsupported_machines
 from ood.common.background import BackgroundService
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.locks import ClusterLock
@@ -130,9 +129,6 @@ class ClusterApps(BackgroundService):
 
     def others(self) -> list[str]:
         return sorted(self._members.answering - {self._members.me})
-
-    def outdated(self) -> list[str]:
-        return unsupported_machines(self._members.machines.values())
 
     def has_one_version(self) -> bool:
         return len({machine.version for machine in self._members.machines.values()}) == 1

@@ -174,9 +174,6 @@ class AppCreator:
         recipe = find_recipe(order, values.get(RECIPE))
         if recipe is None:
             return wanted
-        if not self._machines.has_one_version():
-            reason = "recipes need the same version of ood on all servers of the cluster"
-            raise ConflictError(reason, Remedy("to see their versions", "ood cluster status"))
         former = self._store.document.apps.get(name) or self._deleted(name)
         return apply_recipe(recipe, wanted, former, sorted(self._engines(name)))
 
@@ -239,24 +236,12 @@ class AppCreator:
                     user = await self._data.make_user(name)
                     app = msgspec.structs.replace(app, user=user)
                     if "confine" not in values:
-                        app = self._sandboxed(name, app, progress)
+                        app = msgspec.structs.replace(app, confine=True)
                 yield with_rotated_secrets(app, self._snapshots.former_settings(name))
             finally:
                 if name not in self._store.document.apps:
                     with warn_on_error(_CLEANUP_FAILED.format(name), progress.note):
                         await run_shielded(self._remove(name, user, earlier))
-
-    def _sandboxed(self, name: str, app: App, progress: DeploymentProgress) -> App:
-        """Enable a new app's sandbox, or warn if a machine's ood is too old for it."""
-        outdated = ", ".join(self._machines.outdated())
-        if not outdated:
-            return msgspec.structs.replace(app, confine=True)
-        quoted = shlex.quote(name)
-        progress.note(
-            f"is NOT sandboxed, because ood on {outdated} is too old. After upgrading it, run: "
-            f"ood config -a {quoted} -s confine true && ood restart {quoted}"
-        )
-        return app
 
     def _check_databases(self, name: str, order: DeployOrder) -> None:
         """Check that an existing app, or one of its components, has the requested databases.
