@@ -10,13 +10,7 @@ FOLDERS = (GUIDES, REFERENCE, "internals")
 """In the order in which they are searched."""
 INSTALLED = "share/doc/ood"
 """Directory of the pages in an installation (``setup.cfg``)."""
-ALIASES = {
-    "audit": "vulnerabilities",
-    "cloudflare": "behind-cloudflare",
-    "jobs": "cron",
-    "problems": "monitoring",
-    "web": "web-interface",
-}
+ALIASES = {"cloudflare": "behind-cloudflare", "jobs": "cron"}
 """Other words under which users look for a page."""
 
 

@@ -139,9 +139,9 @@ class ServiceAnswers(TypedDict, total=False):
     apps: list[responses.AppStatus]
     certificates: list[responses.CertificateStatus]
     backups: responses.BackupStatus
-    gaps: list[responses.Gap]
-    connections: list[responses.Connections]
-    confinement: responses.ConfinementStatus
+    gaps: list[responses.DataGap]
+    connections: list[responses.ConnectionUsage]
+    confinement: responses.SandboxStatus
     cluster: responses.MachineList
     risks: list[responses.LossRisk]
     addresses: list[responses.AddressStatus]
@@ -210,8 +210,8 @@ class MachineFacts:
     floating: tuple[responses.AddressStatus, ...] = ()
     certificates: tuple[responses.CertificateStatus, ...] = ()
     backups: responses.BackupStatus | None = None
-    gaps: tuple[responses.Gap, ...] = ()
-    connections: tuple[responses.Connections, ...] = ()
+    gaps: tuple[responses.DataGap, ...] = ()
+    connections: tuple[responses.ConnectionUsage, ...] = ()
     has_old_redis: bool = False
     sandbox: SandboxStatus | None = None
     forwarder: str = ""

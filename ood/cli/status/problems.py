@@ -134,7 +134,7 @@ def cause_of(problem: responses.Problem) -> str:
 
 def remedies_in(finding: responses.Problem) -> list[Remedy]:
     """Return a finding's remedies; one that an earlier ood has stored has only a command."""
-    remedies = [Remedy(each["text"], each["command"]) for each in finding["remedies"]]
+    remedies = [Remedy(each["text"], each["command"]) for each in finding.get("remedies", ())]
     return remedies or ([Remedy("", finding["command"])] if finding["command"] else [])
 
 
