@@ -417,6 +417,7 @@ def _connect(
         withdraw=withdraw,
         interruptions=subsystems.control.interruptions,
         facts=subsystems.runtime.analyzer.of,
+        written_files=subsystems.runtime.monitor.written_files,
         database_mover=subsystems.cloning.database_mover,
         release_traffic=diagnostics.release_traffic,
         pushes=subsystems.network.pushes,

@@ -557,7 +557,7 @@ class IAppSnapshots(ISnapshotBase):
         """Flag the next snapshot as following a failed migration that had no snapshot."""
 
     def snapshot_database(app: str, engine: str) -> Awaitable[ReplacementResult]:
-        """Create a snapshot of one database, before it is removed."""
+        """Create a snapshot of one database before it is removed; :meth:`pause` the app first."""
 
     def list_snapshots(app: str) -> list[Snapshot]:
         """Return an app's snapshots, newest first."""

@@ -74,6 +74,14 @@ def find_storage(home: Path, app: App, workers: WorkerFiles, *, has_server: bool
     return Storage(file=name)
 
 
+def find_data_file(home: Path, app: App) -> str:
+    """Name a file that an app has in its release or data directory, and that is no log or cache."""
+    paths = sorted(_persistent_files(home, app, WorkerFiles()))
+    with acting_as(find_account(app.user, app.group).identity):
+        places = _Places(home, app, ())
+        return next(map(places.lasting_name, filter(places.is_data, paths)), "")
+
+
 def _persistent_files(home: Path, app: App, workers: WorkerFiles) -> Iterator[str]:
     """Yield absolute paths. Outside a release and the data directory, only workers know them."""
     relative = {path for path in workers.written if not os.path.isabs(path)}

@@ -135,6 +135,10 @@ class DataFileDetector:
         self._kept.forget()
         self.rewrites.forget()
 
+    def written(self) -> frozenset[str]:
+        self.refresh()
+        return frozenset(path for report in self._reports for path in report.use.written)
+
     def rollback_objection(self, settings: App) -> str:
         """Return why an earlier release may not understand the app's files; empty if it will."""
         self.refresh()

@@ -240,6 +240,10 @@ class ProcessMonitor(Service):
         """Return why several workers of an app would lose data; empty if nothing shows that."""
         return self.apps[name].store_evidence() if name in self.apps else ""
 
+    def written_files(self, name: str) -> frozenset[str]:
+        """Return the files that an app's workers have written, except for logs and caches."""
+        return self.apps[name].data_files.written() if name in self.apps else frozenset()
+
     async def rollback_objection(self, name: str) -> str:
         """Return why an earlier release may not understand an app's files; empty if it will."""
         await self.inspect_storage(name)

@@ -6,7 +6,7 @@ import shutil
 from pathlib import Path
 
 import msgspec
-from twisted.internet.defer import CancelledError, Deferred, maybeDeferred, succeed
+from twisted.internet.defer import CancelledError, Deferred, fail, maybeDeferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
@@ -37,6 +37,7 @@ from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
 from tests.support.control import make_dependencies
 from tests.support.facts import facts_of
+from tests.support.memory_snapshots import MemorySnapshots
 
 
 class ControllerCase(SynchronousTestCase):
@@ -293,6 +294,15 @@ class Verbs(ControllerCase):
         self.successResultOf(self.init())
         error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
         self.assertIn("stays at one worker: it writes db.json", error.value.message)
+
+    def test_app_that_a_stuck_restore_would_start_again_is_not_reported_as_stopped(self):
+        snapshots = MemorySnapshots(self.store)
+        self.controller = self.make_controller(snapshots=snapshots)
+        self.successResultOf(self.init())
+        self.successResultOf(self.controller.start("example.com"))
+        snapshots.resumed = lambda _: fail(ConflictError("the app is paused"))
+        self.successResultOf(self.controller.stop("example.com"))  # it was still running
+        self.failureResultOf(self.controller.stop("example.com"), ConflictError)
 
     def test_scaling_warns_if_overlap_is_off(self):
         self.successResultOf(self.init())

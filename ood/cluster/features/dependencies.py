@@ -58,6 +58,7 @@ class FeatureDependencies:
     :ivar history: apps' statistics on this machine.
     :ivar permit: sets the permits that the process monitor checks before it starts processes.
     :ivar withdraw: sets whether all apps are stopped here, whatever the document says.
+    :ivar written_files: returns the data files that an app's workers have reported writing.
     """
 
     reactor: Any
@@ -94,6 +95,7 @@ class FeatureDependencies:
     database_mover: DatabaseMover
     interruptions: InterruptedDeployments
     facts: Callable[[str, App], Awaitable[Facts]]
+    written_files: Callable[[str], frozenset[str]]
 
 
 @dataclass(frozen=True)

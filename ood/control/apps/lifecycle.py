@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from functools import partial
 
 from ood.common.background import deferred
@@ -101,11 +101,20 @@ class AppLifecycle:
         return await self._with_components(name, "stop", self.stop_single, parent_first=True)
 
     async def stop_single(self, name: str) -> None:
-        """Stop an app without its components."""
-        with suppress(ConflictError):  # it is paused
+        """Stop an app without its components.
+
+        :raises ConflictError: a restore has paused it, and would start it again.
+        """
+        try:
             await self._deps.snapshots.resumed(name)
-        # An app that fills the disk must be stoppable.
-        await self._deps.change_app(name, must_last=False, running=False)
+        except ConflictError:
+            if not self._store.document.app(name).running:
+                raise
+        app = self._store.document.app(name)
+        may_be_paused_elsewhere = app.maintenance is not None and not app.running
+        async with self._machines.cluster_lock(name) if may_be_paused_elsewhere else nullcontext():
+            # An app that fills the disk must be stoppable.
+            await self._deps.change_app(name, must_last=False, running=False)
         self._deps.first_start.findings.pop(name, None)
         self._readiness.findings.pop(name, None)
         await self._machines.settled(name)

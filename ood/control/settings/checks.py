@@ -265,4 +265,6 @@ def single_machine_reason(app: App, facts: RuntimeFacts) -> str:
         return "a job would run once on every server"
     if app.recipe:  # each copy would have its own data, and its own setup page
         return f"{app.recipe.title} keeps its data where it runs"
+    if app.is_program and facts.rewritten_file:
+        return f"it keeps its data in {facts.rewritten_file}"
     return scaling_limits(facts.packages).local if app.is_program else ""

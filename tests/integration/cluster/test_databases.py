@@ -43,7 +43,7 @@ class DatabaseTests(ClusterCase):
 
     def sql(self, machine: Machine, text: str) -> tuple[int, list[str]]:
         """Run SQL through the site's worker on a machine; return status and result."""
-        with self.machines.client.network(), Client(80, "wiki", machine.address) as client:
+        with self.machines.client.network(), Client(80, "wiki.example", machine.address) as client:
             answer = client.ask("/" + text.replace(" ", "%20"))
             return answer.status, json.loads(answer.body)
 
@@ -62,7 +62,17 @@ class DatabaseTests(ClusterCase):
         source.mkdir()
         (source / "schema.prisma").write_text(SCHEMA)
         (source / "server.js").write_text(SERVER)
-        one.ood("init", "wiki", str(source), "--database", "postgres", "--user", "nobody")
+        one.ood(
+            "init",
+            "wiki",
+            str(source),
+            "--domain",
+            "wiki.example",
+            "--database",
+            "postgres",
+            "--user",
+            "nobody",
+        )
         self.addCleanup(one.run, "delete", "wiki", "--purge")
         two.ood("config", "-a", "wiki", "--unset", "machines")
         two.ood("start", "wiki")
@@ -98,10 +108,12 @@ class SplitUploadTests(MachinesCase):
         source.mkdir()
         (source / "server.js").write_text(UPLOADER)
         everywhere = ("-s", "machines", ",".join(self.names))
-        two.ood("init", "wiki", str(source), "--user", "nobody", *everywhere)
+        two.ood(
+            "init", "wiki", str(source), "--domain", "wiki.example", "--user", "nobody", *everywhere
+        )
         two.ood("start", "wiki")
         one.stop()
-        with self.machines.client.network(), Client(80, "wiki", two.address) as client:
+        with self.machines.client.network(), Client(80, "wiki.example", two.address) as client:
             client.ask("/upload")
         wait_until(lambda: "split_uploads" in str(two.api("/problems")), "the uploads are split")
 
@@ -110,7 +122,7 @@ class FoundingTests(MachinesCase):
     skip = NO_POSTGRES or None
     names = ("server1", "server2")
 
-    def test_app_with_a_database_stays_and_split_uploads_are_a_problem(self) -> None:
+    def test_app_stays_with_its_database_and_first_upload_unless_it_is_told_to_spread(self) -> None:
         one, two = self.machines.values()
         for machine in (one, two):
             machine.environment[SPEED] = "30"
@@ -118,7 +130,17 @@ class FoundingTests(MachinesCase):
         source = one.directory / "source"
         source.mkdir()
         (source / "server.js").write_text(UPLOADER)
-        one.ood("init", "wiki", str(source), "--database", "postgres", "--user", "nobody")
+        one.ood(
+            "init",
+            "wiki",
+            str(source),
+            "--domain",
+            "wiki.example",
+            "--database",
+            "postgres",
+            "--user",
+            "nobody",
+        )
         one.ood("cluster", "create")
         two.join(one)
         self.assertEqual(one.api("/apps/wiki/config")["machines"], ["server1"])
@@ -129,8 +151,11 @@ class FoundingTests(MachinesCase):
 
         one.ood("config", "-a", "wiki", "--unset", "machines")
         one.ood("start", "wiki")
-        with self.machines.client.network(), Client(80, "wiki", one.address) as client:
+        with self.machines.client.network(), Client(80, "wiki.example", one.address) as client:
             client.ask("/upload")
+        wait_until(lambda: one.api("/apps/wiki/config")["machines"] == ["server1"], "it is pinned")
+
+        one.ood("config", "-a", "wiki", "-s", "machines", "server1,server2", "--overwrite")
         wait_until(split, "the uploads are split")
         one.ood(*split()[0].split()[1:])
         self.assertEqual(split(), [])

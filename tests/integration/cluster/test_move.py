@@ -105,7 +105,7 @@ class MoveTests(ClusterCase):
 
     def spread_app_is_gathered_unless_several_members_have_files(self, orders: int) -> None:
         one, two, three = self.one, self.two, self.three
-        one.ood("config", "-a", "shop", "--unset", "machines", "--overwrite")
+        one.ood("config", "-a", "shop", "-s", "machines", ",".join(self.names), "--overwrite")
         self.assertIn("ood move shop server1", two.run("doctor").stdout)
         wait_until(lambda: self.ask(two).startswith("server2"), "it runs on server2")
         self.ask(two, "write.example")
