@@ -166,9 +166,11 @@ class WithheldFiles:
         is_server_code = is_script(path) and ASSETS.isdisjoint(path.split("/"))
         if not (is_style or is_server_code or is_content(path) or edits.is_local_settings(path)):
             return False
-        return self._source.digest(path) != edits.original_digest(
-            old, self._source, path, self._new
-        )
+        original = edits.original_digest(old, self._source, path, self._new)
+        if original is None:  # a copy by tar has lost the fractions of seconds
+            time_ns, size = old.shipped[path]
+            return old.files[path] != (time_ns - time_ns % 10**9, size)
+        return self._source.digest(path) != original
 
     @cached_property
     def _source(self) -> Checkout:
