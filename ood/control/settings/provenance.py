@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from ood.common.paths import UPLOADS_DIRECTORY
+from ood.control.settings.generated_secrets import with_lasting_keys
 from ood.deploy.core.releases import without_version
 from ood.errors import Fault, InvalidError
 from ood.model.access.additions import (
@@ -465,6 +466,7 @@ def configure_for_release(
         declares = release.has_own_config or (release.commit and not release.prebuilt)
         kept = {} if declares and not (order.repeat or order.security) else None
     elif changed.release != app.release:
+        changed = with_lasting_keys(changed)
         closed = closed_entries(paths_left_open(app, release.found))
         kept = {**_rules_to_keep(name, app, changed, release), **closed}
     return with_release(name, changed, release, kept)

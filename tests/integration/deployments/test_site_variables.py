@@ -82,7 +82,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertIn("SESSION_KEY is now random", self.said("update", NAME))
         key = self.page()
         self.assertRegex(key, "^[0-9a-f]{64}$")
-        for command in ("deploy",):
+        for command in ("rollback", "deploy"):
             self.said(command, NAME)
             self.assertEqual(self.page(), key)
         self.assertNotIn("forge", self.said("status", NAME))
