@@ -415,7 +415,7 @@ class Deployments:
             self._interruptions.forget(name)
         try:
             for app in apps:
-                await skip_later_releases(self._deps, self._machines, app)
+                await skip_later_releases(self._deps, app)
             for app in apps:
                 await self._machines.settled(app)
         except OodError as error:
@@ -542,7 +542,7 @@ class Deployments:
                         notes = await self._switcher.activate_earlier(name, record)
                 await gate.conclude("a rollback")
                 if skips:
-                    await skip_later_releases(self._deps, self._machines, name, regressed=regressed)
+                    await skip_later_releases(self._deps, name, regressed=regressed)
                 return [*notes, *kept_rules_notes(name, self._app(name))]
 
             async def activate() -> list[str]:

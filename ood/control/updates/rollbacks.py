@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ood.control.dependencies import Dependencies, with_app_values
-from ood.control.machines import Machines
 from ood.control.updates.versions import VERSIONS_KEPT
 from ood.model.document import Document
 from ood.model.values.revisions import SKIPPED, WITHDRAWN
 
 
 async def skip_later_releases(
-    deps: Dependencies, machines: Machines, name: str, *, regressed: str | None = None
+    deps: Dependencies, name: str, *, regressed: str | None = None
 ) -> None:
     """Keep schedules and webhooks from deploying the versions that an app has gone back from.
 
@@ -24,8 +23,7 @@ async def skip_later_releases(
     keys = {release.label for release in releases if release.name > (app.deployed or "")}
     keys |= {release.digest for release in releases if release.name == regressed}
     keys -= {key for each in releases if each.current for key in (each.label, each.digest)}
-    if machines.has_one_version():  # an older member would refuse the document
-        await _record(deps, name, keys, SKIPPED)
+    await _record(deps, name, keys, SKIPPED)
 
 
 async def stop_skipping(deps: Dependencies, name: str, release: str) -> None:
