@@ -276,26 +276,12 @@ class HandedBackTests(HandOffTestCase):
         _, answer = await self.asked(stream, GET.replace(b"site.localhost", b"nobody.org"))
         self.assertEqual(OK, answer)
 
-    async def test_guards_of_the_last_release(self) -> None:
-        """An older guard's X-Ood-Peer header is only trusted for its own site.
-
-        The stream ends after an upgrade request, because the guard relays later bytes verbatim.
-        """
-        told = with_fields(b"X-Ood-Peer: 192.0.2.1 99 80")
-        for app, seen in (("site", b"192.0.2.1 99 80"), ("other", b"0.0.0.0 0 80")):
-            stream = self.stream(app)
-            head, answer = await self.asked(stream, told)
-            self.assertIn(b"\r\nX-Ood-Peer: %b\r\n" % seen, head)
-            self.assertEqual(OK, answer)
-        for name in (b"websocket", b"h2c"):
-            stream = self.stream("site")
-            upgrade = with_fields(
-                b"Connection: Upgrade", b"Upgrade: " + name, b"X-Ood-Peer: 192.0.2.1 99 80"
-            )
-            _, answer = await self.asked(stream, upgrade + told)
-            self.assertIn(b"\r\nConnection: close\r\n", answer)
-            await self.settle()
-            self.assertEqual(b"", stream.recv(1000))
+    async def test_stream_without_a_client_socket_is_closed_unanswered(self) -> None:
+        stream = self.stream("site")
+        stream.send(with_fields(b"X-Ood-Peer: 192.0.2.1 99 80"))
+        await self.eventually(lambda: not len(self.proxy.context.live))
+        all_closed()
+        self.assertRaises(ConnectionResetError, stream.recv, 1)
 
     async def test_not_too_many(self) -> None:
         """Streams are limited per app, so one app can't use up the others' descriptors."""

@@ -200,16 +200,6 @@ class RequestHeadTests(SynchronousTestCase):
         self.assertTrue(head.startswith(b"GET /x HTTP/1.1\r\nHost: b:1\r\n"))
         self.assertEqual(1, head.count(b"\r\nHost:"))
 
-    def test_a_told_peer(self) -> None:
-        """A guard's X-Ood-Peer is parsed, and a malformed one is ignored."""
-        told = forward.legacy_peer(request("X-Ood-Peer: ::1 12 443 https"))
-        self.assertEqual(Peer("::1", 12, b"https", 443), told)
-        told = forward.legacy_peer(request("X-Ood-Peer: ::1 12 3000 local"))
-        self.assertEqual(Peer("::1", 12, b"http", 3000), told)
-        for wrong in ("x 12 80", "::1 12", "::1 12 ftp", "::1 12 80https"):
-            self.assertIsNone(forward.legacy_peer(request(f"X-Ood-Peer: {wrong}")))
-        self.assertIsNone(forward.legacy_peer(request()))
-
 
 class ResponseTests(SynchronousTestCase):
     def test_body_length_follows_rfc_9112(self) -> None:

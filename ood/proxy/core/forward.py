@@ -54,10 +54,6 @@ _TRAILER_DROPPED = re.compile(
     rb"|content[-_](?:length|encoding|type|range)|trailer|authorization|cookie|set[-_]cookie"
     rb"|forwarded|x[-_](?:forwarded[-_][^:\n]*|real[-_]ip|ood[-_][^:\n]*)):[^\n]*(?=\n)"
 )
-_PEER = re.compile(
-    rb"\n[Xx](?i:-ood-peer):[ \t]*([0-9A-Fa-f.:]{2,45}) ([0-9]{1,5}) ([0-9]{1,5})( https)?"
-    rb"(?: local)?[ \t]*\r\n"
-)
 NO_ADDRESS: Final = "0.0.0.0"  # noqa: S104 - nothing is bound to it
 """Placeholder address for an unknown client; no real host has it."""
 
@@ -334,16 +330,6 @@ def trailer_fields(trailers: bytes) -> bytes:
 def last_chunks(payload: bytes, trailers: bytes) -> bytes:
     """Return the end of a chunked body, with those trailers that may be passed on."""
     return (payload and encode_chunk(payload)) + encode_end(trailer_fields(trailers))
-
-
-def legacy_peer(request: Request) -> Peer | None:
-    """Parse the client's address from ``X-Ood-Peer``, which older preload modules send."""
-    match = _PEER.search(b"\n" + request.fields)
-    if match is None:
-        return None
-    scheme = b"http" if match[4] is None else b"https"
-    address, port = match[1].decode("ascii"), int(match[2])
-    return Peer(address, port, scheme, int(match[3]))
 
 
 def _drop(pattern: re.Pattern[bytes], fields: bytes) -> bytes:

@@ -83,7 +83,7 @@ class HeldConnectionTests(SynchronousTestCase):
     def test_site_cannot_forge_the_client_address_that_another_sees(self) -> None:
         self.set("b.test", "allow", "10.9.9.9")
         request = b"GET / HTTP/1.1\r\nHost: b.test\r\nX-Ood-Peer: 10.9.9.9 1 80\r\n\r\n"
-        self.assertIn(b" 421 ", self.spoken(request, "nobody"))
+        self.assertEqual(b"closed", self.spoken(request, "nobody"))
         self.assertIn(b" 403 ", self.spoken(request, "held"))
         if os.geteuid() == 0:  # otherwise the site runs as ood's user and could do anything
             self.assertEqual(b"closed", self.spoken(request, "made"))
@@ -91,7 +91,6 @@ class HeldConnectionTests(SynchronousTestCase):
         self.assertEqual(200, get(self.port, "b.test", address=IPV4).status)
         self.assertIn(b" 421 ", self.spoken(request, "held"))
         self.unset("b.test", "allow")
-        self.assertIn(b'"ip":"0.0.0.0"', self.spoken(request, "nobody"))
         self.assertIn(b'"ip":"127.0.0.1"', self.spoken(request, "held"))
 
     # -- helpers
