@@ -28,7 +28,7 @@ class AddressTests(ClusterCase):
     def setUp(self) -> None:
         super().setUp()
         first = self.machines["server1"]
-        first.add_script("shop", SITE)
+        first.add_script("shop", SITE, "--default")
         first.ood("config", "--app", "shop", "--set", "machines", ",".join(self.names))
 
     def having(self) -> set[str]:

@@ -27,7 +27,7 @@ class LifeTests(MachinesCase):
         """The site stays up through concurrent joins, a leave and rejoin, and a machine's death."""
         one, two, three = self.machines.values()
         one.start()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         visitor = self.visit(one.address)
         for machine in (two, three):
             machine.start()
@@ -164,7 +164,7 @@ class MajorityLostTests(MachinesCase):
         """The survivor keeps serving, and a backup can start a new cluster on another machine."""
         self.machines.start()
         one, two, three = self.machines.values()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         visitor = self.visit(one.address)
         file = str(one.directory / "backup")
         one.ood("token", "add", "prometheus", "--metrics")

@@ -37,7 +37,7 @@ class PartedTests(MachinesCase):
         """Only a majority can make changes, and no partition disturbs visitors."""
         one, two, three = self.machines.values()
         self.machines.start()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         visitor = self.visit(one.address)
         self.set(two, "first@a.example")
 

@@ -33,7 +33,7 @@ class RemovedTests(MachinesCase):
         """A removed machine gets no access, even with a new certificate from its CA key."""
         self.machines.start()
         one, two, three = self.machines.values()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         visitor = self.visit(one.address)
         self.assertTrue(self.reads(three, one))
 

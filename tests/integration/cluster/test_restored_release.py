@@ -28,7 +28,7 @@ class RestoredReleaseTests(MachinesCase):
         source = machine.directory / "source"
         source.mkdir()
         (source / "server.js").write_text(SERVER)
-        machine.ood("init", "shop", str(source))
+        machine.ood("init", "shop", str(source), "--default")
         machine.ood("start", "shop")
         with machine.network():
             get(80, "shop", "/upload", address=machine.address)

@@ -39,7 +39,7 @@ class SeeingTests(ClusterCase):
     def test_commands_cover_all_machines_and_name_unresponsive_ones(self) -> None:
         """status, log, why and doctor cover all machines and name the unresponsive ones."""
         one, two, three = self.machines.values()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         one.ood("config", "-a", "shop", "-s", "machines", "server1,server2,server3")
         well = ["online", "1/1", "1/1", "1/1"]
         for machine in (one, two, three):

@@ -75,7 +75,7 @@ class VisitorsTests(ClusterCase):
     def test_visitors_are_served_through_any_machine_despite_losses(self) -> None:
         """Visitors are served through any machine, even as workers die or a machine is lost."""
         one, two, three = self.machines.values()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         self.configure("machines", "server1,server2")
         client = self.machines.client.address
         wait_until(lambda: self.workers("server2") and not self.workers("server3"), "it runs")

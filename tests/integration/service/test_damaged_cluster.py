@@ -16,7 +16,7 @@ class DamagedTests(MachinesCase):
         """Sites stay up, commands report the damage, and ``cluster leave --force`` recovers."""
         one = self.machines["server1"]
         one.start()
-        one.add_script("shop", SITE)
+        one.add_script("shop", SITE, "--default")
         one.ood("cluster", "create")
         wait_until(lambda: one.sees("server1"), "there is a cluster")
         one.stop()
