@@ -23,6 +23,7 @@ from ood.cli.takeover.service import read_document
 from ood.cli.takeover.switch import PORT_KEYS, OodManager, StrandedError, switch
 from ood.cli.takeover.systemctl import UnitManager
 from ood.errors import ConflictError, OodError
+from ood.model.apps.types import NODE
 from ood.model.document import App, Document, to_plain
 from ood.store.takeovers import Pm2Origin, Takeover, remove_takeover, write_takeover
 
@@ -68,6 +69,8 @@ async def take(session: CommandContext, found: FoundApp) -> list[str]:
     write_takeover(home, record)
     try:
         unbound = {key: value for key, value in values.items() if key not in PORT_KEYS}
+        if values.get("type", NODE) == NODE:
+            unbound["private"] = False  # it has visitors, whichever package it runs
         with session.waiting(f"preparing {found.name}"):  # this may download Node.js
             await client.ask(routes.init_app(), {"name": found.name, **unbound})
         new = OodManager(client, found.name, values)

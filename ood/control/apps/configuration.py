@@ -13,6 +13,7 @@ import msgspec
 from ood.common.background import deferred
 from ood.control.apps.exposure import forward_auth_findings
 from ood.control.apps.guarded_store import Forced
+from ood.control.apps.known_packages import privacy_note, privacy_settings
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.withheld import with_withheld
@@ -35,13 +36,14 @@ from ood.control.settings.provenance import (
 from ood.control.settings.users import NEW, choose_user
 from ood.control.updates.versions import schedule_findings
 from ood.deploy.core.releases import without_version
+from ood.detect.facts import Facts
 from ood.errors import ConflictError, OodError, Remedy
 from ood.events.consent import require_consent
 from ood.model.access.auth_servers import auth_server_findings
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.other_sites import check_other_sites
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
-from ood.model.apps.types import PROXY, STATIC
+from ood.model.apps.types import NODE, PROXY, STATIC
 from ood.model.conflicts import check_change, check_listeners
 from ood.model.data.engines import POSTGRES
 from ood.model.deployment.clones import check_isolated, new_password
@@ -135,8 +137,11 @@ class ConfigCommands:
         app, notes = change(self._store.document).apps[name], with_rules(self._store.document)[1]
         await self._provide(name, app, values)
         node = await self._machines.choose_node(name, app)
+        facts = await self._deps.facts(name, app) if app.type == NODE else Facts()
+        if closed := privacy_settings(app, facts.runtime, values):
+            notes.append(privacy_note(name))
         await self._store.update(
-            lambda document: with_app_values(change(document), name, node_choice=node)
+            lambda document: with_app_values(change(document), name, node_choice=node, **closed)
         )
         shown, added = self.show(name), self._store.document.app(name)
         warnings = [*notes, *opened_path_warnings(name, App(), added)]

@@ -162,6 +162,7 @@ class AppCreator:
                 app=app,
                 order=complete_order(app, order),
                 free_port="port" not in values,
+                given=values,
             )
             await Pipeline(self._releases, target, progress).run()
         for text in filter(None, (*notes, note.replace("{app}", shlex.quote(name)))):

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from functools import partial
+from typing import Any
 
 import msgspec
 
 from ood.common.reporting import warn_on_error
 from ood.control.apps.configuration import ConfigCommands
+from ood.control.apps.known_packages import privacy_note, privacy_settings
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.file_decisions import FileDecisions
 from ood.control.deploying.progress import DeploymentProgress
@@ -48,6 +50,8 @@ class NewAppTarget:
 
     :param order: what to deploy: source, git ref and options.
     :param free_port: whether ood chose the port, which another app may take during the build.
+    :param given: the settings that the administrator or a recipe has chosen; None for a clone,
+        which is closed in its own way.
     """
 
     def __init__(
@@ -61,12 +65,14 @@ class NewAppTarget:
         app: App,
         order: DeployOrder,
         free_port: bool,
+        given: Mapping[str, Any] | None = None,
     ) -> None:
         self.name, self.app, self.order = name, app, order
         self._store, self._releases, self._data = deps.store, deps.releases, deps.data
         self._databases, self._snapshots, self._facts = deps.databases, deps.snapshots, deps.facts
         self._machines, self._configuration = machines, configuration
         self._progress, self._free_port, self._watch = progress, free_port, deps.watch_tables
+        self._given = given
         self._moved: list[str] = []  # a deleted app's paths that are persistent from now on
         self._snapshot: SnapshotOccasion | None = None
 
@@ -164,6 +170,9 @@ class NewAppTarget:
             progress.note(note)
         final = msgspec.structs.replace(final, node_choice=release.node)
         runtime = (await self._facts(name, final)).runtime if final.is_program else RuntimeFacts()
+        if self._given is not None and (closed := privacy_settings(final, runtime, self._given)):
+            final = msgspec.structs.replace(final, **closed)
+            progress.note(privacy_note(name))
         has_database = bool(self._databases.of(name))
         why = "its database is here" if has_database else single_machine_reason(final, runtime)
         earlier = self._machines.of_deleted_app(name)

@@ -121,7 +121,7 @@ class AppPlanner:
         if not (source or wanted.get("cwd") or wanted.get("upstreams")):
             raise InvalidError([Fault("source", "a new app needs a source, cwd or upstreams")])
         if not wanted.get("private"):
-            wanted.pop("private", None)  # only ood publish opens an app that a recipe has closed
+            wanted.pop("private", None)  # only ood publish opens an app that starts private
         first = {
             key: value
             for key, value in wanted.items()
@@ -141,7 +141,9 @@ class AppPlanner:
         self._describe({}, {key: value for key, value in self.wanted.items() if value is not None})
         steps = [self._step(CONFIGURE, later)] if later else []
         steps += (step for step in self._database_steps() if not source or "url" in step.body)
-        steps += [self._step(PUBLISH, {})] if publishes and str(source).startswith(PREFIX) else []
+        has_own_privacy = str(source).startswith(PREFIX) or not final.part_of
+        if publishes and final.is_program and final.serves_http and has_own_privacy:
+            steps.append(self._step(PUBLISH, {}))
         if not fixes_port:
             del values["port"]
         create = self._step(CREATE, self._first_order(values) if source else values)

@@ -34,6 +34,7 @@ from ood.model.server_file import (
 )
 from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.recipes.format import PREFIX
+from ood.recipes.shipped import shipped_settings
 from ood.system.redaction import is_env_file
 
 ASSIGNED_PORTS = 999
@@ -134,7 +135,7 @@ def _settings(name: str, state: AppState, assigned_ports: set[int]) -> Values:
         for key, value in initial.items():
             values[key] = state.values[key]
             is_omitted[key] = values[key] == state.from_recipe.get(key, value)
-    if app.recipe:
+    if app.recipe or app.admin_probe or shipped_settings(app):  # a new one would start private
         values["private"] = app.private
     if app.recipe and (app.source or "").startswith("npm:"):
         values["source"] = PREFIX + (state.recipe_name or f"./{name}.yaml")

@@ -130,6 +130,9 @@ class ProjectCase(SynchronousTestCase):
         if project in LOCKS:
             self.assertNotIn("doesn't match", made.stdout + made.stderr)
         self.service.ood("start", name)
+        if project in {"json-server", "uptime-kuma"}:
+            self.assertEqual(get(self.service.http_port, name).status, 403)
+            self.service.ood("publish", name, "--force")
         for path, text in PROJECTS[project].pages.items():
             answer = get(self.service.http_port, name, path)
             self.assertEqual(answer.status, 200, answer.body)

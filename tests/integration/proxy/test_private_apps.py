@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 from typing import Any
@@ -14,6 +15,7 @@ from tests.support.http import Answer, Client, get
 from tests.support.ood import wait_until
 from tests.support.ports import free_port
 from tests.support.sharedservice import shared_service
+from tests.support.sources import write_sources
 
 BLOG = "blog.example"
 WIZARD = """
@@ -35,6 +37,7 @@ http.createServer(({ url, headers, socket }, response) => {
 }).listen(process.env.PORT);
 if (process.env.EXTRA) require('net').createServer().listen(process.env.EXTRA);
 """
+ANSWERING = "require('http').createServer((_, answer) => answer.end()).listen(process.env.PORT)"
 RECIPE = {
     "setupPath": "/setup",
     "adminProbe": "POST /state {}",
@@ -180,3 +183,30 @@ class PrivateAppTests(SynchronousTestCase):
         self.set(partOf="parent.example")
         self.ood("private", "parent.example")
         wait_until(lambda: addresses() - {"::1"} == {"127.0.0.1"}, "the component's port to close")
+
+
+class KnownPackageTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.service = shared_service(self, {SPEED: "20"})
+        self.source = self.service.directory / "flows"
+
+    def assert_starts_private(self, name: str) -> None:
+        self.service.ood("start", name)
+        self.assertEqual(get(self.service.http_port, name, "/flows").status, 403)
+        self.assertIn("anyone could still administer", self.service.run("publish", name).stderr)
+
+    def test_directory_of_the_package_starts_private_also_through_apply(self) -> None:
+        write_sources(self.source, {"package.json": '{"name": "node-red"}', "server.js": ANSWERING})
+        self.assertIn("starts private", self.service.ood("init", BLOG, str(self.source)))
+        self.assert_starts_private(BLOG)
+        file = self.service.directory / "server.json"
+        file.write_text(json.dumps({"apps": {"flows.example": {"source": str(self.source)}}}))
+        for _ in range(2):
+            self.service.ood("apply", str(file))
+            self.assert_starts_private("flows.example")
+
+    def test_project_that_starts_the_package_in_place_starts_private(self) -> None:
+        files = {"server.js": "require('node-red')", "node_modules/node-red/index.js": ANSWERING}
+        write_sources(self.source, files)
+        self.service.add(BLOG, self.source)
+        self.assert_starts_private(BLOG)
