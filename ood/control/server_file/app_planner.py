@@ -276,7 +276,7 @@ class AppPlanner:
         return waiting
 
     def _changes(self) -> Values:
-        state, usual = self._state, defaults(App)
+        state, usual = self._state, self._state.defaults
         held = (key for key in state.own if state.declared.get(key) is not None)
         wanted = {key: state.from_recipe.get(key) for key in held if not state.stays(key)}
         wanted |= self._in_stored_terms()

@@ -32,7 +32,6 @@ from ood.model.server_file import (
     SETTINGS,
     ServerExport,
 )
-from ood.model.settings.updates import NEW_PACKAGE_AGE_MS
 from ood.recipes.format import PREFIX
 from ood.recipes.shipped import shipped_settings
 from ood.system.redaction import is_env_file
@@ -127,14 +126,9 @@ def _settings(name: str, state: AppState, assigned_ports: set[int]) -> Values:
     if state.has_own_user:
         values["user"] = NEW
     if app.source and app.release:
-        initial = {
-            "confine": state.has_own_user,
-            "autoRollback": True,
-            "minimumReleaseAge": NEW_PACKAGE_AGE_MS if app.source.startswith("npm:") else 0,
-        }
-        for key, value in initial.items():
-            values[key] = state.values[key]
-            is_omitted[key] = values[key] == state.from_recipe.get(key, value)
+        values["confine"] = state.values["confine"]
+        initial = state.from_recipe.get("confine", state.has_own_user)
+        is_omitted["confine"] = values["confine"] == initial
     if app.recipe or app.admin_probe or shipped_settings(app):  # a new one would start private
         values["private"] = app.private
     if app.recipe and (app.source or "").startswith("npm:"):

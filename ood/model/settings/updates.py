@@ -10,7 +10,7 @@ from ood.model.settings.key import BasicRow, Group, Holds, Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
 from ood.model.values import kinds
 
-NEW_PACKAGE_AGE_MS = 3 * 86_400_000
+PACKAGE_AGE_MS = 3 * 86_400_000
 """``minimumReleaseAge`` of apps from npm: time for a malicious version to be withdrawn."""
 _DIST_TAG = kinds.checked_text(
     re.compile(r"(?!v[0-9])[A-Za-z][A-Za-z0-9._-]*|v[0-9]+-[A-Za-z0-9._-]+").fullmatch,
@@ -131,7 +131,7 @@ class UpdateSettings(SnapshotSettings, frozen=True, kw_only=True):
 
     @property
     def default_release_age(self) -> int:
-        return NEW_PACKAGE_AGE_MS if (self.source or "").startswith("npm:") else 0
+        return PACKAGE_AGE_MS if (self.source or "").startswith("npm:") else 0
 
     @property
     def release_age(self) -> int:
