@@ -34,7 +34,7 @@ class OodSide:
     def start(self) -> None:
         """Start service and app."""
         self._service.start()
-        self._service.add(APP, self._site, "--instances", str(self._workers))
+        self._service.add(APP, self._site, "--default", "--instances", str(self._workers))
         if self._spare:
             self._service.ood("config", "-a", APP, "-s", "spare", "1")
         self.settle()

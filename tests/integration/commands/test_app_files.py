@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -18,7 +19,7 @@ import psutil
 
 from ood.api.commands.files import PAGE_ENTRIES
 from ood.api.operations import OPERATIONS
-from tests.support.developers import SECRET, DeveloperCase
+from tests.support.developers import SECRET, DeveloperCase, write_source
 from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
 from tests.support.sshd import SshServer, is_missing
 
@@ -98,7 +99,10 @@ class FileTests(TokenCase):
             ],
             ["persistent", "persistent", "persistent", "temporary", "release"],
         )
-        self.update()
+        deploy = ("deploy", self.app, str(write_source(self.source, 2)))
+        refused = self.service.run(*deploy).stderr
+        self.assertIn("plugin.js", self.listed())
+        self.service.ood(*deploy, *re.search(r"--accept-loss \S+", refused)[0].split())
         self.assertEqual(said.keys() - self.listed().keys(), {"plugin.js"})
         self.assertEqual(self.text("settings.json")["content"], edited["content"])
         for path in ("themes/dark.js", "photo.png", "~/notes.txt"):

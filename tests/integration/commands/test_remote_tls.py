@@ -41,7 +41,7 @@ class RemoteTlsTests(SynchronousTestCase):
 
     def add(self, *upstreams: str, start: bool = True) -> None:
         words = [word for one in upstreams for word in ("--upstream", one)]
-        self.service.ood("init", "api", *words, "--port", str(self.port))
+        self.service.ood("init", "api", *words, "--port", str(self.port), "--domain", HOST)
         if start:
             self.service.ood("start", "api")
 
@@ -54,7 +54,14 @@ class RemoteTlsTests(SynchronousTestCase):
         """An https:// upstream serves requests, large bodies and WebSockets."""
         _, address = self.serve()
         said = self.service.ood(
-            "init", "api", "--upstream", f"{address} caFile={self.ca}", "--port", str(self.port)
+            "init",
+            "api",
+            "--upstream",
+            f"{address} caFile={self.ca}",
+            "--port",
+            str(self.port),
+            "--domain",
+            HOST,
         )
         self.assertIn(f"upstreams  {address}\n", said)
         self.assertNotIn("verif", said)
@@ -125,7 +132,14 @@ class RemoteTlsTests(SynchronousTestCase):
         """verify=false accepts any certificate, and init, config and doctor warn about it."""
         _, address = self.serve(OTHER_CA.pair("x"))
         said = self.service.ood(
-            "init", "api", "--upstream", f"{address} verify=false", "--port", str(self.port)
+            "init",
+            "api",
+            "--upstream",
+            f"{address} verify=false",
+            "--port",
+            str(self.port),
+            "--domain",
+            HOST,
         )
         warning = f"The certificate of {address} is not verified"
         self.assertIn(warning, said)

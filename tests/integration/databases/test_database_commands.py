@@ -162,7 +162,7 @@ class CommandTests(SynchronousTestCase):
         with ThreadPoolExecutor() as pool:
             removal = pool.submit(service.ood, "database", "remove", "shop", "--yes")
             while not removal.done():
-                acknowledged += get(service.http_port, "shop", "/add").status == 200
+                acknowledged += get(service.http_port, "shop.localhost", "/add").status == 200
         self.undo(removal.result())
         self.assertEqual(self.shell("GET count").stdout, f"{acknowledged}\n")
 

@@ -49,7 +49,7 @@ class SlownessTests(SynchronousTestCase):
     def visit(self, path: str, done: threading.Event) -> None:
         while not done.wait(0.8):
             with closing(HTTPConnection("127.0.0.1", self.service.http_port, timeout=30)) as client:
-                client.request("GET", path, headers={"Host": "shop"})
+                client.request("GET", path, headers={"Host": "shop.localhost"})
                 client.getresponse().read()
 
     def why(self) -> str:

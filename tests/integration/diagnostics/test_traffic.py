@@ -46,7 +46,7 @@ class TrafficTests(SynchronousTestCase):
         self.service.add_script("shop", SERVER)
 
     def send(self, path: str, body: Iterator[bytes] | bytes | None = None) -> None:
-        headers = {"Host": "shop", "User-Agent": "Mozilla/5.0 (compatible; bingbot/2.0)"}
+        headers = {"Host": "shop.localhost", "User-Agent": "Mozilla/5.0 (compatible; bingbot/2.0)"}
         with contextlib.closing(
             HTTPConnection("127.0.0.1", self.service.http_port, timeout=30)
         ) as connection:

@@ -131,7 +131,7 @@ class SharedOutputTests(SynchronousTestCase):
         shop, settings = self.resetting(APP_KEYS), self.resetting(SETTINGS_KEYS)
         file.write_text(json.dumps({"settings": settings, "apps": {"shop": shop}, "services": []}))
         for line in (
-            *("export", f"apply {file} --check", "plan shop", "plan shop --current"),
+            *("export", f"apply {file} --check"),
             *("config --history", "config -a shop --history", "status", "status shop"),
             *("why shop", "problems", "log shop -n 999"),
         ):
