@@ -66,6 +66,7 @@ OWN_FILES: Mapping[str, str] = {
     "ood/deploy/releases/managers.py": "resolves the link to the system's npm",
     "ood/deploy/releases/neon.py": "a script in ood's own package",
     "ood/deploy/releases/native_modules.py": "/proc; in releases by open directories",
+    "ood/deploy/releases/outside_fetch.py": "the top of an app's directory is root's",
     "ood/deploy/releases/package_cache.py": "only root may enter; in releases by open directories",
     "ood/deploy/releases/protection.py": "names of releases are root's",
     "ood/deploy/releases/relocation.py": "files that are open, or that only root can reach",

@@ -62,6 +62,6 @@ class UserTests(ControllerCase):
         (self.directory / "api-token").touch()
         self.assertEqual(self.start(text), [None, None])
         working = LastGoodDocument(self.directory)
-        working.path.parent.mkdir()
+        working.path.parent.mkdir(exist_ok=True)
         working.path.write_text(f'{{"apps": {{"b.example": {apps[1]}}}}}')
         self.assertEqual(self.start(text), [self.owner, None])

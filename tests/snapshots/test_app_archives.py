@@ -21,6 +21,7 @@ from zope.interface.verify import verifyObject
 from ood.databases.redis.engine import RedisEngine
 from ood.deploy.releases.steps import Progress
 from ood.errors import DataLossRiskError, InvalidError, UnavailableError
+from ood.events.consent import with_nothing_to_lose
 from ood.interfaces.data import IAppArchives
 from ood.model.apps.types import PROXY, WORKER
 from ood.model.conflicts import check_change
@@ -179,7 +180,8 @@ class LoadTests(SiteDataCase):
         self.machine.make(release=NEW, env={"KEY": "secret", "A": "1"}, deny=("192.0.2.0/24",))
         self.save()
         self.machine.make(release=None, env={"A": "1"}, port=3005)
-        (note,) = self.done(self.machine.sites.load("shop", self.saved, spent=True)).notes
+        with with_nothing_to_lose():  # it lacks the backup's access rule
+            (note,) = self.done(self.machine.sites.load("shop", self.saved, spent=True)).notes
         self.assertIn("different values for deny, env.KEY;", note)
         self.assertNotIn("secret", note)
 

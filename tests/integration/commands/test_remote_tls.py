@@ -41,7 +41,7 @@ class RemoteTlsTests(SynchronousTestCase):
 
     def add(self, *upstreams: str, start: bool = True) -> None:
         words = [word for one in upstreams for word in ("--upstream", one)]
-        self.service.ood("init", "api", *words, "--port", str(self.port), "--domain", HOST)
+        self.service.ood("init", "api", *words, "--port", str(self.port), "--default")
         if start:
             self.service.ood("start", "api")
 
@@ -56,12 +56,11 @@ class RemoteTlsTests(SynchronousTestCase):
         said = self.service.ood(
             "init",
             "api",
+            "--default",
             "--upstream",
             f"{address} caFile={self.ca}",
             "--port",
             str(self.port),
-            "--domain",
-            HOST,
         )
         self.assertIn(f"upstreams  {address}\n", said)
         self.assertNotIn("verif", said)
@@ -134,12 +133,11 @@ class RemoteTlsTests(SynchronousTestCase):
         said = self.service.ood(
             "init",
             "api",
+            "--default",
             "--upstream",
             f"{address} verify=false",
             "--port",
             str(self.port),
-            "--domain",
-            HOST,
         )
         warning = f"The certificate of {address} is not verified"
         self.assertIn(warning, said)
