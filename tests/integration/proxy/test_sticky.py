@@ -80,7 +80,7 @@ class StickyTests(SynchronousTestCase):
 
     def chat(self, sticky: str) -> Path:
         directory = installed("socket.io")
-        self.service.add(HOST, directory, "--instances", "2")
+        self.service.add(HOST, directory, "--instances", "2", "--default")  # its clients drop Host
         self.service.ood("config", "-a", HOST, "-s", "sticky", sticky)
         return directory
 
