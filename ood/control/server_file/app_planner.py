@@ -15,9 +15,9 @@ from ood.control.server_file.differences import describe_changes
 from ood.control.server_file.losses import overruled_losses
 from ood.control.server_file.origin import ARCHIVE, OriginPlanner
 from ood.control.server_file.reader import SectionReader
-from ood.control.server_file.state import AppState, ServerState, Values, defaults
+from ood.control.server_file.state import AppState, ServerState, Values, defaults, stored_values
 from ood.control.settings.checks import check_files, check_user, normalize_new_app
-from ood.control.settings.openings import bypass_losses
+from ood.control.settings.openings import bypass_losses, without_swap
 from ood.control.settings.users import NEW
 from ood.deploy.core.releases import Source, check_artifact, parse_source
 from ood.errors import Fault, InvalidError
@@ -210,6 +210,16 @@ class AppPlanner:
         omitted = (key for key in self._state.own if key not in self.wanted)
         return [key for key in omitted if APP_KEYS[head_of(key)].restricts_visitors]
 
+    def _swapped(self, final: App, changes: Values) -> Values:
+        """Return new lines' access rules with what they drop of those that were set by hand."""
+        state, new = self._state, stored_values(final)
+        return {
+            key: without_swap(state.own[key], new[key])
+            for key in changes.keys() & state.own.keys() & new.keys()
+            if APP_KEYS[head_of(key)].restricts_visitors
+            if state.own[key] not in (None, state.declared.get(key))
+        }
+
     def _replaced_passwords(self) -> list[str]:
         """Return the passwords that stay, because the file's may have leaked."""
         keys = (key for key in self._changed_by_hand() if head_of(key) == "basicAuth")
@@ -238,7 +248,8 @@ class AppPlanner:
         self._check(final, changes)
         self._describe(state.values, changes | ({ANSWERS: answers} if answers else {}))
         foreign = (*self._changed_by_hand(), *self._left_by_other_file(file_name))
-        self.overruled = {key: state.values.get(key) for key in foreign if key in changes}
+        self.overruled = self._swapped(final, changes)
+        self.overruled |= {key: state.values.get(key) for key in foreign if key in changes}
         self.losses = overruled_losses(self._name, final, self.overruled)
         document = self._server.document
         self.losses += bypass_losses(document, document.with_app(self._name, final), self._name)

@@ -40,7 +40,7 @@ def _as_asked(old: App, new: App, changes: Mapping[str, Any]) -> App:
     for key, value in changes.items():
         head, _, path = key.partition(".")
         if key in had and key in asked and head != "basicAuth":
-            asked[key] = _without_swap(had[key], asked[key])
+            asked[key] = without_swap(had[key], asked[key])
         elif head == "rules" and value is not None and path in asked.get(head, ()):
             asked[head][path] = _rule_as_asked(had.get(head, {}).get(path, {}), asked[head][path])
     if not new.basic_auth and "basicAuth" not in changes and "basicAuth" in map(head_of, changes):
@@ -51,14 +51,14 @@ def _as_asked(old: App, new: App, changes: Mapping[str, Any]) -> App:
 def _rule_as_asked(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
     asked = {**new, "match": old.get("match", "")} if "match" in new else dict(new)
     if "deny" in old and "deny" in new:
-        asked["deny"] = _without_swap(old["deny"], new["deny"])
+        asked["deny"] = without_swap(old["deny"], new["deny"])
     return asked
 
 
-def _without_swap(old: Any, new: Any) -> Any:
+def without_swap(old: Any, new: Any) -> Any:
     """Return a list or object with its old items too, unless the change only removes some."""
     if isinstance(new, Mapping):
-        common = {key: _without_swap(old[key], new[key]) for key in new if key in old}
+        common = {key: without_swap(old[key], new[key]) for key in new if key in old}
         return {**(old if new.keys() - old.keys() else {}), **new, **common}
     if isinstance(new, tuple | list) and {*new} - {*old}:
         return (*old, *new)

@@ -209,6 +209,16 @@ class LossTests(InUseCase):
         )
         self.assertEqual(self.visit(), 200)
 
+    def test_new_line_does_not_swap_a_rule_that_was_set_by_hand_for_another(self) -> None:
+        self.apply(self.text())
+        self.set("rules./", "allow=192.0.2.1")
+        limit = {"rateLimit": "1000/s"}
+        self.assertIn("--accept-loss", self.apply(self.text(rules={"/": limit}), status=1))
+        self.assertEqual(self.visit(), 403)
+        self.apply(self.text(rules={"/": {"allow": ["192.0.2.1"], **limit}}))
+        self.apply(self.text(rules={"/": limit}))
+        self.assertEqual(self.visit(), 200)
+
     def test_terminal_is_asked_before_an_emergency_rule_is_lifted(self) -> None:
         self.apply(self.text(allow=["127.0.0.1", "::1"]))
         self.set("allow", "192.0.2.1")
