@@ -230,9 +230,10 @@ class Draft:
 
     async def _settle_project_config(self) -> None:
         situation = replace(self._situation, current_facts=await self._current_facts())
+        situation = replace(situation, origin=self._origin())
         files = DiskFiles(self._target, inside_only=True)
         project = with_carried_settings(
-            situation, self._origin(), lambda path: files.has(path) or files.has_directory(path)
+            situation, lambda path: files.has(path) or files.has_directory(path)
         )
         app, order = _with_project_config(situation.app, situation.order, project)
         self._situation = replace(situation, app=app, order=order, project=project)

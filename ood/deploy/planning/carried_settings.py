@@ -24,15 +24,12 @@ from ood.model.values.placeholders import PORT
 _OF_SCRIPT = ("args", "interpreter", "nodeArgs")
 
 
-def with_carried_settings(
-    situation: Situation, origin: str, exists: Callable[[str], bool]
-) -> ProjectConfig:
+def with_carried_settings(situation: Situation, exists: Callable[[str], bool]) -> ProjectConfig:
     """Return the project's settings, with those that it takes over from the current release.
 
-    :param origin: that of the new source.
     :param exists: whether the new source has a file or directory.
     """
-    project, current = situation.project, situation.current
+    project, current, origin = situation.project, situation.current, situation.origin
     if current is None:
         return project
     directory = current.found.get("directory", "")

@@ -14,6 +14,7 @@ from ood.detect.hosting.facts import HOSTING_FILES, RULE_KEYS, HostingFacts, Uns
 from ood.errors import Remedy, mask_credentials
 from ood.model.access.closed_paths import CLOSED_PATHS, HIDDEN_FILES, closed_path_steps
 from ood.model.data.tables import abbreviate_names
+from ood.model.deployment.origins import PACKED, origin_of
 from ood.model.document import App, to_plain
 from ood.model.plan_findings import PlanFinding, plan_advice, plan_step
 from ood.model.project_config import read_project_config
@@ -41,11 +42,20 @@ def withheld_settings(situation: Situation, facts: HostingFacts) -> dict[str, An
     """Return the settings that withhold what the other hosts did."""
     if situation.app.recipe:
         return {}
-    closed, current = dict(facts.withheld.closed), situation.current
-    if current and situation.order.prebuilt:  # an artifact may lack the files
-        closed = current.found.get(CLOSED_PATHS, {}) | closed
+    closed = _carried_closures(situation) | dict(facts.withheld.closed)
     wanted = {CLOSED_PATHS: closed, HIDDEN_FILES: [*facts.withheld.hidden]}
     return {key: value for key, value in wanted.items() if value}
+
+
+def _carried_closures(situation: Situation) -> dict[str, str]:
+    """Return the closed paths that stay so. Only the source that had a file can delete it."""
+    current, facts = situation.current, situation.current_facts
+    if current is None:
+        return dict(situation.app.closed_paths or {})
+    is_same_source = situation.origin == origin_of(current) and situation.origin not in PACKED
+    own = facts.serving.hosting.withheld.closed if facts and is_same_source else {}
+    closed = current.found.get(CLOSED_PATHS, {})
+    return {path: files for path, files in closed.items() if path not in own}
 
 
 def closing_steps(situation: Situation, settings: Mapping[str, Any]) -> Iterator[PlanFinding]:

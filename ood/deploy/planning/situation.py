@@ -54,6 +54,7 @@ class Situation:
     :ivar current_facts: those of that release; None if its files aren't here.
     :ivar records: all releases of this name, newest first; a deleted app may have left some.
     :ivar engines: those of the databases that the app has so far.
+    :ivar origin: that of the new source.
     """
 
     name: str
@@ -65,6 +66,7 @@ class Situation:
     current_facts: Facts | None = None
     records: Sequence[Release] = ()
     engines: Sequence[str] = ()
+    origin: str = ""
     keys_in_use: KeysInUse = KeysInUse()
 
     @cached_property

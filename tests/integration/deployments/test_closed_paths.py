@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import shutil
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -92,6 +93,16 @@ class ClosedPathTests(SynchronousTestCase):
         self.assertEqual(self.statuses("/", "/members/", "/Members;a/"), [200, 403, 403])
         self.service.ood("rollback", HOST)
         self.assertEqual(self.statuses("/", "/members/"), [200, 403])
+
+    def test_path_stays_closed_unless_the_source_that_had_its_file_deletes_it(self) -> None:
+        self.start(PAGES | STAFF | LOGIN)
+        (self.source / "_headers").unlink()
+        self.service.ood("update", HOST)
+        self.assertEqual(self.statuses("/members/", "/staff/"), [200, 403])
+        write_sources(other := self.service.directory / "other", PAGES)
+        for source in (shutil.make_archive(str(other), "gztar", other), other, other):
+            self.service.ood("deploy", HOST, str(source))
+            self.assertEqual(self.statuses("/members/", "/staff/"), [200, 403])
 
     def test_public_site_is_asked_at_its_next_deployment(self) -> None:
         self.start(PAGES | LOGIN)
