@@ -272,6 +272,27 @@ class WebServerTests(WithheldTestCase):
         )
 
 
+class IgnoreListTests(WithheldTestCase):
+    def test_files_that_vercel_left_out_are_hidden(self) -> None:
+        lines = "# drafts\nstaff\n*.png\n!logo.png\n[\n"
+        self.assertEqual(self.withheld({".vercelignore": lines}), Withheld({}, ("/staff",)))
+
+    def test_list_for_a_build_hides_nothing_of_its_output(self) -> None:
+        files = {".vercelignore": "dist\n*.html", "dist/index.html": ""}
+        self.assertEqual(self.withheld(files, "dist").hidden, ())
+
+    def test_files_that_firebase_left_out_or_redirected_are_hidden(self) -> None:
+        usual = ["firebase.json", "**/.*", "**/node_modules/**"]
+        for hosting, hidden in (
+            ({"ignore": usual, "redirects": [{"source": "/staff"}]}, ()),
+            ({"ignore": [*usual, "staff/**"]}, ("/staff",)),
+            ({"redirects": [{"source": "/staff/**"}]}, ("/staff",)),
+            ({"public": "other", "ignore": ["staff/**"]}, ()),
+        ):
+            files = {"firebase.json": {"hosting": {"public": ".", **hosting}}}
+            self.assertEqual(self.withheld(files).hidden, hidden, hosting)
+
+
 class ServerScriptTests(WithheldTestCase):
     def test_server_scripts_and_their_imports_are_hidden_unless_a_page_uses_them(self) -> None:
         files = {

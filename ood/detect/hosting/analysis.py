@@ -11,6 +11,7 @@ from ood.detect.core.project import PACKAGE, Files, Project
 from ood.detect.hosting import forced_rules, middleware, netlify, services, vercel, web_servers
 from ood.detect.hosting.compose import applied_compose
 from ood.detect.hosting.facts import HostingFacts, Restriction
+from ood.detect.hosting.ignore_lists import unpublished_files
 from ood.detect.hosting.pages import moved_pages
 from ood.detect.hosting.published import PublishedFiles, closed_paths_of, url_paths
 from ood.detect.hosting.rules import RuleTranslator
@@ -91,6 +92,7 @@ def _withheld(
         return Withheld(closed_paths_of((*restrictions, *forced_rules.of_server(redirects))))
     scripts = find_server_scripts(site) if site.is_project else set()
     closed, hidden = forced_rules.of_site(redirects, site)
+    hidden |= unpublished_files(project, site)
     return Withheld(
         closed_paths_of((*restrictions, *closed)), url_paths(site.covering(scripts | hidden))
     )

@@ -17,8 +17,10 @@ from tests.support.sources import write_sources
 PRIVATE = (
     *("config.php", "lib/db.PHP", "config.php.bak", "config.php~", "app.py", "prod.env"),
     *("backup.sql", "backup.sql.gz", "data.sqlite3", "_headers", "vercel.json", "Dockerfile"),
+    *("id_rsa", "server.key", "secrets.yml", "serviceAccountKey.json", "error_log"),
 )
 DOWNLOADS = ("a.zip", "a.pdf", "a.csv", "a.tar.gz", "app.js", "env.js", "data.json", "install.sh")
+DOWNLOADS += ("slides.key", "ca.pem", "id_rsa.pub")
 USERS = {"ann": make_hash(b"secret", bytes(16))}
 CLOSED = {"/members": "_headers"}
 
