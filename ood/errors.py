@@ -371,7 +371,7 @@ class LossError(QuestionError):
     ) -> None:
         super().__init__(message, self.OPTION, choices)
         answer = ",".join((*accepted, *self.without_offers(each.value for each in choices)))
-        accept = LossyRemedy(f"to accept that, repeat the command with --accept-loss {answer}")
+        accept = LossyRemedy(f"to accept the loss, repeat the command with --accept-loss {answer}")
         self.set_remedies(*instead, accept)
 
     @classmethod

@@ -73,7 +73,7 @@ class _Transcript:
                 accepted = ",".join(LossError.without_offers(values))
                 instead = [Remedy(**remedy) for remedy in error["remedies"] if remedy["command"]]
                 yield from advice_lines((), instead)
-                yield f"  - to accept that, add to the header {LOSSES_HEADER}: {accepted}"
+                yield f"  - to accept the loss, add to the header {LOSSES_HEADER}: {accepted}"
             elif "remedies" in error:
                 remedies = [Remedy(**remedy) for remedy in error["remedies"]]
                 yield from advice_lines(error["details"], remedies)
