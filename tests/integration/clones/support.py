@@ -124,7 +124,7 @@ class ShopCase(SynchronousTestCase):
         self.assertIn(done.returncode, (1, 2), done.stdout + done.stderr)
         return " ".join((done.stdout + done.stderr).split())
 
-    def leftovers(self, word: str) -> list[str]:
+    def leftovers(self, word: str, visitor: Visitor | None = None) -> list[str]:
         """Return the files, apps, users and databases that have ``word`` in their names."""
         home = self.service.home
         names = [
@@ -132,6 +132,6 @@ class ShopCase(SynchronousTestCase):
             *json.loads((home / "config.json").read_text())["apps"],
             *(user.pw_name for user in pwd.getpwall() if user.pw_dir.startswith(str(home))),
             *(home / "databases.json").read_text().split(),
-            *self.shop.do("sql", "SELECT datname FROM pg_database").split(),
+            *(visitor or self.shop).do("sql", "SELECT datname FROM pg_database").split(),
         ]
         return [name for name in names if word in name]

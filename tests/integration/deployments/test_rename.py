@@ -74,7 +74,7 @@ class RenameTests(ShopCase):
         with closing(sqlite3.connect(self.service.home / "history.sqlite")) as statistics:
             counted = {app for (app,) in statistics.execute("SELECT app FROM past")}
         self.assertEqual(counted & {self.name, self.new}, {self.new})
-        paths = [path for path in self.leftovers(self.name) if "/" in path]
+        paths = [path for path in self.leftovers(self.name, self.store) if "/" in path]
         self.assertEqual([path for path in paths if not path.startswith("apps/")], [])
         self.store.users("bob")
         self.ood("rollback", self.new, "--data", "--yes")
