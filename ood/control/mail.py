@@ -110,7 +110,7 @@ class MailCommands:
         remedies = [Remedy("set one", given)]
         if self._channel():
             remedies.insert(0, Remedy("use that of the alerts", "ood mail set --like-alerts"))
-        return NoMailServerError("there is no mail server for apps yet", *remedies)
+        return NoMailServerError("there is no mail server for apps yet", remedies)
 
     async def _test(self, target: NotifyTarget, app: str | None) -> None:
         text = f"This is a test of the mail server for {app or 'apps'}."

@@ -92,6 +92,7 @@ class AppMailTests(SynchronousTestCase):
 
     def test_terminal_offers_the_server_of_the_alerts(self) -> None:
         self.server.subscribe(self.service)
+        self.assertIn("--like-alerts", self.service.run("mail", "enable", "shop").stderr)
         with Terminal("mail", "enable", "shop", environment=self.service.environment) as terminal:
             for question in ("like the alerts", "Set them"):
                 terminal.until(question)
