@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+from pathlib import Path
+
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.api.commands.ssh_keys import KeyStore, parse_public_key
 from ood.api.commands.sshd import SshdSettings
 from ood.errors import ConflictError
+from tests.support import sshd
 
 
 def public(key) -> str:
@@ -79,10 +84,29 @@ class SshdTests(SynchronousTestCase):
             "AuthorizedKeysFile /etc/ssh/%u",
             "ChrootDirectory /srv",
         ):
-            self.assertIn(line.split()[0], self.obstacles(DEFAULTS + line.lower()))
+            self.assertIn(line.split()[0], self.obstacles(DEFAULTS + line))
         self.assertIn("AcceptEnv", self.obstacles("port 22"))
 
     def test_forced_command_of_sshd_is_refused(self) -> None:
         SshdSettings.parse("ood", DEFAULTS).check_confines()
         settings = SshdSettings.parse("ood", "forcecommand internal-sftp")
         self.assertRaises(ConflictError, settings.check_confines)
+
+    def ask_sshd(self, configuration: str) -> SshdSettings:
+        if sshd.is_missing() or os.geteuid() != 0:
+            raise SkipTest("needs sshd and root")
+        Path("/run/sshd").mkdir(exist_ok=True)
+        directory = Path(self.mktemp()).resolve()
+        directory.mkdir()
+        key, file = directory / "key", directory / "sshd_config"
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+        file.write_text(f"HostKey {key}\n{configuration}")
+        return SshdSettings.ask([sshd.PROGRAM, "-f", str(file)], "ood")
+
+    def test_forced_command_on_the_port_of_sshd_is_refused(self) -> None:
+        template = "Port 2222\nMatch LocalPort {}\nForceCommand internal-sftp\n"
+        self.ask_sshd(template.format(22)).check_confines()
+        self.assertRaises(ConflictError, self.ask_sshd(template.format(2222)).check_confines)
+
+    def test_configuration_that_sshd_cannot_read_is_refused(self) -> None:
+        self.assertRaises(ConflictError, self.ask_sshd, "NoSuchOption yes\n")

@@ -16,15 +16,16 @@ from ood.model.apps.run_protocol import APP_VARIABLE
 
 KEYS_FILE = ".ssh/authorized_keys"
 SFTP_SERVERS = ("/usr/lib/openssh/sftp-server", "/usr/libexec/openssh/sftp-server")
-_CLIENT = "host=client.invalid,addr=203.0.113.1"
-"""A stranger, for ``Match`` blocks."""
+_CONNECTION = "host=client.invalid,addr=203.0.113.1,laddr=203.0.113.2"
+"""A stranger's connection, for ``Match`` blocks; sshd fails if it lacks what one of them tests."""
+_USUAL_PORT = 22
 
 
 @dataclass(frozen=True)
 class SshdSettings:
     """What sshd applies to an account.
 
-    :ivar values: the words of each option, by its name in lower case; empty if they are unknown.
+    :ivar values: the words of each option, by its name in lower case.
     """
 
     user: str
@@ -34,28 +35,41 @@ class SshdSettings:
     def parse(cls, user: str, output: str) -> SshdSettings:
         values: dict[str, list[str]] = defaultdict(list)
         for name, *words in filter(None, map(str.split, output.splitlines())):
-            values[name] += words
+            values[name.lower()] += words
         return cls(user, dict(values))
 
     @classmethod
     def read(cls, user: str) -> SshdSettings:
         """Ask sshd, which blocks.
 
-        :raises ConflictError: it isn't installed.
+        :raises ConflictError: it isn't installed, or doesn't say what it would do with a key.
         """
         sshd = shutil.which("sshd", path=SYSTEM_PATH)
         if sshd is None:
             remedy = Remedy("install it", "sudo apt install openssh-server")
             raise ConflictError("this server has no SSH server", remedy)
-        # -T needs a directory that exists only while sshd runs, and -G OpenSSH 9.3.
-        outputs = (
-            program_output(sshd, mode, "-C", f"user={user},{_CLIENT}") for mode in ("-T", "-G")
-        )
-        return cls.parse(user, next(filter(None, outputs), ""))
+        return cls.ask([sshd], user)
+
+    @classmethod
+    def ask(cls, sshd: Sequence[str], user: str) -> SshdSettings:
+        """Return what the command ``sshd`` applies to a connection to its own port."""
+
+        def on_port(port: int) -> SshdSettings:
+            query = (*sshd, "-T", "-C", f"user={user},{_CONNECTION},lport={port}")
+            # Without -G, which OpenSSH 9.3 added, it needs a directory that exists while sshd runs.
+            if output := program_output(*query) or program_output(*query, "-G"):
+                return cls.parse(user, output)
+            raise ConflictError(
+                "sshd doesn't report its configuration, so a key might get more than its app",
+                (Remedy("start it", "sudo systemctl start ssh"), Remedy("see", "sudo sshd -T")),
+            )
+
+        usual = on_port(_USUAL_PORT)
+        return usual if usual.port == _USUAL_PORT else on_port(usual.port)
 
     @property
     def port(self) -> int:
-        return int(self._first("port", "22"))
+        return int(self._first("port", str(_USUAL_PORT)))
 
     def check_confines(self) -> None:
         """Check that sshd would give a key nothing but its forced command.
@@ -71,9 +85,6 @@ class SshdSettings:
     def obstacles(self, *, has_several_apps: bool) -> Iterator[str]:
         """Yield a sentence for each option that keeps the account's keys from working."""
         user, values = self.user, self.values
-        if not values:
-            yield "sshd can't read its configuration; see: sudo sshd -T"
-            return
         for kind in ("Users", "Groups"):  # the account's only group has its name
             allowed, denied = (
                 values.get(f"{verb}{kind.lower()}", ()) for verb in ("allow", "deny")

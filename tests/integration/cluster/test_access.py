@@ -45,6 +45,7 @@ class AccessTests(PlacementCase):
             return
         key = one.directory / "ann.pub"
         key.write_text(KEY)
+        one.shell("mkdir", "-p", "/run/sshd")  # as while sshd runs
         one.json("ssh-key", "add", "ann", str(key), "--app", NAME)
         installed = two.reach(two.home / "ssh/.ssh/authorized_keys")
         wait_until(lambda: installed.exists() and KEY in installed.read_text(), "server2 has it")
