@@ -62,12 +62,22 @@ class _Links(msgspec.Struct):
 
 class _Dump(msgspec.Struct):
     engine: str
+    external: object = None
 
 
 class _Dumps(msgspec.Struct):
     """The databases that an app's description lists."""
 
     databases: tuple[_Dump, ...] = ()
+
+
+def _dumps_in(directory: Path) -> tuple[_Dump, ...]:
+    return msgspec.json.decode((directory / APP_FILE).read_bytes(), type=_Dumps).databases  # noqa: TID251 - ood's own record
+
+
+def has_external_database(directory: Path) -> bool:
+    """Whether an app's description lists a database that was given by its URL."""
+    return any(dump.external for dump in _dumps_in(directory))
 
 
 def write_gaps(directory: Path, gaps: Sequence[DataGap]) -> None:
@@ -262,7 +272,7 @@ class BackupContext:
             machines |= msgspec.json.decode(recorded, type=dict[str, str])  # noqa: TID251 - ood's own record
         if not machines:
             return ()
-        dumps = msgspec.json.decode((directory / APP_FILE).read_bytes(), type=_Dumps)  # noqa: TID251 - ood's own record
+        dumps = _dumps_in(directory)
         return tuple(
             DataGap(
                 app=app,
@@ -274,7 +284,7 @@ class BackupContext:
                 ),
             )
             for engine, machine in sorted(machines.items())
-            if all(dump.engine != engine for dump in dumps.databases)
+            if all(dump.engine != engine for dump in dumps)
         )
 
     @asynccontextmanager

@@ -10,10 +10,17 @@ from shlex import quote
 
 import msgspec
 
-from ood.backups.context import APP_FILE, SETTINGS_FILE, BackupContext, StepReporter
+from ood.backups.context import (
+    APP_FILE,
+    SETTINGS_FILE,
+    BackupContext,
+    StepReporter,
+    has_external_database,
+)
 from ood.backups.core.periods import backup_name
 from ood.backups.core.plan import UnfinishedRestore
 from ood.backups.core.restic_snapshots import ResticSnapshot, newest_complete_backup
+from ood.backups.core.restore_order import QueuedApp, restore_order
 from ood.backups.core.selection import RestoreSelection
 from ood.backups.errors import BackupError, RepositoryTimeoutError
 from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
@@ -33,7 +40,7 @@ from ood.model.data.backups import (
     RestoreResult,
     is_remote_repository,
 )
-from ood.model.data.snapshots import DataGap, ReplacementResult, SnapshotOccasion
+from ood.model.data.snapshots import BackupSource, DataGap, ReplacementResult, SnapshotOccasion
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS, changed_settings
 from ood.model.schema.checks import parse_document, read_document
@@ -228,10 +235,12 @@ class _Restore:
 
     async def _restore_apps(self, progress: StepReporter) -> None:
         names = tuple(saved.app for saved in self._found.apps)
+        is_own = self._found.machine.origin.id == self._context.origin.id
         occasion = msgspec.structs.replace(
             self._context.data.occasion("the restore", apps=names),
             attempts=self._attempts,
             done=tuple(saved.app for saved in self._back),
+            backup=BackupSource.THIS_SERVER if is_own else BackupSource.OTHER_SERVER,
         )
         self._attempts += (occasion.name,)
         errors, waiting = self._failures.errors, await self._ordered()
@@ -251,26 +260,24 @@ class _Restore:
         )
 
     async def _ordered(self) -> list[ResticSnapshot]:
-        """Order the apps for the case that their directories overlap.
-
-        New ones come first, from the inside, so that outer ones leave their directories alone. The
-        others follow from the outside, so that snapshots have the inner apps as they are now. Apps
-        with the same directory get its newest files.
-        """
-        ranks = {name: len(app.own_directory) for name, app in self._context.apps.items()}
-        for saved in self._apps if len(self._apps) > 1 else ():
-            if saved.app not in ranks:
+        apps, queued = self._context.apps, []
+        for saved in self._apps:
+            is_new = saved.app not in apps
+            app = QueuedApp(saved, "" if is_new else apps[saved.app].own_directory, is_new)
+            if is_new and len(self._apps) > 1:
                 with FailureCollector().catch(saved.app):  # its restore reports that
-                    ranks[saved.app] = -len(await self._directory_of(saved))
-        newest_first = sorted(self._apps, key=lambda saved: saved.time, reverse=True)
-        return sorted(newest_first, key=lambda saved: ranks.get(saved.app, 0))
+                    app = await self._described(saved)
+            queued.append(app)
+        return restore_order(queued)
 
-    async def _directory_of(self, saved: ResticSnapshot) -> str:
+    async def _described(self, saved: ResticSnapshot) -> QueuedApp:
         async with self._context.temporary_directory("plan") as directory:
-            await self._restic.restore_file(saved.id, directory / SETTINGS_FILE)
+            for file in (SETTINGS_FILE, APP_FILE):
+                await self._restic.restore_file(saved.id, directory / file)
             plain = parse_json((directory / SETTINGS_FILE).read_bytes())
+            borrows = has_external_database(directory)
         (app,) = parse_document(plain).apps.values()
-        return app.own_directory
+        return QueuedApp(saved, app.own_directory, is_new=True, borrows=borrows)
 
     async def _restore_app(self, saved: ResticSnapshot, occasion: SnapshotOccasion) -> None:
         context, name = self._context, saved.app

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator, Sequence
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from pwd import getpwnam, struct_passwd
@@ -278,6 +278,44 @@ class IEmptyingEngine(Interface):
 
     def empty(login: Login) -> Awaitable[None]:
         """Drop all objects that loading a dump would replace."""
+
+
+class IRecreatingEngine(Interface):
+    """A database engine that can bring back a lost external database on this machine's server.
+
+    The database and its users get their former names and passwords, and no rights elsewhere.
+    """
+
+    def administers(login: Login) -> Awaitable[bool]:
+        """Whether a login's address is that of the running server which ood administers."""
+
+    def lacks(login: Login) -> Awaitable[bool]:
+        """Whether a login's address is that server's, and it has no such database.
+
+        :raises OodError: the server isn't installed, or isn't running.
+        """
+
+    def can_recreate(login: Login, directory: Path) -> Awaitable[bool]:
+        """Whether each user of a dump's database is missing, or is provably the same."""
+
+    def recreate(login: Login, directory: Path) -> Awaitable[Sequence[str]]:
+        """Create a missing database with its users, and load it; return remarks as ``load`` does.
+
+        :raises DatabaseExistsError: the database or a user is somebody else's.
+        """
+
+    def drop_recreated(login: Login) -> Awaitable[None]:
+        """Undo :meth:`recreate`. The users stay, without rights."""
+
+
+class IAdmittingEngine(IRecreatingEngine):
+    """A database engine whose dumps record only the user that they were made with."""
+
+    def can_admit(login: Login, directory: Path) -> Awaitable[bool]:
+        """Whether a dump records its user's privileges, and that user isn't somebody else."""
+
+    def admit(login: Login, directory: Path) -> Awaitable[None]:
+        """Give a database that was recreated from another dump this one's user, too."""
 
 
 class IServerIdentityEngine(Interface):

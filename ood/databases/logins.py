@@ -11,7 +11,7 @@ from urllib.parse import SplitResult, quote, unquote, urlsplit
 from msgspec.structs import replace
 
 from ood.model.data.engines import MONGODB_INTERNAL
-from ood.model.logins import Login
+from ood.model.logins import Login, canonical_host
 
 LOOPBACK = "127.0.0.1"
 """Address for apps' connections, because not every driver supports sockets."""
@@ -23,6 +23,8 @@ UNENCODED = (
     "its password has a character that must be percent-encoded "
     "(@ as %40, # as %23, / as %2F, ? as %3F, [ as %5B, ] as %5D)"
 )
+_PLAIN_NAME = re.compile(r"\w[\w.-]{0,62}", re.ASCII)
+_RESERVED = re.compile(r"(?:ood-|ood_check|pg_).*|postgres|root|mysql|public|none", re.IGNORECASE)
 
 
 def new_password() -> str:
@@ -95,7 +97,7 @@ def may_be_same_database(login: Login, other: Login) -> bool:
 
 
 def is_same_database(login: Login, other: Login) -> bool:
-    return may_be_same_database(login, other) and _host(login) == _host(other)
+    return may_be_same_database(login, other) and canonical_host(login) == canonical_host(other)
 
 
 def includes_database(whole: Login, login: Login) -> bool:
@@ -108,9 +110,18 @@ def includes_database(whole: Login, login: Login) -> bool:
     return is_same_database(whole, login)
 
 
-def _host(login: Login) -> str:
-    host = login.host.lower()
-    return LOOPBACK if host in {"localhost", "::1"} else host
+def is_local(login: Login) -> bool:
+    return canonical_host(login) == LOOPBACK
+
+
+def is_ordinary(login: Login) -> bool:
+    """Whether ood may create a local login that an app has chosen, if its names are unused.
+
+    It needs a password, and names that are neither special to a server or a client, nor ood's own.
+    """
+    names = (login.database, login.user)
+    are_plain = all(_PLAIN_NAME.fullmatch(name) and not _RESERVED.fullmatch(name) for name in names)
+    return is_local(login) and are_plain and bool(login.password) and login.password.isprintable()
 
 
 def url_of(scheme: str, login: Login) -> str:

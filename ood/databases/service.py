@@ -25,6 +25,7 @@ from ood.databases.engine_registry import EngineFactories, EngineRegistry, clone
 from ood.databases.logins import (
     conflicting_name,
     includes_database,
+    is_same_database,
     may_be_same_database,
     new_password,
     url_of,
@@ -32,6 +33,7 @@ from ood.databases.logins import (
 )
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IPasswordRotationEngine
+from ood.model.data.database_origins import DatabaseOrigin, RestoredDatabase
 from ood.model.data.env_references import uses_database
 from ood.model.document import App
 from ood.model.logins import Login
@@ -54,11 +56,13 @@ class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     :ivar apps: each app's databases by engine.
     :ivar unfinished: databases that are being created for apps, which the next ood drops.
     :ivar temporary: databases for checks, and those that no app has any more; it drops them too.
+    :ivar restored: the apps' databases that have come from a backup, each with its origin.
     """
 
     apps: Mapping[str, Mapping[str, Login]] = {}
     unfinished: tuple[Login, ...] = ()
     temporary: tuple[Login, ...] = ()
+    restored: tuple[tuple[DatabaseOrigin, Login], ...] = ()
 
 
 @dataclass(frozen=True)
@@ -300,6 +304,21 @@ class Databases(Service):
         self._finish(login, app)
         await self._announce(app, login.engine)
 
+    def note_origin(self, login: Login, origin: DatabaseOrigin) -> None:
+        entry = (origin, replace(login.stored(), password=""))
+        self._write(replace(self._known, restored=(entry, *self._known.restored)))
+
+    def restored_from(self, origin: DatabaseOrigin) -> RestoredDatabase | None:
+        found = (
+            RestoredDatabase(app, login, known)
+            for known, restored in self._known.restored
+            if known.is_same(origin)
+            for app in self.names()
+            for login in self.stored(app)
+            if is_same_database(login, restored)
+        )
+        return min(found, key=lambda database: database.login.external, default=None)
+
     async def _new_login(self, engine: str, wanted: str, clone_of: str | None) -> Login:
         """Return a login for a new database, on the server where it belongs."""
         await self._drop_unfinished()
@@ -340,9 +359,16 @@ class Databases(Service):
         apps = known.apps
         if app:
             apps = {**apps, app: {**apps.get(app, {}), login.engine: login}}
-        self._write(_Record(apps=apps, unfinished=unfinished, temporary=temporary))
+        self._write(replace(known, apps=apps, unfinished=unfinished, temporary=temporary))
 
     def _write(self, known: _Record) -> None:
+        logins = [login for by_engine in known.apps.values() for login in by_engine.values()]
+        restored = tuple(
+            (origin, login)
+            for origin, login in known.restored
+            if any(is_same_database(login, other) for other in logins)
+        )
+        known = replace(known, restored=restored)
         replace_file(self._path, msgspec.json.format(msgspec.json.encode(known), indent=2))
         self._known = known
         self.changed()

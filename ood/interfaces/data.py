@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import Attribute, Interface
 
+from ood.model.data.database_origins import DatabaseOrigin, RestoredDatabase
 from ood.model.data.snapshots import DataGap, ReplacementResult, Snapshot, SnapshotOccasion
 from ood.model.logins import (
     ClientProgram,
@@ -343,6 +344,12 @@ class IDatabases(Interface):
     def keep(app: str, login: Login) -> Awaitable[None]:
         """Record that an app uses an existing database."""
 
+    def note_origin(login: Login, origin: DatabaseOrigin) -> None:
+        """Record which saved database an app's new one stands for, as long as an app has it."""
+
+    def restored_from(origin: DatabaseOrigin) -> RestoredDatabase | None:
+        """Return the database that stands for a saved one, if a restore has brought it back."""
+
 
 class IDatabaseAdmin(Interface):
     """Administration of the apps' databases, for the API."""
@@ -445,7 +452,7 @@ class IAppArchives(ISnapshotBase):
         """Return what an archive would lack, except link targets, which only saving finds."""
 
     def restore_obstacles(app: str) -> Awaitable[Sequence[DataGap]]:
-        """Return the external databases that would now refuse an archive's dumps."""
+        """Return the external databases that a restore couldn't load, or the app find again."""
 
     def directories(app: str) -> Sequence[str]:
         """Return the directories that an archive contains."""

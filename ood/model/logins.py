@@ -157,3 +157,9 @@ def former_owner(name: str, apps: Container[str]) -> str:
     return (
         app if prefix.rstrip("0123456789") == "former" and app in apps and name not in apps else ""
     )
+
+
+def canonical_host(login: Login) -> str:
+    """Return a login's host, with one spelling for this machine."""
+    host = login.host.lower()
+    return "127.0.0.1" if host in {"localhost", "::1"} else host

@@ -61,6 +61,7 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     :ivar undumped: engines whose previous content couldn't be dumped into the undo snapshot.
     :ivar overwritten: engines whose databases are loaded in place; None means all.
     :ivar created: engines of databases that the app didn't have.
+    :ivar recreated: those of them that are external, and didn't exist.
     :ivar occasion: name of the command's snapshots.
     """
 
@@ -80,6 +81,7 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     undumped: tuple[str, ...] = ()
     overwritten: tuple[str, ...] | None = None
     created: tuple[str, ...] = ()
+    recreated: tuple[str, ...] = ()
     occasion: str = ""
 
 

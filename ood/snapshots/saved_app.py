@@ -29,6 +29,7 @@ import msgspec
 
 from ood.common.atomic import replace_file
 from ood.errors import ConflictError, NotFoundError
+from ood.model.data.database_origins import DatabaseOrigin
 from ood.model.data.snapshots import DataGap
 from ood.model.document import App, Document
 from ood.model.logins import Login
@@ -61,6 +62,7 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar external: login for an external database, which another machine can use, too.
     :ivar server: a unique identifier of an external database's server; may be empty.
     :ivar omitted: messages about content that the dump lacks.
+    :ivar managed: identifies a database of ood's own, which other apps may have by its URL.
     """
 
     engine: str
@@ -69,6 +71,11 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     external: Login | None = None
     server: str = ""
     omitted: tuple[str, ...] = ()
+    managed: DatabaseOrigin | None = None
+
+    @property
+    def origin(self) -> DatabaseOrigin | None:
+        return DatabaseOrigin.of(self.external, self.server) if self.external else self.managed
 
     def remarks(self) -> list[str]:
         """Return what the user has to know if this dump is all that remains of the database."""

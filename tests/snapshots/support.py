@@ -23,6 +23,7 @@ from ood.detect.schema.facts import StartupFacts
 from ood.errors import UnavailableError
 from ood.interfaces import ICertificateExports
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IRetainingEngine
+from ood.model.data.database_origins import DatabaseOrigin
 from ood.model.deployment.release import Release
 from ood.model.document import App, Document
 from ood.model.logins import Login
@@ -199,6 +200,12 @@ class LineDatabases:
 
     async def keep(self, app: str, login: Login) -> None:
         """Do nothing: the files themselves are the record."""
+
+    def note_origin(self, login: Login, origin: DatabaseOrigin) -> None:
+        """Do nothing: no two sites share a database."""
+
+    def restored_from(self, origin: DatabaseOrigin) -> None:
+        return None
 
 
 @implementer(ICertificateExports)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from pwd import struct_passwd
 from typing import BinaryIO
@@ -26,8 +27,9 @@ from ood.databases.clients import (
     unprivileged_user,
 )
 from ood.databases.dumps.output import DumpOutput
+from ood.databases.logins import is_ordinary
 from ood.databases.mariadb.core import catalog as objects
-from ood.databases.mariadb.core import collations, emoji, sql
+from ood.databases.mariadb.core import collations, emoji, sql, users
 from ood.databases.mariadb.core.catalog import Catalog
 from ood.databases.mariadb.core.emoji import ColumnLiterals
 from ood.databases.mariadb.core.load_script import BINARY_LOG, UNTRUSTED
@@ -88,6 +90,7 @@ class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar garbled: columns with bytes that don't survive the way to UTF-8 and back.
     :ivar spellings: column defaults and ENUM values with emoji, which the dump has as ``?``.
     :ivar misspelled: columns that may have such emoji, but whose true values couldn't be read.
+    :ivar privileges: those of an external database's user, if it is local; empty if unknown.
     """
 
     charset: tuple[str, str] = ("", "")
@@ -97,6 +100,7 @@ class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     garbled: list[str] = []
     spellings: list[ColumnLiterals] = []
     misspelled: list[str] = []
+    privileges: list[users.Privilege] = []
 
     @classmethod
     def of(cls, catalog: Catalog) -> DumpMetadata:
@@ -244,6 +248,10 @@ class MariadbSession:
 
     async def dump_into(self, output: DumpOutput, *options: str) -> DumpMetadata:
         dumper, details = await self.dump_command(*options)
+        if self._login.external and is_ordinary(self._login):
+            with suppress(DatabaseError):  # MySQL 5.7 has no roles to ask for
+                lines = await self.query(users.OWN_PRIVILEGES)
+                details = replace(details, privileges=users.parse_privileges(lines))
         # Without a single transaction, the app's writes wait until the dump ends.
         await output.write(
             self._clients, dumper, self._user, streams=SINGLE_TRANSACTION in dumper.arguments

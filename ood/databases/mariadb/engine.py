@@ -25,6 +25,7 @@ from ood.databases.clients import (
     ClientRunner,
     DatabaseError,
     DatabaseExistsError,
+    IAdmittingEngine,
     IDumpCommandEngine,
     IEmptyingEngine,
     IPrivilegeCheckEngine,
@@ -35,10 +36,16 @@ from ood.databases.clients import (
 from ood.databases.core.sessions import MARIADB_TOKENS, parse_sessions
 from ood.databases.dumps.output import DumpOutput, IDumpStreamingEngine
 from ood.databases.dumps.retry import dump_until_schema_stable
-from ood.databases.logins import new_login, new_password, unused_database_name
+from ood.databases.logins import (
+    is_local,
+    is_ordinary,
+    new_login,
+    new_password,
+    unused_database_name,
+)
 from ood.databases.mariadb import dumps
 from ood.databases.mariadb.core import catalog as objects
-from ood.databases.mariadb.core import sql
+from ood.databases.mariadb.core import sql, users
 from ood.databases.mariadb.core.sessions import end_session, sample_sessions
 from ood.databases.mariadb.core.translation import EventPolicy
 from ood.databases.mariadb.dumps import DumpMetadata, MariadbSession, client_command
@@ -83,6 +90,7 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
 
 
 @implementer(
+    IAdmittingEngine,
     IConnectionCountingEngine,
     ICountingEngine,
     IDumpStreamingEngine,
@@ -207,11 +215,11 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             if not login.external:
                 await (await self._staging(login)).discard()
                 beside = await self._admin.run(sql.list_auxiliary_databases(login))
-                users = [login.user]
+                names = [login.user]
                 for name in (login.database, *beside):
-                    users += _readers(replace(login, database=name))
-                await self._admin.disconnect(*users, database=login.database)
-                await self._admin.run(sql.drop_databases([*beside, login.database], users))
+                    names += _readers(replace(login, database=name))
+                await self._admin.disconnect(*names, database=login.database)
+                await self._admin.run(sql.drop_databases([*beside, login.database], names))
                 self._local.pop(login.database, None)
                 self._given_up(login).unlink(missing_ok=True)
 
@@ -381,6 +389,54 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def empty(self, login: Login) -> None:
         async with self._lock(login):
             await MariadbSession(self._clients, login).empty()
+
+    # -- IAdmittingEngine
+
+    async def administers(self, login: Login) -> bool:
+        if not (is_local(login) and self._server.exists()):
+            return False
+        await self._server.reach()
+        return str(login.port) in await self._admin.run("SELECT @@port;")
+
+    async def lacks(self, login: Login) -> bool:
+        await self._server.reach()
+        if not await self.administers(login):
+            return False
+        return not await self._admin.run(users.database_query(login))
+
+    async def can_recreate(self, login: Login, directory: Path) -> bool:  # noqa: ARG002 - one user
+        return is_ordinary(login) and not await self._admin.run(users.namesakes_query(login))
+
+    async def can_admit(self, login: Login, directory: Path) -> bool:
+        is_known = bool(DumpMetadata.read(directory).privileges)
+        return is_known and await self.can_recreate(login, directory)
+
+    async def recreate(self, login: Login, directory: Path) -> Sequence[str]:
+        if not (await self.lacks(login) and await self.can_recreate(login, directory)):
+            raise DatabaseExistsError(
+                f"{self.title} already has the database {login.database}, or the user {login.user}"
+            )
+        await self._admin.run(f"CREATE DATABASE {sql.identifier(login.database)} CHARSET utf8mb4;")
+        async with undo_on_failure(
+            lambda: self.drop_recreated(login), "can't clean up the new database"
+        ):
+            await self._admin.run(sql.create_owner(login, is_mysql=has_mysql()))
+            remarks = await self.load(replace(login, external=False), directory)
+            if privileges := DumpMetadata.read(directory).privileges:
+                await self._admin.run(users.set_privileges(login, privileges))
+        return remarks
+
+    async def admit(self, login: Login, directory: Path) -> None:
+        if not await self.can_admit(login, directory):
+            raise DatabaseExistsError(f"{self.title} already has a user {login.user}")
+        privileges = users.set_privileges(login, DumpMetadata.read(directory).privileges)
+        await self._admin.run(sql.create_user(login, is_mysql=has_mysql()) + privileges)
+
+    async def drop_recreated(self, login: Login) -> None:
+        await (await self._staging(login)).discard()
+        await self._admin.run(
+            users.set_privileges(login, ()) + sql.drop_databases([login.database])
+        )
 
     # -- IRetainingEngine
 

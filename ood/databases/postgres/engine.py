@@ -14,6 +14,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.background import Background
+from ood.common.reporting import log_on_error
 from ood.databases.clients import (
     CONNECT_SECONDS,
     COUNT_SECONDS,
@@ -25,17 +26,30 @@ from ood.databases.clients import (
     IDumpCommandEngine,
     IEmptyingEngine,
     IPrivilegeCheckEngine,
+    IRecreatingEngine,
     IServerIdentityEngine,
     client_user,
     undo_on_failure,
 )
 from ood.databases.core.sessions import POSTGRES_TOKENS, parse_sessions
 from ood.databases.dumps.output import DumpOutput, IDumpStreamingEngine
-from ood.databases.logins import new_login, unused_database_name
+from ood.databases.logins import (
+    is_local,
+    is_ordinary,
+    new_login,
+    new_password,
+    unused_database_name,
+)
 from ood.databases.postgres.background_dump import BackgroundDump
-from ood.databases.postgres.core import sql
+from ood.databases.postgres.core import sql, users
 from ood.databases.postgres.core.digest import differing_objects
-from ood.databases.postgres.core.properties import ADDITIONS, SCHEMAS, AdminObjects, DumpMetadata
+from ood.databases.postgres.core.properties import (
+    ADDITIONS,
+    SCHEMAS,
+    AdminObjects,
+    DumpMetadata,
+    OriginalDatabase,
+)
 from ood.databases.postgres.core.sessions import end_session, sample_sessions
 from ood.databases.postgres.dumps import DUMP, PostgresDump, write_metadata
 from ood.databases.postgres.extensions import create_as_superuser, install_extensions
@@ -99,6 +113,7 @@ DIFFERENCES_MAX = 5
     ILimitingEngine,
     IPasswordRotationEngine,
     IPrivilegeCheckEngine,
+    IRecreatingEngine,
     IRetainingEngine,
     IMeasuringEngine,
     IServerIdentityEngine,
@@ -297,7 +312,76 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         if superuser is not None:
             return await StagedLoad(superuser, login).describe()
         (schemas,) = await self._query(login, SCHEMAS)
-        return DumpMetadata(role=login.user, schemas=tuple(parse_json(schemas.encode())))
+        return DumpMetadata(
+            role=login.user,
+            schemas=tuple(parse_json(schemas.encode())),
+            original=await self._original(login),
+        )
+
+    async def _original(self, login: Login) -> OriginalDatabase | None:
+        """Describe an external database and its users, if ood administers its server."""
+        if not (is_ordinary(login) and await self.administers(login)):
+            return None
+        try:
+            superuser = await self._superuser(login.port)
+            found = await superuser.read(OriginalDatabase, users.users_query(login), login.database)
+            assert found is not None, "the query always has a row"
+            owned = await StagedLoad(superuser, replace(login, user=found.owner)).describe()
+        except OodError as error:  # it may want the superuser's password; the login is saved anyway
+            self.log.info("can't read the users of {login}: {why}", login=login, why=str(error))
+            return None
+        return replace(found, properties=owned.properties, additions=owned.additions)
+
+    async def administers(self, login: Login) -> bool:
+        return is_local(login) and login.port in self._server.ports()
+
+    async def lacks(self, login: Login) -> bool:
+        await self._server.reach()
+        if not await self.administers(login):
+            return False
+        return login.database not in await (await self._superuser(login.port)).run(sql.DATABASES)
+
+    async def _present_roles(self, login: Login) -> Mapping[str, users.PresentRole]:
+        superuser = await self._superuser(login.port)
+        return await superuser.read(dict[str, users.PresentRole], users.PRESENT) or {}
+
+    async def can_recreate(self, login: Login, directory: Path) -> bool:
+        original = users.original_of(login, PostgresDump(self._clients, login, directory).metadata)
+        present = await self._present_roles(login)
+        return is_ordinary(login) and all(
+            users.is_same_role(role, present[role.name], login, original)
+            for role in original.users
+            if role.name in present
+        )
+
+    async def recreate(self, login: Login, directory: Path) -> Sequence[str]:
+        dump = PostgresDump(self._clients, login, directory)
+        original = users.original_of(login, dump.metadata)
+        if original.properties is not None:
+            dump.metadata = users.as_owned(original)
+        async with self._roles_lock:
+            if not (await self.lacks(login) and await self.can_recreate(login, directory)):
+                raise DatabaseExistsError(
+                    f"PostgreSQL already has the database {login.database}, or one of its users"
+                )
+            verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
+            roles = users.create_roles(original, await self._present_roles(login), login, verifier)
+            await (await self._superuser(login.port)).run("\n".join(("BEGIN;", *roles, "COMMIT;")))
+        # The owner's password may be unknown, but the maintenance role acts as the owner.
+        owner = replace(login, user=original.owner, password=new_password())
+        superuser = await self._prepare(owner)
+        try:
+            staging = StagedLoad(superuser, owner)
+            remarks = await staging.stage(dump)
+            await staging.switch(keep_old=True)
+        finally:
+            self._prepared.discard((owner.port, owner.user))
+            with log_on_error(f"can't remove the role that has loaded {login.database}"):
+                await superuser.run(sql.drop_maintenance_role(owner))
+        return remarks
+
+    async def drop_recreated(self, login: Login) -> None:
+        await (await self._superuser(login.port)).run(sql.drop_database(login.database))
 
     async def load(self, login: Login, directory: Path) -> Sequence[str]:
         if self.can_stage(login):

@@ -8,7 +8,14 @@ from typing import NamedTuple
 from urllib.parse import quote
 
 from ood.model.data.engines import PORTS, REDIS, TITLES
-from ood.model.data.env_references import SCHEMES, WORDS, database_references
+from ood.model.data.env_references import (
+    SCHEMES,
+    WORDS,
+    database_references,
+    portable_url_options,
+    url_variables,
+)
+from ood.model.logins import Login
 
 USUAL = "DATABASE_URL"
 _PARTS = {
@@ -20,6 +27,7 @@ _PARTS = {
     "engine": ("CONNECTION", "DIALECT", "CLIENT", "TYPE", "DRIVER"),
     "ssl": ("SSLMODE",),
 }
+_PLACEHOLDERS = {part: part for part in ("host", "port", "user", "password")} | {"name": "database"}
 _GROUP = re.compile(
     rf"((?:.*_)?({'|'.join(WORDS)})_?(?:_CONNECTION__)?)(?:HOST|HOSTNAME|SERVER|USER|USERNAME)"
 )
@@ -63,6 +71,24 @@ def env_databases(env: Mapping[str, str], likely: Collection[str] = ()) -> list[
     for new in (*whole, *_composed({name.upper(): env[name] for name in env}, likely)):
         if not any(new.name == old.name and new.engine in {"", old.engine} for old in found):
             found.append(new)
+    return found
+
+
+def as_placeholders(env: Mapping[str, str], login: Login) -> dict[str, str]:
+    """Return the variables that lead to a database, each with a placeholder for its value."""
+    found = {
+        name: f"{{{login.engine}.url}}{portable_url_options(env[name])}"
+        for name in url_variables(env, login)
+    }
+    for reference in database_references(env):
+        group = _GROUP.fullmatch(reference.variable)
+        if group and "://" not in env[group[0]] and reference.may_be(login):
+            found |= {
+                group[1] + end: f"{{{login.engine}.{key}}}"
+                for part, key in _PLACEHOLDERS.items()
+                for end in _PARTS[part]
+                if group[1] + end in env
+            }
     return found
 
 

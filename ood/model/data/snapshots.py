@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from enum import Enum, auto
 from shlex import quote
 
 import msgspec
@@ -74,6 +75,13 @@ MANUAL = "manual"
 """The kind of a snapshot that the administrator has asked for. It is kept until it is deleted."""
 
 
+class BackupSource(Enum):
+    """The server that has made a backup."""
+
+    THIS_SERVER = auto()
+    OTHER_SERVER = auto()
+
+
 class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
     """The name, reason and kind shared by all snapshots that one command takes.
 
@@ -85,6 +93,7 @@ class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
     :ivar attempts: the names of the command's earlier attempts.
     :ivar done: those of ``apps`` that these have restored, and that it has to leave alone.
     :ivar has_losses: whether the command has lost data, and printed how to get it back.
+    :ivar backup: the backup that the command restores, if any: this server's or another's.
     """
 
     name: str
@@ -94,6 +103,7 @@ class SnapshotOccasion(msgspec.Struct, frozen=True, kw_only=True):
     attempts: tuple[str, ...] = ()
     done: tuple[str, ...] = ()
     has_losses: bool = False
+    backup: BackupSource | None = None
 
     def includes(self, name: str) -> bool:
         """Whether an occasion is this one, or an earlier attempt of it."""

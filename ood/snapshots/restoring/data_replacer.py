@@ -21,7 +21,7 @@ from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
 from ood.common.reporting import log_on_error
-from ood.databases.clients import IEmptyingEngine
+from ood.databases.clients import IEmptyingEngine, IRecreatingEngine
 from ood.errors import InvalidError, OodError, WorkerError
 from ood.interfaces import IAppData, IApps, IReleases, IRunningCommands, IStore
 from ood.interfaces.data import IDatabases
@@ -201,6 +201,7 @@ class DataReplacer:
             await self.empty_again(name, work)
             work = replace(work, state=PREPARING)
             self.journals.write(name, work)
+        await self.drop_recreated(name, work)
         for engine in work.created:
             with log_on_error(f"can't remove the empty {engine} database of {name}"):
                 await self.databases.remove(name, engine)
@@ -233,6 +234,11 @@ class DataReplacer:
                 engine = self.databases.engine_of(login)
                 if IEmptyingEngine.providedBy(engine) and await engine.counts(login):
                     await IEmptyingEngine(engine).empty(login)
+
+    async def drop_recreated(self, name: str, work: RestoreJournal) -> None:
+        for login in self.databases.of(name):
+            if login.engine in work.recreated:
+                await IRecreatingEngine(self.databases.engine_of(login)).drop_recreated(login)
 
     async def abandon(self, name: str, work: RestoreJournal) -> None:
         """Give up undoing a load in place; visitors needn't wait any more."""

@@ -2,15 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from shlex import quote
 
+from msgspec.structs import replace
+
 from ood.common.progress import track_progress
-from ood.databases.clients import IPrivilegeCheckEngine, NotLoadableError, server_identity
-from ood.databases.logins import includes_database, is_same_database
+from ood.databases.clients import (
+    IAdmittingEngine,
+    IPrivilegeCheckEngine,
+    IRecreatingEngine,
+    NotLoadableError,
+    server_identity,
+)
+from ood.databases.logins import (
+    LOOPBACK,
+    includes_database,
+    is_local,
+    is_same_database,
+    with_saved_name,
+)
 from ood.errors import (
     ConflictError,
     LossyRemedy,
@@ -20,10 +34,12 @@ from ood.errors import (
     Remedy,
 )
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
+from ood.model.data.database_origins import DatabaseOrigin
 from ood.model.data.env_references import LOCAL_HOSTS
-from ood.model.data.snapshots import DataGap, split_remarks
+from ood.model.data.snapshots import BackupSource, DataGap, split_remarks
 from ood.model.document import App
 from ood.model.logins import Login
+from ood.net.listen import port_is_free
 from ood.snapshots.restore_journal import RestoreJournal
 from ood.snapshots.restoring.restore_checks import scratch_database
 from ood.snapshots.saved_app import SavedDatabase
@@ -51,10 +67,13 @@ class DatabaseLoad:
     :ivar dump: None if the database keeps its content.
     :ivar login: None until the app has that database.
     :ivar is_new: whether the restore adds this database to the app.
-    :ivar lost: the unreachable external database that a new, local one replaces.
+    :ivar lost: the saved login of an external database, if the app gets another one instead.
     :ivar saved_name: what the database was called when it was dumped.
     :ivar arrived: whether the database has the dump's content, or will after the switch. Otherwise
         the user is warned of missing data.
+    :ivar origin: the saved database, if the restore brings it back for all apps that had it.
+    :ivar is_missing: whether the external database has to be created, with its users.
+    :ivar users: the dump whose user has to be added to a database that is back already.
     """
 
     engine: str
@@ -64,6 +83,9 @@ class DatabaseLoad:
     lost: Login | None = None
     saved_name: str = ""
     arrived: bool = False
+    origin: DatabaseOrigin | None = None
+    is_missing: bool = False
+    users: Path | None = None
 
 
 @dataclass
@@ -92,9 +114,12 @@ class DatabaseLoads:
             (login for login in self.databases.of(self.name) if login.engine == engine), None
         )
 
-    async def add(self, database: SavedDatabase, dump: Path) -> None:
+    async def add(
+        self, database: SavedDatabase, dump: Path, backup: BackupSource | None = None
+    ) -> None:
         """Decide where a dump goes, without changing anything.
 
+        :param backup: None unless the dump is from a backup.
         :raises OodError: its server is missing, or doesn't run.
         """
         login, external = self.login(database.engine), database.external
@@ -105,14 +130,60 @@ class DatabaseLoads:
         if login is not None:
             await self._add_present(login, external, dump)
             return
-        if external is not None and await self._add_external(external, dump):
+        origin = database.origin if backup else None
+        if origin is not None and await self._add_shared(origin, external, dump):
             return
-        await self.databases.engine(database.engine).login(self.name)
-        self.loads.append(
-            DatabaseLoad(
+        load = None if external is None else await self._find_external(external, dump, backup)
+        if load is None:
+            await self.databases.engine(database.engine).login(self.name)
+            load = DatabaseLoad(
                 database.engine, dump, None, is_new=True, lost=external, saved_name=database.name
             )
+        load.origin = origin
+        self.loads.append(load)
+
+    async def _add_shared(self, origin: DatabaseOrigin, saved: Login | None, dump: Path) -> bool:
+        """Plan to use a database that has come back with another app; return whether one has.
+
+        It keeps its content, to which that app may have added.
+
+        :param saved: the app's login, if it had the database by its URL.
+        """
+        shared = self.databases.restored_from(origin)
+        if shared is None or await self._failure(shared.login):
+            return False
+        load = DatabaseLoad(shared.login.engine, None, saved, is_new=True, arrived=True)
+        is_in_place = saved is not None and is_same_database(saved, shared.login)
+        if saved is None or not is_in_place or await self._failure(saved):
+            engine = IAdmittingEngine(self.databases.engine(load.engine), None)
+            if saved and is_in_place and engine and await engine.can_admit(saved, dump):
+                load.users = dump
+            else:
+                login = with_saved_name(shared.login, saved.database) if saved else shared.login
+                load.login, load.lost = replace(login, external=True), saved
+                if origin.credentials != shared.origin.credentials:
+                    self.risks.append(
+                        f"{self.name} had its own user in {_described(login)}, but would get the "
+                        f"login and privileges of {shared.app}"
+                    )
+        self.notes.append(
+            f"{_described(shared.login)} was restored with {shared.app}, which shares it"
         )
+        self.loads.append(load)
+        return True
+
+    async def _failure(self, login: Login) -> OodError | None:
+        """Return why a login doesn't work; None if it does.
+
+        :raises MissingPackagesError: the client isn't installed.
+        """
+        try:
+            await self.databases.engine_of(login).check(login)
+        except MissingPackagesError:
+            raise
+        except OodError as error:
+            return error
+        return None
 
     async def _add_present(self, login: Login, external: Login | None, dump: Path) -> None:
         """Plan the load into a database that the app has, or had before it moved away.
@@ -147,36 +218,51 @@ class DatabaseLoads:
             self.notes.append(f"the app keeps using {_described(login)}")
 
     async def _check_reachable(self, login: Login) -> None:
-        try:
-            if login.external:
-                await self.databases.engine_of(login).check(login)
-        except MissingPackagesError:
-            raise
-        except OodError as error:
+        if login.external and (error := await self._failure(login)):
             command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
             raise ConflictError(
                 f"{_described(login)} doesn't answer: {error.message}",
                 LossyRemedy("if it is gone for good, give it up, then try again", command),
-            ) from None
+            )
 
-    async def _add_external(self, login: Login, dump: Path) -> bool:
-        """Plan to use the external database that a saved app had; return whether it exists."""
+    async def _find_external(
+        self, login: Login, dump: Path, backup: BackupSource | None
+    ) -> DatabaseLoad | None:
+        """Plan to use the external database that a saved app had; None if it needs another one."""
         try:
             has_content = bool(await self.databases.engine_of(login).counts(login))
         except MissingPackagesError:
             raise
         except OodError as error:
-            self.risks.append(
-                f"{_described(login)}, which {self.name} used, doesn't answer ({error.message}), "
-                "so the saved data would be loaded into a new database on this server"
-            )
-            return False
+            return await self._replace_lost(login, dump, backup, error)
         # Its content may be newer than the dump, and others may use it.
         load = DatabaseLoad(login.engine, None if has_content else dump, login, is_new=True)
         if has_content and self.stays_after_move(login):
             self._go_on_using(load, login)
-        self.loads.append(load)
-        return True
+        return load
+
+    async def _replace_lost(
+        self, login: Login, dump: Path, backup: BackupSource | None, error: OodError
+    ) -> DatabaseLoad | None:
+        """Plan to recreate an external database that doesn't answer; None if that is impossible.
+
+        Another database instead is a risk, unless the original was lost with its server.
+        """
+        if is_local(login) and (backup or self.moving):
+            engine = IRecreatingEngine(self.databases.engine(login.engine), None)
+            if engine is not None and await engine.lacks(login):
+                if await engine.can_recreate(login, dump):
+                    return DatabaseLoad(login.engine, dump, login, is_new=True, is_missing=True)
+                is_gone = True
+            else:
+                is_gone = port_is_free(login.port, LOOPBACK)
+            if is_gone and backup is BackupSource.OTHER_SERVER:
+                return None
+        self.risks.append(
+            f"{_described(login)}, which {self.name} used, doesn't answer ({error.message}), "
+            "so the saved data would be loaded into a new database on this server"
+        )
+        return None
 
     def stays_after_move(self, login: Login) -> bool:
         """Whether a moving app's database is at an address that other machines can share."""
@@ -223,7 +309,7 @@ class DatabaseLoads:
 
     def replaced(self) -> list[Login]:
         """Return the existing databases that get other content."""
-        logins = (load.login for load in self.loads if load.dump is not None)
+        logins = (load.login for load in self.loads if load.dump and not load.is_missing)
         return [login for login in logins if login is not None and can_load_dumps(login)]
 
     def skip_restored(self, restored: Mapping[Login, str]) -> None:
@@ -281,8 +367,11 @@ class DatabaseLoads:
                 with track_progress("testing the dump"):
                     await engine.load(scratch, dump)
 
-    async def stage(self, app: App) -> None:
-        """Create the missing databases, and load the dumps beside those that allow it."""
+    async def stage(self, app: App, recreated: Callable[[str], None]) -> None:
+        """Create the missing databases, and load the dumps beside those that allow it.
+
+        :param recreated: called with the engine of an external database that an undo has to drop.
+        """
         for load in self.loads:
             if load.login is None:
                 load.login = await self.databases.provide(
@@ -290,7 +379,9 @@ class DatabaseLoads:
                 )
                 self.notes += self.databases.remarks(self.name, load.login)
             elif load.is_new:
-                await self.databases.keep(self.name, load.login)
+                await self._attach(load, load.login, recreated)
+            if load.origin is not None:
+                self.databases.note_origin(load.login, load.origin)
             engine = self._staging(load.login)
             if engine is not None and load.dump is not None:
                 if load.is_new:
@@ -299,12 +390,28 @@ class DatabaseLoads:
                 with track_progress(f"loading {engine.title}"):
                     self._note_arrival(load.engine, await engine.stage(load.login, load.dump))
 
+    async def _attach(
+        self, load: DatabaseLoad, login: Login, recreated: Callable[[str], None]
+    ) -> None:
+        """Give the app an external database, which may have to be recreated first."""
+        engine = self.databases.engine(load.engine)
+        await self.databases.keep(self.name, login)
+        if load.users is not None:
+            await IAdmittingEngine(engine).admit(login, load.users)
+        if load.is_missing and load.dump is not None:
+            with track_progress(f"loading {engine.title}"):
+                remarks = await IRecreatingEngine(engine).recreate(login, load.dump)
+            recreated(load.engine)
+            await engine.check(login)
+            self._note_arrival(load.engine, remarks)
+            self.notes.append(f"created {_described(login)}, with its saved login")
+
     async def staged_bytes(self) -> int:
         """Estimate the size of the databases that :meth:`stage` creates."""
         total = 0
         for load in self.loads:
-            if load.dump is not None and (load.login is None or self.is_staged(load.login)):
-                login = load.login
+            login = None if load.is_missing else load.login
+            if load.dump is not None and (login is None or self.is_staged(login)):
                 live = await database_bytes(self.databases.engine_of(login), login) if login else 0
                 total += max(live, sum(path.lstat().st_size for path in load.dump.glob("*")))
         return total
@@ -335,7 +442,8 @@ class DatabaseLoads:
         return [
             (load.login, load.dump)
             for load in self.loads
-            if load.login is not None and load.dump is not None and not self.is_staged(load.login)
+            if load.login is not None and load.dump is not None
+            if not (load.is_missing or self.is_staged(load.login))
         ]
 
     async def overwrite(self, login: Login, dump: Path) -> bool:

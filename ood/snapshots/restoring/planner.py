@@ -20,11 +20,13 @@ from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.userfiles import remove_tree
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.tarball import digest_of, platform
+from ood.detect.variables.running import read_app_variables
 from ood.errors import OodError, Remedy
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change
-from ood.model.data.env_references import is_within, portable_url_options, url_variables
+from ood.model.data.env_logins import as_placeholders
+from ood.model.data.env_references import is_within
 from ood.model.data.persistent_files import UNWATCHED
 from ood.model.data.snapshots import DataGap
 from ood.model.deployment.prebuilt import new_artifact_remedy
@@ -511,8 +513,8 @@ def unrestored_settings(name: str, app: App, saved: SavedAppDirectory) -> Iterat
 def with_database_variables(app: App, saved: SavedAppDirectory, loads: DatabaseLoads) -> App:
     """Return ``app`` with the environment variables that its restored databases need.
 
-    URLs of an unreachable external database are pointed at its replacement, and a message about
-    that is added to ``loads.notes``.
+    The variables of an unreachable external database are pointed at its replacement, also those
+    in ``.env`` files, and a message about that is added to ``loads.notes``. Blocks on the disk.
     """
     env, saved_env = dict(app.env), saved.read_settings(saved.read_info().name).env
     for load in loads.loads:
@@ -523,11 +525,14 @@ def with_database_variables(app: App, saved: SavedAppDirectory, loads: DatabaseL
             env = variables | env
         if load.lost is None:
             continue
-        for variable in url_variables(env, load.lost):
-            env[variable] = f"{placeholder}url}}{portable_url_options(env[variable])}"
+        tree = saved.tree(RELEASE) / app.directory if app.release else saved.tree(CWD)
+        files = msgspec.structs.replace(app, cwd=str(tree), release=None, directory="", env=env)
+        redirected = as_placeholders(read_app_variables(Path(), loads.name, files), load.lost)
+        env = env | redirected
+        done = f"ood has set {', '.join(redirected)}; " if redirected else ""
         loads.notes.append(
             f"the app has a new database on this server instead of {load.lost.database or 'one'} "
-            f"on {load.lost.host}; update any environment variable or file that has the old "
+            f"on {load.lost.host}; {done}update any variable or file that still has the old "
             f"address, for example with {placeholder}url}} or {placeholder}host}}"
         )
     return msgspec.structs.replace(app, env=env)

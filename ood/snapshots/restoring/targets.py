@@ -77,3 +77,7 @@ class RestoreTarget:
         work = replace(self.work, **changes)
         journals.write(self.name, work)
         self.work = work
+
+    def record_recreated(self, journals: JournalStore, engine: str) -> None:
+        assert self.work is not None, "it is prepared first"
+        self.record(journals, recreated=(*self.work.recreated, engine))

@@ -200,7 +200,9 @@ class RestoreTransaction:
                 if target.spent:
                     self._survey_proxy(target, target.saved)
                 for number, database in enumerate(target.saved.read_info().databases):
-                    await target.loads.add(database, target.saved.dump(number))
+                    await target.loads.add(
+                        database, target.saved.dump(number), self._occasion.backup
+                    )
             target.loads.skip_restored(self._restored_databases(target))
             await target.loads.test_risky_dumps()
             for login in target.loads.replaced():  # also one that the app gets only now
@@ -291,7 +293,10 @@ class RestoreTransaction:
             await deps.planner.make_owners(saved, self._occasion.apps)
             plan = await deps.planner.plan(name, saved, target.directory, target.notes)
         if saved is not None:
-            plan = replace(plan, app=with_database_variables(plan.app, saved, target.loads))
+            app = await self._saver.in_thread(
+                with_database_variables, plan.app, saved, target.loads
+            )
+            plan = replace(plan, app=app)
             if is_new_here(before):
                 plan = replace(plan, app=self._without_rotated_secrets(target, plan.app))
             if target.spent and not is_new_here(before):
@@ -331,7 +336,7 @@ class RestoreTransaction:
             await self._saver.certificates.restore(saved.certificates())
         if size := await target.loads.staged_bytes():
             await deps.snapshots.make_room(LOAD_SPACE_FACTOR * size)
-        await target.loads.stage(plan.app)
+        await target.loads.stage(plan.app, partial(target.record_recreated, self._journals))
         if plan.app.running and plan.app.is_program and not target.loads.moving:
             target.counted = await target.loads.staged_counts()
 

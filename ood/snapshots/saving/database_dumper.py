@@ -19,6 +19,7 @@ from ood.databases.clients import server_identity
 from ood.databases.dumps.output import DumpOutput, IDumpStreamingEngine
 from ood.errors import OodError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IMeasuringEngine, IStagingEngine
+from ood.model.data.database_origins import DatabaseOrigin
 from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
 from ood.snapshots.copying.tree_copier import NoRoomError
@@ -67,6 +68,7 @@ class DatabaseDumper:
             external=login.stored() if login.external else None,
             server=await server_identity(engine, login) if login.external else "",
             omitted=tuple(omitted),
+            managed=None if login.external else DatabaseOrigin.of(login),
         )
 
     async def _stage_or_stream(

@@ -6,18 +6,27 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from shlex import quote
 
 from msgspec.structs import replace
 from zope.interface import implementer
 
 from ood.common.atomic import unreserved_bytes
 from ood.common.reporting import append_error_to
-from ood.databases.clients import DatabaseError, IPrivilegeCheckEngine
+from ood.databases.clients import DatabaseError, IPrivilegeCheckEngine, IRecreatingEngine
+from ood.databases.logins import is_local, is_ordinary
 from ood.detect.variables.running import read_app_variables
 from ood.errors import ConflictError, DataLossRiskError, NotFoundError, OodError, Remedy
 from ood.interfaces.data import IAppArchives, IStagingEngine
 from ood.model.apps.types import PROXY
-from ood.model.data.snapshots import AdaptationRemark, DataGap, ReplacementResult, SnapshotOccasion
+from ood.model.data.env_logins import as_placeholders
+from ood.model.data.snapshots import (
+    AdaptationRemark,
+    BackupSource,
+    DataGap,
+    ReplacementResult,
+    SnapshotOccasion,
+)
 from ood.model.logins import Login
 from ood.snapshots import referenced_files
 from ood.snapshots.inventory import app_trees, service_files
@@ -47,6 +56,8 @@ class AppArchives(PathRestorer):
         gaps: list[DataGap] = []
         for login in self._databases.of(app):
             engine = self._databases.engine_of(login)
+            if login.external and is_local(login) and not await self._finds_again(app, login):
+                gaps.append(_unreachable_gap(app, engine.title, login))
             if not (login.external and IPrivilegeCheckEngine.providedBy(engine)):
                 continue
             with suppress(OodError):  # a server that doesn't answer fails its dump instead
@@ -57,6 +68,18 @@ class AppArchives(PathRestorer):
                     text = f"a way to restore its database: {error.message}"
                     gaps.append(DataGap(app=app, text=text, remedies=error.remedies))
         return gaps
+
+    async def _finds_again(self, name: str, login: Login) -> bool:
+        """Whether an app would reach its local, external database on a new server."""
+        engine = IRecreatingEngine(self._databases.engine_of(login), None)
+        with suppress(OodError):
+            if engine is not None and is_ordinary(login) and await engine.administers(login):
+                return True
+        app = self._store.document.app(name)
+        env = await self._in_thread(read_app_variables, self._saver.apps, name, app)
+        values = (*app.env.values(), *as_placeholders(env, login).values())
+        keys = (f"{{{login.engine}.url}}", f"{{{login.engine}.password}}")
+        return any(key in value for key in keys for value in values)
 
     def directories(self, app: str) -> Sequence[str]:
         return [*app_trees(self._saver.apps, app, self._store.document.app(app)).values()]
@@ -135,7 +158,7 @@ class AppArchives(PathRestorer):
     async def require_servers(self, name: str, directory: Path) -> None:
         loads, saved = DatabaseLoads(self._databases, name), SavedAppDirectory(directory)
         for number, database in enumerate(saved.read_info().databases):
-            await loads.add(database, saved.dump(number))
+            await loads.add(database, saved.dump(number), BackupSource.OTHER_SERVER)
 
     @shielded
     async def rehearse(self, name: str, directory: Path) -> None:
@@ -230,6 +253,7 @@ class AppArchives(PathRestorer):
                 for path in (snapshot, snapshot.with_name(undoing.name)):
                     await self._in_thread(self._snapshots.remove, path)
         await self._replacer.empty_again(name, work)
+        await self._replacer.drop_recreated(name, work)
         for engine in work.created:
             await self._databases.remove(name, engine)
         await self._in_thread(self._empty, work)
@@ -258,3 +282,13 @@ class AppArchives(PathRestorer):
         await self._databases.remove(name)
         await self._planner.remove_user(name)
         self._saver.secrets.forget(name)
+
+
+def _unreachable_gap(app: str, title: str, login: Login) -> DataGap:
+    setting = f"ood config -a {quote(app)} -s env.VARIABLE '{{{login.engine}.url}}'"
+    return DataGap(
+        app=app,
+        text=f"its login for {title} on {login.host}, which ood can't create on a new server; the "
+        "data would get another login, and no environment variable passes that to the app",
+        remedies=(Remedy("let the app read the URL from a variable, and set that", setting),),
+    )

@@ -15,6 +15,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.backups.restic import is_installed
+from ood.databases.postgres.server import program_path
 from ood.plugins.ood_databases import SYSTEMD
 from tests.backups.quick import KEY, make_repository
 from tests.support.apps import nodes
@@ -254,7 +255,7 @@ class SameMachineTests(RestoreCase):
         self.assertIn("To undo that", done.stdout)
 
     @unittest.skipUnless(OWN_POSTGRES, "ood can't run a PostgreSQL of its own")
-    def test_lost_external_database_comes_back_as_a_local_one(self) -> None:
+    def test_lost_external_database_comes_back_with_its_login(self) -> None:
         old, lost = self.old, self.old.directory / "url"
         for name in ("host", "shop"):
             self.site(name)
@@ -268,15 +269,40 @@ class SameMachineTests(RestoreCase):
         self.back_up()
         for name in ("shop", "host"):
             old.ood("delete", name, "--purge", "--yes")
-        old.ood("restore", "shop", "--yes", "--overwrite")
+        old.ood("restore", "shop", "--yes")
         shell = [*OOD, "database", "shell", "shop"]
         query = b"SELECT name FROM orders;"
         self.assertIn(b"tea", subprocess.check_output(shell, input=query, env=old.environment))
         (database,) = old.json("database", "list")["databases"]
-        self.assertFalse(database["external"])
+        self.assertEqual((database["external"], database["user"]), (True, login["user"]))
 
 
 class NewMachineTests(RestoreCase):
+    @unittest.skipUnless(OWN_POSTGRES, "ood can't run a PostgreSQL of its own")
+    def test_apps_of_one_checkout_share_their_database_again(self) -> None:
+        old, names = self.old, ("shop", "worker")
+        self.site("host")
+        old.ood("database", "add", "host", "postgres")
+        old.ood("config", "-a", "host", "-s", "backups", "false")
+        login = json.loads((old.home / "databases.json").read_text())["apps"]["host"]["postgres"]
+        url = "postgres://{user}:{password}@localhost:{port}/{database}".format(**login)
+        psql = [program_path("psql"), "-XAt", url, "-c"]
+        subprocess.check_output([*psql, "CREATE TABLE orders AS SELECT 'tea' AS name"])
+        for name in names:
+            checkout = self.site(name, below="checkout")
+            (checkout / ".env").write_text(f"DATABASE_URL={url}\n")
+            old.ood("database", "add", name, "--url-file", str(checkout / ".env"))
+        self.back_up()
+        old.stop()
+        shutil.rmtree(checkout)
+
+        new = self.machine()
+        for options in ((), ("--overwrite",)):
+            new.ood(*self.from_backup(), "--yes", *options)
+            self.assertEqual(subprocess.check_output([*psql, "TABLE orders"]), b"tea\n")
+            listed = new.json("database", "list")["databases"]
+            self.assertEqual([found["database"] for found in listed], [login["database"]] * 2)
+
     def test_sites_come_back_with_all_that_they_name(self) -> None:
         old, named = self.old, self.old.directory / "named"
         directory = self.site("shop")

@@ -89,25 +89,29 @@ def password_hash(password: str) -> str:
     return "*" + hashlib.sha1(inner).hexdigest().upper()  # noqa: S324
 
 
-def _accounts(user: str) -> list[str]:
+def accounts(user: str) -> list[str]:
     return [f"{literal(user)}@'{host}'" for host in HOSTS]
 
 
-def _pattern(database: str) -> str:
+def grant_pattern(database: str) -> str:
     return database.replace("_", r"\_")  # it is a wildcard in grants
 
 
 def _user(login: Login, privileges: str, *, is_mysql: bool) -> str:
+    pattern, grantees = identifier(grant_pattern(login.database)), ", ".join(accounts(login.user))
+    grant = f"GRANT {privileges} ON {pattern}.* TO {grantees};\n"
+    return create_user(login, is_mysql=is_mysql) + grant
+
+
+def create_user(login: Login, *, is_mysql: bool) -> str:
     """Return the statements that set up a user; the server's logs won't show the password."""
-    pattern = identifier(_pattern(login.database))
     authentication = f"IDENTIFIED VIA mysql_native_password USING '{password_hash(login.password)}'"
     if is_mysql:  # which masks it, and no longer has that plugin
         authentication = f"IDENTIFIED BY {literal(login.password)}"
     return "".join(
         f"CREATE USER IF NOT EXISTS {account} {authentication};\n"
         f"ALTER USER {account} {authentication};\n"
-        f"GRANT {privileges} ON {pattern}.* TO {account};\n"
-        for account in _accounts(login.user)
+        for account in accounts(login.user)
     )
 
 
@@ -124,9 +128,9 @@ def create_owner(login: Login, *, is_mysql: bool) -> str:
 
 def read_grants_query(login: Login, user: str) -> str:
     """Return a query for the statements, in hex, that let a user read what an app may elsewhere."""
-    name, own = literal(login.user), literal(_pattern(login.database))
+    name, own = literal(login.user), literal(grant_pattern(login.database))
     database, table = (f"'`', REPLACE({column}, '`', '``'), '`'" for column in ("db", "table_name"))
-    grantees = literal(" TO " + ", ".join(_accounts(user)))
+    grantees = literal(" TO " + ", ".join(accounts(user)))
     return f"""\
 SELECT HEX(CONCAT('GRANT SELECT ON ', target, {grantees})) FROM (
     SELECT CONCAT({database}, '.*') AS target FROM mysql.db
@@ -152,7 +156,7 @@ def create_dump_users(login: Login, of_routines: str, *, is_mysql: bool) -> str:
     return (
         _user(login, privileges, is_mysql=is_mysql)
         + _user(other, "CREATE TEMPORARY TABLES", is_mysql=is_mysql)  # lets it connect
-        + f"GRANT {routines} TO {', '.join(_accounts(of_routines))};\n"
+        + f"GRANT {routines} TO {', '.join(accounts(of_routines))};\n"
     )
 
 
@@ -162,7 +166,7 @@ def drop_databases(databases: Iterable[str], users: Iterable[str] = ()) -> str:
         (
             "SET foreign_key_checks = 0;\n",
             *(f"DROP DATABASE IF EXISTS {identifier(name)};\n" for name in databases),
-            *(f"DROP USER IF EXISTS {', '.join(_accounts(user))};\n" for user in users),
+            *(f"DROP USER IF EXISTS {', '.join(accounts(user))};\n" for user in users),
         )
     )
 

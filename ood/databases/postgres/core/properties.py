@@ -96,6 +96,32 @@ class DatabaseProperties(msgspec.Struct, frozen=True, kw_only=True):
     slots: tuple[str, ...]
 
 
+class SavedRole(msgspec.Struct, frozen=True, kw_only=True):
+    """A role that had access to a database.
+
+    :ivar verifier: the hash of its password; empty if it has none, or if that is unknown.
+    :ivar groups: the database's other roles of which it is a member.
+    """
+
+    name: str
+    can_log_in: bool = True
+    verifier: str = ""
+    groups: tuple[str, ...] = ()
+
+
+class OriginalDatabase(msgspec.Struct, frozen=True, kw_only=True):
+    """An external database as the superuser sees it.
+
+    :ivar server: the identifier of its server.
+    """
+
+    owner: str
+    users: tuple[SavedRole, ...]
+    server: str = ""
+    properties: DatabaseProperties | None = None
+    additions: AdminObjects = AdminObjects()
+
+
 class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
     """Facts about a PostgreSQL database that are stored in a file beside its dump.
 
@@ -103,12 +129,14 @@ class DumpMetadata(msgspec.Struct, frozen=True, kw_only=True):
     :ivar properties: None for an external database, whose administrator isn't this machine's.
     :ivar additions: the extensions, grants and publications that an administrator added.
     :ivar schemas: the search path that the app had in an external database.
+    :ivar original: for recreating an external database that is on the server of ood's own ones.
     """
 
     role: str
     properties: DatabaseProperties | None = None
     additions: AdminObjects = AdminObjects()
     schemas: tuple[str, ...] = ()
+    original: OriginalDatabase | None = None
 
 
 SCHEMAS = "SELECT pg_catalog.to_json(pg_catalog.current_schemas(false));"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import unicodedata
 from base64 import b64encode
 from collections.abc import Iterable, Iterator, Mapping
 from urllib.parse import parse_qsl
@@ -49,6 +50,8 @@ ADMINISTRATION = {
 TAKEN = """\
 SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles;
 """
+
+DATABASES = "SELECT datname FROM pg_database;\n"
 
 VERSION = "SELECT pg_catalog.current_setting('server_version_num')::int / 10000;\n"
 
@@ -337,6 +340,10 @@ def drop_roles(login: Login) -> str:
     return "".join(f"DO {literal(block)};\n" for block in blocks)
 
 
+def drop_maintenance_role(login: Login) -> str:
+    return f"DROP ROLE IF EXISTS {identifier(maintenance_role(login))};\n"
+
+
 def as_hex(query: str) -> str:
     """Wrap a query so that it prints its only value in hex, and thus on one line."""
     return f"SELECT encode(convert_to(({query})::text, 'UTF8'), 'hex');\n"
@@ -448,8 +455,9 @@ def password_file(login: Login) -> str:
 
 
 def scram_verifier(password: str, salt: bytes) -> str:
-    """Return PostgreSQL's SCRAM verifier of an ASCII password."""
-    salted = hashlib.pbkdf2_hmac("sha256", password.encode("ascii"), salt, ITERATIONS)
+    """Return PostgreSQL's SCRAM verifier of a printable password."""
+    prepared = unicodedata.normalize("NFKC", password).encode()
+    salted = hashlib.pbkdf2_hmac("sha256", prepared, salt, ITERATIONS)
     client = hmac.digest(salted, b"Client Key", "sha256")
     stored = hashlib.sha256(client).digest()
     server = hmac.digest(salted, b"Server Key", "sha256")
