@@ -217,6 +217,7 @@ class AppPlanner:
             key: without_swap(state.own[key], new[key])
             for key in changes.keys() & state.own.keys() & new.keys()
             if APP_KEYS[head_of(key)].restricts_visitors
+            if key != DENY  # which keeps them
             if state.own[key] not in (None, state.declared.get(key))
         }
 
