@@ -27,8 +27,7 @@ class DeathTests(WorkersTestCase):
     async def test_kill_under_load(self) -> None:
         """Killing one worker fails no request on the other worker's connections."""
         await self.run_app(instances=2)
-        while len({one["pid"] for one in await self.answers()}) < 2:
-            pass  # until the proxy knows both workers
+        await self._until_two_answer()
         clients = [await in_thread(Client, self.edge.port) for _ in range(8)]
         pids = [json.loads(await in_thread(client.get))["pid"] for client in clients]
         victim = pids[0]
@@ -39,9 +38,15 @@ class DeathTests(WorkersTestCase):
         self.assertEqual(await load, [200] * len(others))
         await until(lambda: self.node_app.status().state == "online")
         self.assertIn("SIGKILL", self.texts())
-        self.assertEqual(len({one["pid"] for one in await self.answers()} - {victim}), 2)
+        self.assertNotIn(victim, await self._until_two_answer())
         for client in clients:
             client.close()
+
+    async def _until_two_answer(self) -> set[int]:
+        """Wait until the proxy knows both workers, and return their pids."""
+        while len(pids := {one["pid"] for one in await self.answers()}) < 2:
+            pass
+        return pids
 
     @staticmethod
     def _ask(client: Client, times: int) -> int:
