@@ -6,7 +6,10 @@ from collections.abc import Mapping
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.clones.signing_keys import AppKeys, keys_for_clones
+from ood.control.clones.signing_keys import AppKeys, keys_for_clones, recipe_keys
+from ood.model.apps.recipes import AppliedRecipe
+from ood.model.document import App
+from ood.recipes.shipped import catalog
 from tests.detect.test_variables import JWT, analysed
 
 KEY = "const key = process.env.JWT_SECRET || 'dev';"
@@ -42,3 +45,25 @@ class CloneKeyTests(SynchronousTestCase):
     def test_refresh_keeps_a_clones_own_key_and_replaces_the_originals(self) -> None:
         keys = keys_for_clones({"api": app(SIGNS, JWT_SECRET="own"), "chat": app(VERIFIES, **LIVE)})
         self.assertEqual([*keys.values()], [{"JWT_SECRET": "own"}] * 2)
+
+
+class RecipeKeyTests(SynchronousTestCase):
+    def replaced(self, app: App) -> set[str]:
+        keys = AppKeys(keys=[*recipe_keys(app)], env=app.env)
+        return {*keys_for_clones({"app": keys})["app"]}
+
+    def test_secrets_of_the_catalog_are_replaced_whoever_has_set_them(self) -> None:
+        for recipe in catalog().values():
+            env = {name: f"live {name}" for name in (*recipe.secrets, "STRIPE_KEY")}
+            app = App(source=f"npm:{recipe.package}", env=env)
+            self.assertEqual(self.replaced(app), {*recipe.secrets})
+
+    def test_secret_of_a_local_recipe_stays_if_it_protects_data(self) -> None:
+        names = ("SECRET", "LICENCE_TOKEN", "ENCRYPTION_KEY", "DB_ENC_KEY", "API_TOKEN_SALT")
+        record = AppliedRecipe(title="Notes", secrets=names, local=True)
+        app = App(source="npm:notes", recipe=record, env={name: name for name in names})
+        self.assertEqual(self.replaced(app), {"SECRET", "LICENCE_TOKEN"})
+
+    def test_unset_secret_is_only_set_in_place_of_a_file_that_ood_has_written(self) -> None:
+        self.assertEqual(self.replaced(App(source="npm:directus")), {"SECRET"})
+        self.assertEqual(self.replaced(App(source="npm:code-server")), set())

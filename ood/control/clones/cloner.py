@@ -20,7 +20,7 @@ from ood.control.clones.conversion import convert_to_clone
 from ood.control.clones.envfiles import keep_env_files
 from ood.control.clones.rewriting import AddressRewriter
 from ood.control.clones.settings import CloneBlueprint, source_digest, with_file_variables
-from ood.control.clones.signing_keys import AppKeys, keys_for_clones
+from ood.control.clones.signing_keys import AppKeys, keys_for_clones, recipe_keys
 from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline
@@ -113,8 +113,9 @@ class Cloner:
         if not app.is_program:
             return AppKeys(keys=(), env={})
         own = await self.deps.in_thread(self._from_files, name, clone) if clone else {}
+        in_code = (await self.deps.facts(original, app)).variables.signing_keys
         return AppKeys(
-            keys=(await self.deps.facts(original, app)).variables.signing_keys,
+            keys=(*in_code, *recipe_keys(app)),
             env=with_file_variables(app, from_files),
             of_clone=with_file_variables(clone or App(), own),
         )

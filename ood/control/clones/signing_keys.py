@@ -8,10 +8,34 @@ from dataclasses import dataclass, field
 
 from ood.detect.variables.facts import KeyUse, SigningKey
 from ood.model.apps.variables import is_build_time_variable
+from ood.model.document import App
 from ood.model.secret_values import new_secret_value
+from ood.recipes.shipped import recipe_of
 
 _KEY_PAIR = re.compile(r"BEGIN |\ALS0tLS1|\A\{|\.(?:pem|key)\Z")
 """A key in PEM, also in Base64, as a JWK or in a file. No random text can take its place."""
+_PROTECTS_DATA = re.compile(r"CRYPT|CIPHER|SALT|PEPPER|HASH|(?<![A-Z])ENC(?![A-Z])", re.IGNORECASE)
+"""The name of a recipe's secret on which stored data depends."""
+
+
+def recipe_keys(app: App) -> Iterator[SigningKey]:
+    """Yield the secrets of an app's recipe, whose uses no source analysis finds in a package."""
+    known = recipe_of(app)
+    names = (*(app.recipe.secrets if app.recipe else ()), *(known.secrets if known else ()))
+    scripts = known.detected.files.values() if known and known.detected else ()
+    for name in dict.fromkeys(names):
+        # Such a start script keeps the key in a file, which is cloned, unless the variable is set.
+        is_in_file = any(f"env.{name} ??=" in script for script in scripts)
+        yield SigningKey(
+            name=name,
+            evidence="its recipe",
+            alternatives=(),
+            use=KeyUse.DATA if _PROTECTS_DATA.search(name) else KeyUse.OWN,
+            default=f"the file with {name}" if is_in_file else "",
+            public={},
+            is_fixed=False,
+            is_replaceable=True,
+        )
 
 
 @dataclass(frozen=True, kw_only=True)

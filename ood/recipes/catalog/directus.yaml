@@ -71,7 +71,8 @@ guide:
     sudo ood run {app} -- ls uploads
     ```
   configuration: |
-    Set the variables from its manual with `ood env`. Don't add a `.env` file, which would overrule ood's values.
+    Set the variables from its manual with `ood env`. Don't add a `.env` file, which would overrule ood's values. A clone
+    has its own `SECRET`, so enter the keys for AI providers and other services there again.
 
     ```sh
     sudo ood env {app} CORS_ENABLED=true

@@ -42,7 +42,7 @@ guide:
   login: |
     `sudo ood start {app}` prints a private link. Log in as `admin`, with the password from
     `sudo ood run {app} -- printenv UNLEASH_DEFAULT_ADMIN_PASSWORD`. Then run `sudo ood publish {app}`, so that your
-    software can connect.
+    software can connect. A clone's users, including `admin`, have their original passwords.
   users: |
     Add them under Admin settings, Users. Without mail, pass on the invitation link that it shows.
   files: |

@@ -96,6 +96,10 @@ class LocalRecipeTests(TestCase):
         self.assertNotEqual(service.ood("run", "copy", "--", "printenv", "KEY"), key)
 
         service.ood("delete", "copy", "--purge", "--yes")
+        service.ood("clone", "notes", "copy")
+        self.assertNotEqual(service.ood("run", "copy", "--", "printenv", "KEY"), key)
+
+        service.ood("delete", "copy", "--purge", "--yes")
         service.ood("delete", "notes", "--yes")
         file.write_text(RECIPE)
         service.ood("init", "notes", *source)
