@@ -184,8 +184,8 @@ def _warn_of_project_config(output: Output, app: str, directory: Path) -> None:
     """Warn that most of a project's settings file is ignored."""
     if os.path.lexists(directory / OWN_FILE):
         output.remark(
-            f"Warning: while the app runs in its own directory, only the access rules that are now "
-            f"in {OWN_FILE} apply. To use all of it",
+            f"Warning: while the app runs in its own directory, only the access rules in "
+            f"{OWN_FILE} apply. To use all of it",
             f"ood deploy {quote(app)}",
         )
 

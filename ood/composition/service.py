@@ -356,7 +356,7 @@ def _services(subsystems: Subsystems) -> Iterable[IService]:
         subsystems.cloning.preview_queue,
         subsystems.control.audits,
         subsystems.control.updater,
-        subsystems.controller.make_directory_watch(),
+        subsystems.controller.make_directory_watch(subsystems.reactor),
         subsystems.records.problems,
     )
 

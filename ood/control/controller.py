@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from twisted.internet.interfaces import IReactorFDSet
 from zope.interface import implementer
 
 from ood.common.background import InThread
@@ -26,7 +27,8 @@ from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.auto_rollback import AutoRollback
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.withheld import DirectoryWatch
+from ood.control.deploying.directory_reader import DirectoryReader
+from ood.control.deploying.directory_watch import DirectoryWatch
 from ood.control.housekeeping.disk_cleanup import DiskCleanup
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.service_upgrade import upgrade_if_idle
@@ -154,8 +156,9 @@ class Controller:
     def make_auto_rollback(self, actions: ActionLog) -> AutoRollback:
         return AutoRollback(self.deps, self.deployments, self.readiness, actions)
 
-    def make_directory_watch(self) -> DirectoryWatch:
-        return DirectoryWatch(self.deps, self.machines)
+    def make_directory_watch(self, reactor: IReactorFDSet) -> DirectoryWatch:
+        reader = DirectoryReader(self.deps, self.machines, self.readiness.steps)
+        return DirectoryWatch(self.deps, reader, reactor)
 
     def make_privacy(self, url_of: PublicUrl) -> PrivacyCommands:
         return PrivacyCommands(self.deps, self.settings, self._statuses, url_of)

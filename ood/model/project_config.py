@@ -8,7 +8,7 @@ the app has.
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from shlex import quote
 from typing import Any
@@ -56,20 +56,24 @@ class ProjectConfig:
 
 
 def read_project_config(
-    app: str, text: Callable[[str], str | None], present: App = _NEW_APP
+    app: str,
+    text: Callable[[str], str | None],
+    present: App = _NEW_APP,
+    skipped: Collection[str] = (),
 ) -> ProjectConfig:
     """Read an app's settings from its ``ood.json``, or the key ``ood`` in ``package.json``.
 
     :param text: returns the content of a file of the release; None if there is none.
     :param present: the app's settings so far.
+    :param skipped: keys to leave out, whatever their values.
     :raises InvalidError: the file is unreadable or has an invalid value; includes file and line.
     """
     content = text(OWN_FILE)
     if content is not None:
-        return _read(app, OWN_FILE, content, "", present)
+        return _read(app, OWN_FILE, content, present, skipped)
     content = text(PACKAGE_FILE)
     if content is not None and f'"{PACKAGE_KEY}"' in content:
-        return _read(app, PACKAGE_FILE, content, PACKAGE_KEY, present)
+        return _read(app, PACKAGE_FILE, content, present, skipped)
     return ProjectConfig()
 
 
@@ -84,7 +88,10 @@ def with_access_rules_of(project: ProjectConfig, inner: ProjectConfig, below: st
     return replace(project, name=name, config={**project.config, **rules, **own}, carried=carried)
 
 
-def _read(app: str, name: str, content: str, within: str, present: App) -> ProjectConfig:
+def _read(
+    app: str, name: str, content: str, present: App, skipped: Collection[str]
+) -> ProjectConfig:
+    within = PACKAGE_KEY if name == PACKAGE_FILE else ""
     unread = content.find("\ufffd")
     if unread >= 0 and not within:
         where = position(content, unread)
@@ -101,7 +108,8 @@ def _read(app: str, name: str, content: str, within: str, present: App) -> Proje
     if not isinstance(value, dict):
         raise InvalidError([Fault(name, "is not an object", "an object with app settings")])
     prefix = f"{within}." if within else ""
-    return _checked(app, name, value, lambda key: key_positions.get(prefix + key), present)
+    wanted = {key: value[key] for key in value if key not in skipped}
+    return _checked(app, name, wanted, lambda key: key_positions.get(prefix + key), present)
 
 
 def _checked(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 from twisted.internet.interfaces import IDelayedCall
@@ -14,6 +15,7 @@ from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.watch_policy import IN_A_ROW_MAX, IgnoredPaths, RestartDebouncer
 from ood.procmon.crashes.record import describe_seconds
 from ood.procmon.watchedtree import WatchedTree
+from ood.system.inotify import Inotify
 
 PROBLEMS_KEPT = 8
 """Maximum number of problems to show: if many directories can't be watched, the reason is usually
@@ -46,12 +48,13 @@ class AppFileWatcher:
         self.key = watch_key(settings)
         self.problems: list[str] = []
         roots = [""] if settings.watch is True else [_root(path) for path in settings.watch or ()]
+        ignored = IgnoredPaths((*settings.ignore_watch, *_own_paths(settings.cwd, context.run)))
         self._tree = WatchedTree(
-            context.reactor,
+            partial(Inotify, context.reactor),
             context.clock,
             settings.cwd,
             roots=list(dict.fromkeys(roots)),
-            ignored=IgnoredPaths((*settings.ignore_watch, *_own_paths(settings.cwd, context.run))),
+            is_ignored=ignored.covers,
             changed=self._changed,
             on_problem=self._on_problem,
         )

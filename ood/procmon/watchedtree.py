@@ -11,12 +11,11 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from twisted.internet.interfaces import IDelayedCall, IReactorFDSet, IReactorTime
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from ood.common.userfiles import UserIdentity, acting_as, user_of
-from ood.procmon.core.watch_policy import IgnoredPaths
 from ood.system import inotify
-from ood.system.inotify import Inotify, InotifyEvent
+from ood.system.inotify import Inotify, InotifyEvent, Subscription
 
 DIRECTORIES_MAX = 8192
 """Maximum number of directories for one app: usual projects have several hundred. Each takes a
@@ -58,31 +57,33 @@ def inotify_limit(name: str) -> str:
 class WatchedTree:
     """Watches an app's directories recursively with inotify, and reports changed files.
 
+    :param open_inotify: returns an inotify instance that calls its argument with each event.
     :param cwd: the app's directory.
     :param roots: paths to watch, relative to ``cwd``; the empty one is ``cwd`` itself.
+    :param is_ignored: called with a path and the root above it, both relative to ``cwd``.
     :param changed: called with the path, relative to ``cwd``, of a changed file.
     :param on_problem: called with a path that can't be watched, and the reason.
     """
 
     def __init__(
         self,
-        reactor: IReactorFDSet,
+        open_inotify: Callable[[Callable[[InotifyEvent], None]], Inotify | Subscription],
         clock: IReactorTime,
         cwd: str,
         *,
         roots: Sequence[str],
-        ignored: IgnoredPaths,
+        is_ignored: Callable[[str, str], bool],
         changed: Callable[[str], None],
         on_problem: Callable[[str], None],
     ) -> None:
-        self._reactor = reactor
+        self._open_inotify = open_inotify
         self._clock = clock
         self._cwd = cwd
         self._roots = roots
-        self._ignored = ignored
+        self._is_ignored = is_ignored
         self._changed = changed
         self._on_problem = on_problem
-        self._inotify: Inotify | None = None
+        self._inotify: Inotify | Subscription | None = None
         self._directories: dict[int, _Directory] = {}
         self._scans: deque[Iterator[None]] = deque()
         self._timer: IDelayedCall | None = None
@@ -95,7 +96,7 @@ class WatchedTree:
     def start(self) -> None:
         """Start watching; existing directories are searched in several turns of the reactor."""
         try:
-            self._inotify = Inotify(self._reactor, self._on_event)
+            self._inotify = self._open_inotify(self._on_event)
         except OSError as error:
             name = "max_user_instances"
             self._on_problem(
@@ -215,7 +216,7 @@ class WatchedTree:
                     found = _Directory(
                         entry.path, _join(current.relative, entry.name), current.root
                     )
-                    if self._ignored.covers(found.relative, current.root):
+                    if self._is_ignored(found.relative, current.root):
                         continue
                     if entry.is_dir(follow_symlinks=False):
                         queue.append(found)
@@ -251,7 +252,7 @@ class WatchedTree:
 
     def _on_entry_event(self, directory: _Directory, event: InotifyEvent) -> None:
         relative = _join(directory.relative, event.name)
-        if self._ignored.covers(relative, directory.root):
+        if self._is_ignored(relative, directory.root):
             return
         path = os.path.join(directory.path, event.name)
         if event.mask & inotify.IS_DIRECTORY:

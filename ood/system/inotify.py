@@ -127,6 +127,68 @@ class Inotify:
             self._fd = -1
 
 
+class SharedInotify:
+    """One inotify instance for many subscribers, because a user may have only 128 by default."""
+
+    def __init__(self, reactor: IReactorFDSet) -> None:
+        self._reactor = reactor
+        self._inotify: Inotify | None = None
+        self._subscribers: dict[int, set[Subscription]] = {}
+
+    def subscribe(self, on_event: Callable[[InotifyEvent], None]) -> Subscription:
+        return Subscription(self, on_event)
+
+    def add(self, subscriber: Subscription, directory: str, events: int, *, follow: bool) -> int:
+        self._inotify = self._inotify or Inotify(self._reactor, self._dispatch)
+        watch = self._inotify.add(directory, events, follow=follow)
+        self._subscribers.setdefault(watch, set()).add(subscriber)
+        return watch
+
+    def remove(self, subscriber: Subscription, watch: int) -> None:
+        others = self._subscribers.get(watch, set())
+        others.discard(subscriber)
+        if not others and self._inotify is not None:
+            self._subscribers.pop(watch, None)
+            self._inotify.remove(watch)
+
+    def close(self) -> None:
+        if self._inotify is not None:
+            self._inotify.close()
+
+    def _dispatch(self, event: InotifyEvent) -> None:
+        watches = self._subscribers if event.mask & OVERFLOW else (event.watch,)
+        for subscriber in {each for watch in watches for each in self._subscribers.get(watch, ())}:
+            subscriber.on_event(event)
+        if event.mask & IGNORED:
+            self._subscribers.pop(event.watch, None)
+
+
+class Subscription:
+    """A share of a :class:`SharedInotify`, with the methods of an :class:`Inotify`."""
+
+    def __init__(self, shared: SharedInotify, on_event: Callable[[InotifyEvent], None]) -> None:
+        self._shared, self._on_event = shared, on_event
+        self._watches: set[int] = set()
+
+    def on_event(self, event: InotifyEvent) -> None:
+        if event.mask & IGNORED:
+            self._watches.discard(event.watch)
+        self._on_event(event)
+
+    def add(self, directory: str, events: int, *, follow: bool) -> int:
+        watch = self._shared.add(self, directory, events, follow=follow)
+        self._watches.add(watch)
+        return watch
+
+    def remove(self, watch: int) -> None:
+        self._watches.discard(watch)
+        self._shared.remove(self, watch)
+
+    def close(self) -> None:
+        for watch in [*self._watches]:
+            self.remove(watch)
+
+
 def _checked(result: int) -> int:
     if result < 0:
         number = ctypes.get_errno()

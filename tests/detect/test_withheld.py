@@ -310,3 +310,15 @@ class ServerScriptTests(WithheldTestCase):
     def test_scripts_of_a_build_are_served(self) -> None:
         found = self.withheld({"staff/example.js": "const http = require('http');"}, "staff")
         self.assertEqual(found, Withheld())
+
+
+class DownloadTests(WithheldTestCase):
+    def test_links_to_private_files_are_found_unless_a_server_would_run_them(self) -> None:
+        links = (
+            'href="tool.py"', "class=x href='/my%20data.sql#top'", "href=../demo.php download",
+            'href="../form.php"', 'href="../run.py?id=1"', 'href="a.csv"', 'href="gone.py"',
+        )  # fmt: skip
+        names = ("staff/tool.py", "my data.sql", "demo.php", "form.php", "run.py", "deploy.py")
+        page = {"staff/index.html": "".join(f"<a {link}>Get</a>" for link in links)}
+        found = self.withheld(dict.fromkeys(names, "") | page)
+        self.assertEqual(found.linked, ("/demo.php", "/my%20data.sql", "/staff/tool.py"))

@@ -6,6 +6,7 @@ import errno
 import os
 import shutil
 import tempfile
+from functools import partial
 from pathlib import Path
 from typing import Any
 from unittest import skipUnless
@@ -16,6 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.procmon import watchedtree
 from ood.procmon.core.watch_policy import IgnoredPaths
 from ood.procmon.watchedtree import WatchedTree
+from ood.system.inotify import Inotify
 from tests.support.readable import readable
 
 
@@ -57,11 +59,11 @@ class TreeTests(SynchronousTestCase):
 
     def watch(self, *roots: str, ignore: tuple[str, ...] = ()) -> WatchedTree:
         found = WatchedTree(
-            self.reactor,
+            partial(Inotify, self.reactor),
             self.clock,
             str(self.cwd),
             roots=roots or [""],
-            ignored=IgnoredPaths(ignore),
+            is_ignored=IgnoredPaths(ignore).covers,
             changed=self.changes.append,
             on_problem=self.problems.append,
         )

@@ -25,11 +25,13 @@ from ood.control.settings.checks import (
     normalize_new_app,
     with_crawler_names,
 )
+from ood.control.settings.directory_rules import rules_in_directory
 from ood.control.settings.generated_secrets import with_rotated_secrets
-from ood.control.settings.inherited_rules import with_rules_of_deleted_app, with_rules_of_directory
+from ood.control.settings.inherited_rules import with_rules_of_deleted_app
 from ood.control.settings.openings import unasked_openings
 from ood.control.settings.provenance import (
     editable_rules,
+    with_kept_rules,
     with_user_changes,
     without_unset_variables,
 )
@@ -117,7 +119,7 @@ class ConfigCommands:
             app, notes = with_rules_of_deleted_app(
                 document, name, planned(document), values, self._deps.snapshots.former_settings
             )
-            return with_rules_of_directory(name, app), notes
+            return with_kept_rules(name, app, rules_in_directory(name, app)), notes
 
         def change(document: Document) -> Document:
             if name in document.apps:

@@ -13,7 +13,7 @@ from ood.control.cluster import RemoteRequest
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
-from ood.control.deploying.withheld import read_directory
+from ood.control.deploying.directory_reader import DirectoryReader
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines, keeps_node_version
 from ood.control.outcome import SwitchMode, check_after_switch
@@ -45,6 +45,7 @@ class AppLifecycle:
         self._nodes = nodes
         self._readiness = readiness
         self._statuses = statuses
+        self._directories = DirectoryReader(deps, machines, readiness.steps)
 
     @deferred
     async def start(self, name: str) -> AppStatus:
@@ -69,7 +70,7 @@ class AppLifecycle:
         """
         self._machines.check_startable(name)
         await self._deps.snapshots.resumed(name)
-        await read_directory(self._deps, self._machines, name)
+        await self._directories.before_start(name)
         again = self._store.document.app(
             name
         ).running  # an explicit start is a reason to retry failed workers
@@ -141,7 +142,7 @@ class AppLifecycle:
             await self._start(name, warnings)
             return
         self._machines.check_startable(name)
-        await read_directory(self._deps, self._machines, name)
+        await self._directories.before_start(name)
         async with self._deployments.restarting(name, app, _adding_to(warnings)):
             app = self._store.document.app(name)  # it may have been updated during the snapshot
             node = (

@@ -11,6 +11,7 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.machines import Machines
 from ood.errors import NotFoundError, Remedy, remedies_of
 from ood.model.access.closed_paths import CLOSED_PATH, closed_path_steps
+from ood.model.access.downloads import download_advice
 from ood.model.data.engines import SQL
 from ood.model.data.tables import has_own_tables
 from ood.model.document import App, Document, to_plain
@@ -39,15 +40,23 @@ class _ReleaseFindings:
 
 
 class OpenSteps:
-    """Compares the findings in the plan of each current release with what its app has now."""
+    """Compares the findings in the plan of each current release with what its app has now.
+
+    :ivar unapplied_rules: for an app in its own directory, the step for an invalid ``ood.json``.
+    :ivar linked_files: for such a site, the private files to which its pages link.
+    """
 
     def __init__(self, deps: Dependencies, machines: Machines) -> None:
         self._deps, self._store, self._machines = deps, deps.store, machines
         self._known: dict[str, _ReleaseFindings] = {}
+        self.unapplied_rules: dict[str, PlanFinding] = {}
+        self.linked_files: dict[str, tuple[str, ...]] = {}
         self._store.subscribe(self._forget_deleted)
 
     def _forget_deleted(self, document: Document) -> None:
-        self._known = {name: known for name, known in self._known.items() if name in document.apps}
+        for by_app in (self._known, self.unapplied_rules, self.linked_files):
+            for name in by_app.keys() - document.apps.keys():
+                del by_app[name]
 
     def of(self, name: str) -> Iterator[Finding]:
         """Yield an app's open findings. Those of a component belong to its parent."""
@@ -107,10 +116,12 @@ class OpenSteps:
         app = self._store.document.apps.get(name)
         if app is None or not self._machines.runs_here(app):
             return []
-        closing = (
-            step for step in closed_path_steps(name, app) if step.id not in app.dismissed_steps
-        )
-        return [*closing, *self._planned(name, app)]
+        steps = [*closed_path_steps(name, app)]
+        if app.release is None:
+            steps += filter(None, [self.unapplied_rules.get(name)])
+            steps += download_advice(name, self.linked_files.get(name, ()), app.public_files)
+        left = (step for step in steps if step.id not in app.dismissed_steps)
+        return [*left, *self._planned(name, app)]
 
     def _planned(self, name: str, app: App) -> list[PlanFinding]:
         if app.release is None:

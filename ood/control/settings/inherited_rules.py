@@ -1,17 +1,14 @@
-"""Gives a new app the access rules that belong to its data and files."""
+"""Gives a new app the access rules that belong to its data."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
-from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from ood.control.settings.provenance import supplied_rules, with_kept_rules, without_release
-from ood.detect.directory import DiskFiles
 from ood.model.apps.types import PROXY
 from ood.model.document import App, Document, to_plain
-from ood.model.project_config import read_project_config
 from ood.model.schema import check_app
 from ood.model.settings.key import keys_where
 
@@ -64,14 +61,3 @@ def _sum(old: Any, new: Any) -> Any:
     nested = (key for key in old.keys() & new.keys() if isinstance(old[key], Mapping))
     added = [*nested, *old.keys() & new.keys() & {"deny"}]
     return {**old, **new, **{key: _sum(old[key], new[key]) for key in added}}
-
-
-def with_rules_of_directory(name: str, app: App) -> App:
-    """Add the access rules from the project's settings file, for an app that runs in ``cwd``.
-
-    :raises InvalidError: the file is invalid.
-    """
-    if not (app.cwd and app.serves_http):
-        return app
-    config = read_project_config(name, DiskFiles(Path(app.cwd), inside_only=True).text, app).config
-    return with_kept_rules(name, app, {key: config[key] for key in _KEYS if key in config})

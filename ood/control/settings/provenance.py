@@ -155,7 +155,10 @@ def with_kept_rules(name: str, app: App, rules: Mapping[str, Any]) -> App:
 
     :raises InvalidError: they conflict with its settings.
     """
-    kept = _kept_rules(app) | dict(_entries(rules, KEPT))
+    earlier = _kept_rules(app)
+    if rules.get("basicAuth"):  # a user who is no longer listed is locked out
+        earlier = {key: earlier[key] for key in earlier if not key.startswith("basicAuth.")}
+    kept = earlier | dict(_entries(rules, KEPT))
     return with_release(name, app, _OWN_DIRECTORY, kept)[0] if rules else app
 
 

@@ -10,6 +10,7 @@ from ood.detect.core.plan import Server
 from ood.detect.core.project import PACKAGE, Files, Project
 from ood.detect.hosting import forced_rules, middleware, netlify, services, vercel, web_servers
 from ood.detect.hosting.compose import applied_compose
+from ood.detect.hosting.downloads import linked_private_files
 from ood.detect.hosting.facts import HostingFacts, Restriction
 from ood.detect.hosting.ignore_lists import unpublished_files
 from ood.detect.hosting.pages import moved_pages
@@ -75,7 +76,7 @@ def with_frontend(withheld: Withheld, pages: Project) -> Withheld:
     restrictions = (
         Restriction(unquote(path), file) for path, files in both for file in files.split(",")
     )
-    return Withheld(closed_paths_of(restrictions), withheld.hidden)
+    return Withheld(closed_paths_of(restrictions), withheld.hidden, withheld.linked)
 
 
 def _withheld(
@@ -94,7 +95,9 @@ def _withheld(
     closed, hidden = forced_rules.of_site(redirects, site)
     hidden |= unpublished_files(project, site)
     return Withheld(
-        closed_paths_of((*restrictions, *closed)), url_paths(site.covering(scripts | hidden))
+        closed_paths_of((*restrictions, *closed)),
+        url_paths(site.covering(scripts | hidden)),
+        linked_private_files(site) if site.is_project else (),
     )
 
 

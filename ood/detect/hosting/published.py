@@ -37,14 +37,22 @@ class PublishedFiles:
         return sorted(f"/{path}" for path in self.project.files.walk(self.project.directory))
 
     @cached_property
+    def _visible(self) -> list[str]:
+        return [path for path in self._all if not posixpath.basename(path).startswith(".")]
+
+    @cached_property
+    def private(self) -> set[str]:
+        """The files that ood sends only if they are in ``publicFiles``."""
+        return {path for path in self._visible if is_private_file(path, is_project=self.is_project)}
+
+    @cached_property
     def served(self) -> list[str]:
         """The files that ood would send."""
-        return [
-            path
-            for path in self._all
-            if not posixpath.basename(path).startswith(".")
-            if not is_private_file(path, is_project=self.is_project)
-        ]
+        return [path for path in self._visible if path not in self.private]
+
+    @cached_property
+    def pages(self) -> list[str]:
+        return [path for path in self.served if path.lower().endswith((".html", ".htm"))]
 
     def named(self, name: str) -> list[str]:
         """Return all files of a name in any case, served or not."""

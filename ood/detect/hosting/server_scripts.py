@@ -9,7 +9,6 @@ from collections.abc import Iterable, Iterator
 from ood.detect.hosting.published import PublishedFiles
 
 _SCRIPT = re.compile(r"\.[cm]?[jt]s\Z")
-_PAGE = re.compile(r"\.html?\Z", re.IGNORECASE)
 _MODULES = (
     r"node:[\w/]+|fs(?:/promises)?|https?|net|child_process|dotenv(?:/config)?|express|fastify|koa"
     r"|hono|ws|socket\.io|pg|mysql2?(?:/promise)?|mongodb|mongoose|(?:better-)?sqlite3|(?:io)?redis"
@@ -40,8 +39,7 @@ def find_server_scripts(site: PublishedFiles) -> set[str]:
     ]
     if not found:
         return set()
-    pages = filter(_PAGE.search, site.served)
-    return _reachable(site, found, _IMPORT) - _reachable(site, pages, _REFERENCE)
+    return _reachable(site, found, _IMPORT) - _reachable(site, site.pages, _REFERENCE)
 
 
 def _reachable(site: PublishedFiles, start: Iterable[str], mention: re.Pattern[str]) -> set[str]:

@@ -33,6 +33,10 @@ _IN_PROJECT = re.compile(
     f"|{_CREDENTIALS}){_COPY}",
     re.IGNORECASE | re.DOTALL,
 )
+_RESTRICTING = re.compile(
+    rf"{_PUBLISHED_CONFIGURATION}|{_CONFIGURATION}|_?middleware\.\w+|\.vercelignore|static\.json|auth",
+    re.IGNORECASE,
+)
 
 
 class Withheld(msgspec.Struct, frozen=True):
@@ -40,10 +44,12 @@ class Withheld(msgspec.Struct, frozen=True):
 
     :ivar closed: the setting ``closedPaths``.
     :ivar hidden: the setting ``hiddenFiles``.
+    :ivar linked: the private files that its pages offer for download.
     """
 
     closed: Mapping[str, str] = {}
     hidden: tuple[str, ...] = ()
+    linked: tuple[str, ...] = ()
 
 
 def is_private_file(path: str, *, is_project: bool) -> bool:
@@ -53,3 +59,8 @@ def is_private_file(path: str, *, is_project: bool) -> bool:
     """
     names = _IN_PROJECT if is_project else _IN_ANY_SITE
     return names.fullmatch(path.rpartition("/")[2]) is not None
+
+
+def may_restrict_paths(path: str) -> bool:
+    """Whether a file is one in which other hosts look for restrictions."""
+    return _RESTRICTING.fullmatch(path.rpartition("/")[2]) is not None

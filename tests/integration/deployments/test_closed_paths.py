@@ -11,6 +11,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import get
+from tests.support.ood import wait_until
 from tests.support.sharedservice import shared_service
 from tests.support.sources import write_sources
 
@@ -27,8 +28,8 @@ class ClosedPathTests(SynchronousTestCase):
         self.service = shared_service(self)
         self.source = self.service.directory / "source"
         write_sources(self.source, files)
-        self.service.ood("init", HOST, *options, str(self.source))
-        return self.service.ood("start", HOST)
+        added = self.service.ood("init", HOST, *options, str(self.source))
+        return added + self.service.ood("start", HOST)
 
     def statuses(self, *paths: str) -> list[int]:
         return [get(self.service.http_port, HOST, path).status for path in paths]
@@ -123,3 +124,23 @@ class ClosedPathTests(SynchronousTestCase):
         write_sources(other := self.service.directory / "other", PAGES | STAFF)
         self.service.ood("config", "-a", HOST, "-s", "cwd", str(other))
         self.assertEqual(self.statuses("/", "/staff/"), [200, 403])
+
+    def test_restrictions_that_are_copied_into_a_running_directory_apply(self) -> None:
+        self.start(PAGES, "--static")
+        rules = {"rules": {"/members": {"allow": ["192.0.2.1"]}}}
+        write_sources(self.source, STAFF | {"ood.json": json.dumps(rules)})
+        paths = ("/", "/members/", "/staff/")
+        wait_until(lambda: self.statuses(*paths) == [200, 403, 403], "both are closed", 30)
+
+    def check_download(self, *options: str) -> None:
+        files = {"index.html": '<a href="tool.py">Tool</a>', "tool.py": "", "deploy.py": ""}
+        [command] = {*re.findall(r"ood config .*publicFiles.*", self.start(files, *options))}
+        self.service.ood(*shlex.split(command)[1:])
+        self.assertEqual(self.statuses("/tool.py", "/deploy.py"), [200, 404])
+        self.assertNotIn("publicFiles", self.service.ood("status", HOST))
+
+    def test_linked_download_is_reported_with_the_command_that_publishes_it(self) -> None:
+        self.check_download()
+
+    def test_linked_download_of_a_served_directory_is_reported_alike(self) -> None:
+        self.check_download("--static")
