@@ -12,6 +12,7 @@ from ood.model.apps import program
 from ood.model.document import App, Settings, to_plain
 from ood.model.monitoring.notify import unmask_targets
 from ood.model.schema.checks import check_app, check_settings
+from ood.model.schema.empty_values import empty_restrictions
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, stored_key, unknown_key_fault
 from ood.model.schema.plain_numbers import missing_units
 from ood.model.settings.dns_options import unmask_options
@@ -89,8 +90,8 @@ RESERVED_VARIABLES = frozenset(
 
 
 def check_settable(values: Mapping[str, Any]) -> None:
-    """Refuse keys of an app that only commands set, variables that only ood sets, and short
-    durations without a unit.
+    """Refuse keys of an app that only commands set, variables that only ood sets, short
+    durations without a unit, and empty restrictions.
 
     :raises InvalidError: with all such keys.
     """
@@ -107,7 +108,8 @@ def check_settable(values: Mapping[str, Any]) -> None:
         for name in names
         if name.removeprefix("env.") in RESERVED_VARIABLES
     ]
-    faults += [fault for key, value in values.items() for fault in missing_units(key, value)]
+    for key, value in values.items():
+        faults += (*missing_units(key, value), *empty_restrictions(key, value))
     if faults:
         raise InvalidError(faults)
 

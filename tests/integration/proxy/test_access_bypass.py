@@ -265,7 +265,9 @@ class RuleTests(WaysTestCase):
         self.set("files", {"allow": "192.0.2.0/24", "rules./api": "basicAuth=off"})
         done = self.service.run("config", "-a", "files", "-s", "basicAuth.ann", HASH)
         self.assertIn("files/api stays open without a password", done.stderr)
-        done = self.service.run("--json", "config", "-a", "files", "-s", "allow", "")
+        done = self.service.run("config", "-a", "files", "-s", "allow", "")
+        self.assertIn("--unset allow", done.stderr)
+        done = self.service.run("--json", "config", "-a", "files", "--unset", "allow")
         self.assertEqual(
             ["files is now open to all addresses."], json.loads(done.stdout)["warnings"]
         )
