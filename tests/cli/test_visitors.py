@@ -90,6 +90,14 @@ class PasswordTests(CliCase):
         self.assertIn("no longer requires a password", result.out)
         self.assertEqual({}, self.users)
 
+    def test_last_user_of_protected_paths_stays_and_the_way_out_is_printed(self) -> None:
+        self.type("s3cret")
+        self.ood("password", "shop.example", "ann")
+        self.ood("config", "-a", "shop.example", "-s", "basicAuthPaths", "/admin")
+        result = self.ood("password", "shop.example", "ann", "--remove")
+        self.assertIn("-a shop.example --unset basicAuth --unset basicAuthPaths", result.err)
+        self.assertEqual(["ann"], [*self.users])
+
     def test_password_is_decoded_the_same_from_any_common_encoding(self) -> None:
         """A password is decoded the same from any common encoding, including Windows ones."""
         for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252"):

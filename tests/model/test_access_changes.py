@@ -41,6 +41,12 @@ class OpeningTests(SynchronousTestCase):
         sentences = said({**USERS, "basicAuthPaths": "/a"}, {"basicAuthPaths": "/b"})
         self.assertEqual(["shop/a is now open without a password."], sentences)
 
+    def test_paths_that_stay_restricted_are_named(self):
+        sentences = said(USERS, {"basicAuthPaths": "/admin,/admin/users,/metrics"})
+        self.assertEqual(["shop now needs a password only for /admin, /metrics."], sentences)
+        sentences = said({"allow": OFFICE, "rules./a": f"allow={OFFICE}"}, {"allow": None})
+        self.assertEqual(["shop is now open to all addresses, except for /a."], sentences)
+
     def test_user_whom_a_replaced_rule_admits_is_named(self):
         sentences = said({**USERS, "rules./a": "basicAuth=ann"}, {"rules./a": "bodyLimit=1M"})
         self.assertEqual(["shop/a is now open to the user bob."], sentences)

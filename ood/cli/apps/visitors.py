@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from functools import partial
 from shlex import quote
-from typing import Any
+from typing import Any, NoReturn
 
 import click
 
@@ -104,6 +105,8 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
         if user not in users:
             known = ", ".join(users) or "none"
             raise NotFoundError(f"there is no user {user}", f"users of {app}: {known}")
+        if [*users] == [user] and (paths := config.get("basicAuthPaths")):
+            _refuse_last_user(app, user, paths)
     stored = None if secret is None else make_hash(secret.encode(), secrets.token_bytes(SALT_BYTES))
     values = await session.client.ask(routes.change_app(app), {f"basicAuth.{user}": stored})
     if secret is None and user in values["basicAuth"]:
@@ -127,6 +130,19 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
         session.output.say(f"{user} can log in to {app} with this password.")
     if secret is None and not values["basicAuth"] and not session.output.json:
         session.output.say(f"There are no users left: {app} no longer requires a password.")
+
+
+def _refuse_last_user(app: str, user: str, paths: Sequence[str]) -> NoReturn:
+    raise ConflictError(
+        f"{user} is the last user of {app}, which needs a password for {', '.join(paths)}",
+        Remedy(
+            "to keep that protection, first add another user", f"ood password {quote(app)} USER"
+        ),
+        Remedy(
+            "to admit everybody there",
+            f"ood config -a {quote(app)} --unset basicAuth --unset basicAuthPaths",
+        ),
+    )
 
 
 cache = group(

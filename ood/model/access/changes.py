@@ -5,7 +5,7 @@ It compares who has access, not the settings, so it needs no list of possible mi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 
 from ood.model.access.effective import (
@@ -23,6 +23,7 @@ from ood.model.values.networks import EVERYBODY
 
 NAMED_MAX = 5
 """Users or networks that one sentence names."""
+NO_PASSWORD = "without a password"  # noqa: S105 - a message
 
 
 def opened_access_warnings(before: Document, after: Document) -> list[str]:
@@ -69,12 +70,26 @@ def opened_path_warnings(name: str, before: App, after: App) -> Iterator[str]:
         above = next((outer for outer in reversed(paths[:index]) if is_within(path, outer)), None)
         opened = gains(old[path], new[path])
         if opened and (above is None or opened != gains(old[above], new[above])):
-            yield f"{name}{path} {state} {' and '.join(opened)}."
+            below = (inner for inner in paths[index + 1 :] if is_within(inner, path))
+            still = [inner for inner in below if {*opened} <= {*gains(new[inner], new[path])}]
+            yield f"{name}{path} {_describe(state, opened, _outermost(still))}."
         elif above is not None and not opened and gains(new[above], old[above]):
             known = gains(old[above], old[path])
             left = [gain for gain in gains(new[above], new[path]) if gain not in known]
             if left:
                 yield f"{name}{path} stays open {' and '.join(left)}, because of its own rule."
+
+
+def _describe(state: str, opened: Sequence[str], exceptions: Sequence[str]) -> str:
+    """Say whom a path now admits, and at which paths below it that isn't so."""
+    if exceptions and [*opened] == [NO_PASSWORD]:
+        return f"now needs a password only for {_named(exceptions)}"
+    text = f"{state} {' and '.join(opened)}"
+    return f"{text}, except for {_named(exceptions)}" if exceptions else text
+
+
+def _outermost(paths: Sequence[str]) -> list[str]:
+    return [path for path in paths if sum(is_within(path, outer) for outer in paths) == 1]
 
 
 def admits_more(before: App, after: App) -> bool:
@@ -100,7 +115,7 @@ def _gains(strict: PathAccess, loose: PathAccess) -> tuple[str, ...]:
     """Describe the clients that ``loose`` admits and ``strict`` refuses."""
     found = []
     if strict.users and not loose.users:
-        found.append("without a password")
+        found.append(NO_PASSWORD)
     elif strict.users and loose.users - strict.users:
         found.append(f"to the user {_named(sorted(loose.users - strict.users))}")
     if strict.auth_server and not loose.auth_server:

@@ -452,7 +452,8 @@ class HttpSettings(ProgramSettings, frozen=True, kw_only=True):
             basic=BasicRow(
                 Group.VISITORS,
                 "Password for visitors",
-                "Visitors must log in as one of these users to see the app.",
+                "Visitors must log in as one of these users. If basicAuthPaths is set, only "
+                "those paths need the password.",
             ),
         ),
     ] = {}
