@@ -17,10 +17,11 @@ import msgspec
 
 from ood.errors import Fault, InvalidError
 from ood.model.apps.types import PROXY
-from ood.model.document import App
+from ood.model.document import App, to_plain
 from ood.model.plan import Declaration
 from ood.model.schema import APP_KEYS, parse_value
 from ood.model.schema.path_patterns import check_new_access_rules
+from ood.model.schema.plain_numbers import missing_units, with_units
 from ood.model.secrecy.settings import secrets_in
 from ood.model.settings.key import Holds
 from ood.text.encoding import Position, TextError, position
@@ -133,6 +134,10 @@ def _checked(
                 Fault(f"{line}: {one.key}", one.problem, one.allowed) for one in error.faults
             )
             continue
+        faults += (
+            Fault(f"{line}: {one.key}", one.problem)
+            for one in _new_plain_numbers(present, key, value)
+        )
         if _has_match(key, plain):  # ignoring it would open paths
             faults.append(Fault(f"{line}: {key}", "only the server's administrator can set match"))
         reason = _why_forbidden(app, key, plain)
@@ -143,6 +148,13 @@ def _checked(
     if faults:
         raise InvalidError(faults)
     return ProjectConfig(name, config, tuple(notes))
+
+
+def _new_plain_numbers(present: App, key: str, value: Any) -> list[Fault]:
+    """Return the short durations without a unit, except for those that the app already has."""
+    found = [*missing_units(key, value, is_typed=True)]
+    known = [*missing_units(key, to_plain(present).get(key), is_typed=True)] if found else []
+    return [fault for fault in found if fault not in known]
 
 
 def _has_match(key: str, value: Any) -> bool:
@@ -208,7 +220,7 @@ def export_project_config(name: str, values: Mapping[str, Any]) -> tuple[dict[st
             or _has_match(key, values[key])
         ):
             continue
-        value = values[key]
+        value = with_units(key, values[key])
         if not secrets_in(key, value):
             config[key] = value
         elif APP_KEYS[key].kind.entries and APP_KEYS[key].holds is not Holds.CREDENTIALS:

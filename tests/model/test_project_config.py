@@ -85,6 +85,14 @@ class SiteFileTests(TestCase):
                 found = read_project_config(app, {"ood.json": json.dumps(values)}.get)
                 self.assertEqual({}, found.config, values)
 
+    def test_short_duration_needs_a_unit_unless_the_app_already_has_it(self) -> None:
+        for values in ({"killTimeout": 30}, {"rules": {"/a": {"responseTimeout": 30}}}):
+            text = {"ood.json": json.dumps(values)}.get
+            error = self.assertRaises(InvalidError, read_project_config, APP, text)
+            self.assertIn("30 needs a unit, such as 30s or 30ms", str(error))
+            self.assertEqual(read_project_config(APP, text, convert(values, App)).config, values)
+            self.assertEqual(read(ood_json=export_project_config(APP, values)[0]).config, values)
+
     def test_export_can_be_read_back_and_omits_secrets(self) -> None:
         """An export can be read back, and omits secrets and machine-specific settings."""
         env = {"NODE_ENV": "production", "API_TOKEN": "x", "DB": "postgres://me:pw@db/shop"}

@@ -47,7 +47,7 @@ EXPLAINED_KINDS = {
 """Short names for the kinds of values that the table above explains."""
 
 LIMITS = f"""
-A duration below one second needs its unit, except as a number in JSON.
+A duration below one second needs its unit, except as a number in the API or `config.json`.
 Unless stated otherwise, numbers are whole, strings can have up to {kinds.TEXT_LENGTH_MAX}
 characters, and lists and objects up to {kinds.LIST_LENGTH_MAX} entries. The maximum duration is
 {format_duration_ms(kinds.DURATION_MS_MAX)}, and the maximum size is

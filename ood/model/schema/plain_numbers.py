@@ -8,6 +8,7 @@ from typing import Any
 
 from ood.errors import Fault
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS
+from ood.model.values.units import format_duration_ms
 
 _KEYS = {**SETTINGS_KEYS, **APP_KEYS}
 _SHORT = re.compile(r"0*[1-9]\d{0,2}(?:[.,]\d+)?|0*[.,]\d*[1-9]\d*")
@@ -19,12 +20,14 @@ def missing_units(key: str, value: Any, *, is_typed: bool = False) -> Iterator[F
     """Yield a fault for each short duration without a unit in the value of a key or an entry.
 
     :param is_typed: whether a person has written its numbers too. Otherwise only text counts,
-        because ood itself writes durations as numbers. Within a rule, it does so even in exports.
+        because ood itself writes durations as numbers.
     """
     head = key.partition(".")[0]
     if head == "rules" and isinstance(value, Mapping):
         for name, part in value.items():
-            yield from missing_units(name if name == _RULE_TIMEOUT else head, part)
+            yield from missing_units(
+                name if name == _RULE_TIMEOUT else head, part, is_typed=is_typed
+            )
     elif head == "rules" and isinstance(value, str):
         for text in re.findall(rf"(?<!\S){_RULE_TIMEOUT}=(\S+)", value):
             yield from missing_units(_RULE_TIMEOUT, text)
@@ -33,3 +36,12 @@ def missing_units(key: str, value: Any, *, is_typed: bool = False) -> Iterator[F
         is_switch = (key, number) == ("cache", "1")
         if _SHORT.fullmatch(number) and not is_switch:
             yield Fault(key, f"{number} needs a unit, such as {number}s or {number}ms")
+
+
+def with_units(key: str, value: Any) -> Any:
+    """Return a stored value with the units that :func:`missing_units` asks of a person."""
+    if not any(missing_units(key, value, is_typed=True)):
+        return value
+    if not isinstance(value, Mapping):
+        return format_duration_ms(value)
+    return {name: with_units(name if name == _RULE_TIMEOUT else key, value[name]) for name in value}
