@@ -316,7 +316,7 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
             session.output.say(f"  {label:<10} {text}")
     for warning in configuration.get("warnings", ()):
         session.output.remark(warning)
-    if changed and runs and "user" not in values:
+    if changed and runs and values.get("user", "new") == "new":
         _explain_ownership(session.output, configuration)
     if changed and configuration["type"] == NODE:
         from ood.cli.deploying.first_deployment import offer_scale_to_zero

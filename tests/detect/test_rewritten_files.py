@@ -51,3 +51,24 @@ class RewrittenFileTests(SynchronousTestCase):
                 f"{load} const save = (id) => fs.writeFile({path}, JSON.stringify(id))"
             )
             self.assertEqual((found.rewritten_file, found.writes_records), ("", True), path)
+
+
+class OwnWriteTests(SynchronousTestCase):
+    def test_writes_in_the_apps_directory_are_found(self) -> None:
+        for code in (
+            "fs.appendFileSync(path.join(__dirname, 'visits.log'), line)",
+            "fs.promises.writeFile(`notes/${name}`, text)",
+            "new DatabaseSync('shop.db')",
+            "multer({ dest: 'uploads/' })",
+        ):
+            self.assertEqual(facts_of(code).own_write, "server.js:1", code)
+        self.assertEqual(facts_of("", "lowdb").own_write, "lowdb")
+
+    def test_reads_and_writes_elsewhere_are_left_out(self) -> None:
+        for code in (
+            LOAD,
+            "fs.writeFileSync('/tmp/report.csv', text)",
+            "fs.writeFileSync(path.join(os.tmpdir(), name), text)",
+            "multer({ storage: multer.memoryStorage() }); config.db",
+        ):
+            self.assertEqual(facts_of(code, "pg").own_write, "", code)

@@ -35,7 +35,7 @@ from ood.control.settings.provenance import (
     with_user_changes,
     without_unset_variables,
 )
-from ood.control.settings.users import NEW, choose_user
+from ood.control.settings.users import NEW, check_writable, choose_user
 from ood.control.updates.versions import schedule_findings
 from ood.deploy.core.releases import without_version
 from ood.detect.facts import Facts
@@ -139,8 +139,10 @@ class ConfigCommands:
         app, notes = change(self._store.document).apps[name], with_rules(self._store.document)[1]
         await self._provide(name, app, values)
         node = await self._machines.choose_node(name, app)
-        facts = await self._deps.facts(name, app) if app.type == NODE else Facts()
-        if closed := privacy_settings(app, facts.runtime, values):
+        facts = await self._deps.facts(name, app) if app.is_program else Facts()
+        if values.get("user") is None:
+            check_writable(name, app, facts.runtime)
+        if closed := privacy_settings(app, facts.runtime, values) if app.type == NODE else {}:
             notes.append(privacy_note(name))
         await self._store.update(
             lambda document: with_app_values(change(document), name, node_choice=node, **closed)

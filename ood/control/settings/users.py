@@ -12,6 +12,7 @@ import msgspec
 
 from ood.common import userfiles
 from ood.common.userfiles import directory_owner, user_exists
+from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import Fault, InvalidError, Remedy
 from ood.interfaces import IAppData
 from ood.model.document import App, Document
@@ -70,6 +71,23 @@ def _check_readable(name: str, app: App) -> None:
             problem = f"is inaccessible to the app's own user: {path} is closed to other users"
             own = Remedy("or set its user to new, and then make that user the file's owner")
             raise InvalidError([Fault("cwd", problem)], (_run_copy(name, app.cwd), own))
+
+
+def check_writable(name: str, app: App, runtime: RuntimeFacts) -> None:
+    """Check that an app which ood has given a new user needn't write in its directory.
+
+    :raises InvalidError: it evidently writes there, and only root may.
+    """
+    evidence = runtime.own_write or runtime.known_package
+    if evidence and app.user and directory_owner(app.cwd) is None:
+        problem = f"belongs to root, so the app's own user couldn't write there ({evidence})"
+        chown = shlex.join(("chown", "-R", f"{app.user}:", app.cwd))
+        remedies = (
+            _run_copy(name, app.cwd),
+            Remedy("or give that user the directory, and repeat the command", chown),
+            Remedy("or set its user to new, and then give that user only the paths that it writes"),
+        )
+        raise InvalidError([Fault("cwd", problem)], remedies)
 
 
 def _run_copy(name: str, directory: str) -> Remedy:

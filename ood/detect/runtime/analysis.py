@@ -16,13 +16,21 @@ from ood.detect.runtime.aliases import alias_aware_script, alias_prefixes
 from ood.detect.runtime.background_work import find_background_work
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.detect.runtime.known_package import known_package
-from ood.detect.runtime.rewritten_files import rewritten_file, writes_records
+from ood.detect.runtime.rewritten_files import own_write, rewritten_file, writes_records
 from ood.detect.runtime.sqlite_paths import sqlite_directories
 from ood.detect.source.imports import imported_packages
 from ood.detect.source.index import index_of
 
 NAMES_MAX = 1_000
 """Length of each list in the facts; large apps import a few hundred packages."""
+FILE_STORES = frozenset(
+    {
+        *("better-sqlite3", "sqlite3", "lowdb", "nedb", "nedb-promises", "@seald-io/nedb", "level"),
+        *("node-persist", "session-file-store", "connect-sqlite3", "winston-daily-rotate-file"),
+        "next",
+    }
+)
+"""Packages that usually write in the app's directory; Next.js keeps its cache there."""
 
 _WORD = re.compile(r"[\w@./-]+")
 
@@ -48,6 +56,7 @@ def analyse_runtime(project: Project, request: AnalysisRequest) -> RuntimeFacts:
         sqlite_directories=sqlite_directories(index)[:NAMES_MAX],
         rewritten_file="" if has_driver else rewritten_file(loaded),
         writes_records=writes_records(loaded),
+        own_write=own_write(loaded) or min(packages & FILE_STORES, default=""),
         aliases=alias_prefixes(project)[:NAMES_MAX],
         alias_script=alias_aware_script(project.scripts),
         nextjs=_nextjs(project),

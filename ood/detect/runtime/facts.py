@@ -17,6 +17,7 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar sqlite_directories: those in which its code names a SQLite file.
     :ivar rewritten_file: a data file that its code loads and saves, if it has no database driver.
     :ivar writes_records: whether its code computes the names of files that it writes.
+    :ivar own_write: evidence that it writes in its own directory.
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.
     :ivar alias_script: a script of package.json that starts it with a resolver for them.
     :ivar nextjs: the major version of Next.js if it uses the built-in cache; otherwise 0.
@@ -30,6 +31,7 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     sqlite_directories: tuple[str, ...] = ()
     rewritten_file: str = ""
     writes_records: bool = False
+    own_write: str = ""
     aliases: tuple[str, ...] = ()
     alias_script: str = ""
     nextjs: int = 0

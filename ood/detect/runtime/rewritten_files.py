@@ -1,9 +1,10 @@
-"""Finds the data file that an app's code loads in one place, and saves in another."""
+"""Finds what an app's code writes, such as a data file that it loads and later saves."""
 
 from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterator, Sequence
+from itertools import chain
 
 from ood.detect.core.file_roles import may_be_data
 from ood.detect.runtime.sqlite_paths import joins_paths
@@ -13,6 +14,11 @@ from ood.detect.source.syntax import REFERENCES, Node
 
 READS = ("readFile", "readFileSync", "readJson", "readJsonSync", "require")
 WRITES = ("writeFile", "writeFileSync", "writeJson", "writeJsonSync")
+OTHER_WRITES = (
+    *("appendFile", "appendFileSync", "createWriteStream", "mkdir", "mkdirSync"),
+    *("outputFile", "outputFileSync", "outputJson", "outputJsonSync"),
+)
+_DATABASE_FILE = r"""\w\.(?:db|sqlite3?)["'`]"""
 FIXED, VARYING = "*", "?"
 """Stand for an unknown part of a path: one that is set once, and one that a function computes."""
 DEPTH_MAX = 4
@@ -37,6 +43,24 @@ def rewritten_file(files: Sequence[SourceFile]) -> str:
 def writes_records(files: Sequence[SourceFile]) -> bool:
     """Whether the code computes the names of files that it writes."""
     return any(VARYING in path for path, _ in _calls(files, WRITES))
+
+
+def own_write(files: Sequence[SourceFile]) -> str:
+    """Return the place of code that may write in the app's directory; empty if there is none."""
+    writes = _calls(files, (*WRITES, *OTHER_WRITES))
+    inside = (call for path, call in writes if not _is_elsewhere(path, call))
+    stores = (node for file in files for node in file.strings(_DATABASE_FILE))
+    uploads = (
+        node
+        for file in files
+        if file.mentions("multer")
+        for node in file.properties("dest", "destination")
+    )
+    return next((node.place for node in chain(inside, stores, uploads)), "")
+
+
+def _is_elsewhere(path: str, write: Node) -> bool:
+    return path.startswith("/") or any(word in write.text for word in ("tmpdir", "homedir"))
 
 
 def _calls(files: Sequence[SourceFile], names: Sequence[str]) -> Iterator[tuple[str, Node]]:

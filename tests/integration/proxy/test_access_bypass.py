@@ -6,6 +6,7 @@ import gzip
 import json
 import os
 import pwd
+import re
 import shutil
 import socket
 import subprocess
@@ -519,3 +520,10 @@ class OwnerTests(WaysTestCase):
             user = self.service.json("config", "-a", "outside")["user"]
             self.assertNotEqual(pwd.getpwnam(user).pw_uid, 0)
             self.service.ood("delete", "outside", "--purge", "--yes")
+
+        write_sources(directory, {"server.js": f"require('fs').mkdirSync('data');{NAMED}"})
+        [chown] = re.findall(r"chown -R \S+\s+\S+", run().stderr)
+        subprocess.run(chown.split(), check=True)
+        self.assertEqual(run().returncode, 0)
+        self.service.ood("start", "outside")
+        self.assertEqual(self.status("outside.localhost"), 200)
