@@ -6,7 +6,10 @@ import json
 from typing import Any
 from unittest import TestCase
 
+from msgspec import convert
+
 from ood.errors import InvalidError
+from ood.model.document import App
 from ood.model.project_config import ProjectConfig, export_project_config, read_project_config
 
 APP = "shop.example"

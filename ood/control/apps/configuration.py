@@ -45,7 +45,7 @@ from ood.model.access.auth_servers import auth_server_findings
 from ood.model.access.changes import opened_access_warnings, opened_path_warnings
 from ood.model.access.other_sites import check_other_sites
 from ood.model.apps.requirements import EXTENSIONS_KEY, PACKAGES_KEY
-from ood.model.apps.types import NODE, PROXY, STATIC
+from ood.model.apps.types import PROXY, STATIC
 from ood.model.conflicts import check_change, check_listeners
 from ood.model.data.engines import POSTGRES
 from ood.model.deployment.clones import check_isolated, new_password
@@ -142,7 +142,7 @@ class ConfigCommands:
         facts = await self._deps.facts(name, app) if app.is_program else Facts()
         if values.get("user") is None:
             check_writable(name, app, facts.runtime)
-        if closed := privacy_settings(app, facts.runtime, values) if app.type == NODE else {}:
+        if closed := privacy_settings(app, facts.runtime, values):
             notes.append(privacy_note(name))
         await self._store.update(
             lambda document: with_app_values(change(document), name, node_choice=node, **closed)
