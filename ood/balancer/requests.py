@@ -16,7 +16,7 @@ from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
 
 TOKEN_NAMES = ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN")
-"""Headers, or query keys, that carry the token."""
+"""Headers that carry the token."""
 
 BODY_BYTES = 16 * 1024 * 1024
 """Maximum body size: enough for a few hundred thousand servers."""
@@ -52,13 +52,13 @@ def query_value(request: Request, name: str) -> str:
 
 
 def is_authorized(request: Request, token: bytes) -> bool:
-    """Whether the request has the token, in a header or in the query.
+    """Whether the request has the token in a header. A URL would leave it in logs and histories.
 
     Clients of ood's other routes may use their header here, too.
     """
     scheme, _, bearer = (request.getHeader("authorization") or "").partition(" ")
     shown = [bearer.strip()] if scheme.lower() == "bearer" else []
-    shown += [request.getHeader(name) or query_value(request, name) for name in TOKEN_NAMES]
+    shown += [request.getHeader(name) or "" for name in TOKEN_NAMES]
     matches = [hmac.compare_digest(text.encode("utf-8", "replace"), token) for text in shown]
     return bool(token) and any(matches)
 

@@ -304,11 +304,11 @@ class DrainingTests(RoutesCase):
 
 
 class TokenTests(RoutesCase):
-    def test_both_names_both_places(self):
+    def test_token_counts_in_either_header_but_not_in_the_url(self):
         for name in ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN", "x-auth-token"):
             self.assertEqual(self.send("GET", "/services", headers={name: TOKEN})[0], 200)
         for name in ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN"):
-            self.assertEqual(self.send("GET", f"/services?{name}={TOKEN}", headers={})[0], 200)
+            self.assertEqual(self.send("GET", f"/services?{name}={TOKEN}", headers={})[0], 401)
 
     def test_missing_or_wrong_token_gets_401_and_changes_nothing(self):
         """A missing or wrong token gets 401 with an empty body and changes nothing."""

@@ -109,11 +109,9 @@ def layer4_paths() -> Schema:
 def layer4_security() -> Schema:
     """Return the extra OpenAPI security schemes that the L4 load balancer's routes accept."""
     names = {"auth": "X-AUTH-TOKEN", "nanobox": "X-NANOBOX-TOKEN"}
-    locations = {"Header": "header", "Query": "query"}
     return {
-        f"{key}{suffix}": {"type": "apiKey", "in": location, "name": name}
+        f"{key}Header": {"type": "apiKey", "in": "header", "name": name}
         for key, name in names.items()
-        for suffix, location in locations.items()
     }
 
 

@@ -123,13 +123,13 @@ class LifeTests(Case):
         self.assertEqual(self.value("DELETE", path), {"msg": "Success"})
         self.assertEqual(self.ask("GET", path), (404, {"error": "No Service Found"}))
 
-    def test_token_is_required_in_a_header_or_the_query(self):
-        """Tokens work in headers and queries; a wrong one gets a bare 401; OPTIONS needs none."""
+    def test_token_is_required_in_a_header(self):
+        """Tokens work only in headers; a wrong one gets a bare 401; OPTIONS needs none."""
         token = self.token()
         for header in ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN"):
             self.assertEqual(self.ask("GET", "/services", **{header: token}), (200, []))
             path = f"/services?{header}={token}"
-            self.assertEqual(self.ask("GET", path, Accept="*/*"), (200, []))
+            self.assertEqual(self.ask("GET", path, Accept="*/*"), (401, None))
             self.assertEqual(self.ask("GET", "/services", **{header: "wrong"}), (401, None))
         self.assertEqual(self.ask("OPTIONS", "/services", Accept="*/*"), (204, None))
         foreign = {"Host": "evil.example", "X-AUTH-TOKEN": token}
