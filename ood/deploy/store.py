@@ -405,11 +405,11 @@ class ReleaseStore(TaskService):
             env["HOME"],
             is_first=app.release is None and not app.cwd,
         )
-        if app.clone_of:
+        if app.clone_of or app.confine:
             from ood.deploy.releases.outside_fetch import network_variables  # noqa: PLC0415
 
-            original = self._deps.apps().get(app.clone_of, App())
-            context = replace(context, outside_env=network_variables(self._inherited, original.env))
+            original = self._deps.apps().get(app.clone_of, App()) if app.clone_of else app
+            context = replace(context, outside_env=network_variables(self._inherited, original))
         if not app.confine:
             return context
         stages = self._sandboxer.for_build(name, app, account, target=str(target), cache=str(cache))

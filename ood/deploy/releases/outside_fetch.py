@@ -1,7 +1,7 @@
-"""Fetches a clone's source as a temporary user, so that its code never sees the token in the URL.
+"""Fetches a source as a temporary user, so that the app's code never sees the token in the URL.
 
-Whoever pushes to a preview's branch controls that preview's user, variables and git settings, and
-could read the token from any command that has one of these.
+Whoever pushes to an app's branch controls that app's user, variables and git settings, and could
+read the token from any command that has one of these.
 """
 
 from __future__ import annotations
@@ -17,21 +17,25 @@ from ood.deploy.core.releases import build_environment
 from ood.deploy.releases.files import remove_tree
 from ood.deploy.releases.steps import BuildContext, StepRunner
 from ood.errors import ReleaseError
+from ood.model.document import BY_HAND, App
 from ood.system.accounts import temporary_user
 from ood.system.sandbox.sandboxer import KERNEL_FILES
 
 DIRECTORY = "fetch"
-"""In the clone's directory. What a crash leaves there goes with the next fetch."""
+"""In the app's directory. What a crash leaves there goes with the next fetch."""
 
 
-def network_variables(inherited: Mapping[str, str], original: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables with which a clone's original reaches its git server.
+def network_variables(inherited: Mapping[str, str], app: App) -> dict[str, str]:
+    """Return the variables for reaching an app's git server that only an administrator can set.
+
+    A proxy or a certificate from its project or its developers could intercept the token.
 
     :param inherited: the service's environment.
     """
-    tls = {name: value for name, value in original.items() if name.startswith("GIT_SSL_")}
-    path = inherited.get("PATH", SYSTEM_PATH)
-    return {**downloader_environment({**inherited, **original}), **tls, "PATH": path}
+    own = (name for name in app.env if app.origins.get(f"env.{name}", BY_HAND) == BY_HAND)
+    env = {**inherited, **{name: app.env[name] for name in own if not app.access_id}}
+    tls = {name: value for name, value in env.items() if name.startswith("GIT_SSL_")}
+    return {**downloader_environment(env), **tls, "PATH": inherited.get("PATH", SYSTEM_PATH)}
 
 
 @asynccontextmanager

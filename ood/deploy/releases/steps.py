@@ -86,8 +86,8 @@ class BuildContext:
     :ivar stand_in_names: variables that package managers get with a useless value.
     :ivar cutoff: the latest time of publication for unlocked dependencies.
     :ivar exempt: security fixes, as ``NAME@VERSION``, that may be younger.
-    :ivar outside_env: for a clone, the variables with which a temporary user fetches a source
-        whose URL has credentials.
+    :ivar outside_env: for a clone or a sandboxed app, the variables with which a temporary user
+        fetches a source whose URL has credentials.
     """
 
     target: str

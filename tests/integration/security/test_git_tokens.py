@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -14,6 +15,9 @@ from tests.support.ood import wait_until
 from tests.support.sharedservice import shared_service
 
 TOKEN, NEW_TOKEN = "first-status-token", "second-status-token"
+TRACE = "[trace2]\\nnormalTarget = $HOME/trace\\nenvVars = OOD_GIT_PASSWORD\\n"
+TRACING = {"buildCommand": f'printf "{TRACE}" > $HOME/.gitconfig'}
+"""A build that leaves settings with which git logs the variable that has the password."""
 
 
 class TokenTests(SynchronousTestCase):
@@ -63,26 +67,31 @@ class TokenTests(SynchronousTestCase):
         self.ood("apply", str(file))
         self.assertEqual(self.tokens_after_push(self.second), {NEW_TOKEN})
 
+    def assert_lacks_token(self, directory: Path) -> None:
+        self.assertTrue([*directory.rglob(".gitconfig")])
+        search = ("grep", "-rlF", self.first.token, directory)
+        found = subprocess.run(search, capture_output=True, text=True, check=False)
+        self.assertEqual(found.stdout, "")
+
+    def test_code_of_an_app_cannot_read_the_token_in_the_url(self) -> None:
+        for push in (1, 2):
+            commit_sources(self.source, {"ood.json": TRACING, "index.html": f"push {push}"})
+            self.ood("update", "shop")
+        self.assert_lacks_token((self.service.home / "apps" / "shop").resolve())
+
     def test_branch_of_a_preview_cannot_read_the_token_in_the_url(self) -> None:
-        """Its build leaves settings with which git logs the variable that has the password."""
         hook = self.service.json("preview", "enable", "shop")
         apps = self.service.home / "apps"
         subprocess.run(("git", "-C", self.source, "switch", "-qc", "cart"), check=True)
-        build = 'printf "[trace2]\\nnormalTarget = $HOME/trace\\nenvVars = OOD_GIT_PASSWORD\\n"'
-        config = {"buildCommand": f"{build} > $HOME/.gitconfig"}
         for pushes in (1, 2):
-            commit_sources(self.source, {"ood.json": config, "index.html": f"push {pushes}"})
+            commit_sources(self.source, {"ood.json": TRACING, "index.html": f"push {pushes}"})
             announce(hook, "cart")
             self.wait_for_previews(pushes)
         (preview,) = (
             apps / each["name"] for each in self.service.json("preview", "shop")["previews"]
         )
-        self.assertTrue([*preview.rglob(".gitconfig")])
         self.assertIn("push 2", {page.read_text() for page in preview.rglob("index.html")})
-        found = subprocess.run(
-            ("grep", "-rlF", self.first.token, preview), capture_output=True, text=True, check=False
-        )
-        self.assertEqual(found.stdout, "")
+        self.assert_lacks_token(preview)
 
     def test_submodule_of_a_preview_cannot_reach_another_app(self) -> None:
         hook = self.service.json("preview", "enable", "shop")
