@@ -209,6 +209,17 @@ class ForwardedTests(SynchronousTestCase):
     def read(self, *lines: str) -> Peer:
         return real_peer(self.PEER, "".join(f"{one}\r\n" for one in lines).encode(), self.TRUSTED)
 
+    def test_cloudflare_is_trusted_only_for_the_address_and_the_scheme(self) -> None:
+        edge = Peer("173.245.48.1", 999, b"https", 443)
+        for fields, address in (
+            (b"X-Forwarded-For: 192.0.2.1\r\nX-Forwarded-Host: forged.example\r\n", "192.0.2.1"),
+            (b"X-Forwarded-Port: 81\r\nX-Forwarded-Prefix: /forged\r\n", edge.address),
+            (b"Forwarded: for=192.0.2.1;host=forged.example\r\n", edge.address),
+        ):
+            peer = real_peer(edge, fields, network_matcher(["173.245.48.0/20"]))
+            found = (peer.address, peer.host, peer.local_port, peer.prefix)
+            self.assertEqual(found, (address, b"", 443, b""))
+
     def test_right_to_left(self) -> None:
         """The rightmost untrusted address is the client; entries to its left are ignored."""
         for value, address in (

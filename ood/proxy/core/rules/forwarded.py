@@ -6,10 +6,11 @@ import re
 
 import msgspec
 
+from ood.model.values.networks import CLOUDFLARE
 from ood.proxy.core.forward import NO_ADDRESS, Peer
 from ood.proxy.core.grammar import collect_fields
 from ood.proxy.core.route import is_forwarded, is_loopback
-from ood.proxy.core.rules.networks import NetworkTable, read_address
+from ood.proxy.core.rules.networks import NetworkTable, network_matcher, read_address
 
 HOPS_MAX = 32
 """Maximum number of addresses to examine, from the right."""
@@ -17,6 +18,8 @@ HOPS_MAX = 32
 _FIELDS = re.compile(
     rb"\n(?i:(x-forwarded-(?:for|proto|host|port|prefix)|forwarded)):([^\r\n]*)(?=\r\n)"
 )
+_CLOUDFLARE_FIELDS = re.compile(rb"\n(?i:(x-forwarded-(?:for|proto))):([^\r\n]*)(?=\r\n)")
+"""The fields that Cloudflare sets. It passes on the others as the visitor has sent them."""
 _ELEMENT = re.compile(rb'[ \t]*(?:([A-Za-z]+)=(?:"([^"\\]*)"|([^;,"\s]*)))?[ \t]*([;,]|$)')
 _ADDRESS = re.compile(
     rb'"?(?:(?:\[([0-9A-Fa-f:.]+)\]|([0-9.]+))(?::(\d{1,5}))?|([0-9A-Fa-f:.]{2,45}))"?'
@@ -27,6 +30,7 @@ _PREFIX = re.compile(rb"(?:/[A-Za-z0-9._~!$&'()*+;=:@%-]+){1,32}")
 
 _DEFAULT_PORTS = {b"http": 80, b"https": 443}
 _NOBODY = NetworkTable(())
+_CLOUDFLARE = network_matcher(CLOUDFLARE)
 
 
 def real_peer(peer: Peer, fields: bytes, trusted: NetworkTable) -> Peer:
@@ -36,7 +40,8 @@ def real_peer(peer: Peer, fields: bytes, trusted: NetworkTable) -> Peer:
     isn't a trusted proxy is the client; everything left of it may be forged. ``X-Forwarded-For``
     has precedence over ``Forwarded``.
     """
-    found = collect_fields(_FIELDS.findall(b"\n" + fields))
+    names = _CLOUDFLARE_FIELDS if _CLOUDFLARE.find(peer.address) else _FIELDS
+    found = collect_fields(names.findall(b"\n" + fields))
     if b"x-forwarded-for" in found:
         hops = _list(found[b"x-forwarded-for"]) or [b""]
         protos = _list(found.get(b"x-forwarded-proto", b""))
