@@ -632,6 +632,9 @@ class IAppSnapshots(ISnapshotBase):
     def former_settings(name: str) -> App | None:
         """Return the last known settings of an app that was deleted or has moved away."""
 
+    def former_web_app(name: str) -> App | None:
+        """Return the same for the last such app that had visitors, and so access rules."""
+
     def has_traces(app: str) -> bool:
         """Whether this machine has files or databases of an app, even a deleted one."""
 

@@ -4,6 +4,7 @@
 ``copies/APP/NAME/``            a saved app, with its label in ``copy.json``
 ``copies/APP/.draft-NAME/``     files copied ahead, while the app still runs
 ``copies/APP/.former.json``     the last settings of a deleted or moved app
+``copies/APP/.visited.json``    those of an earlier app of that name, if only it had visitors
 ``copies/APP/.uncopied``        a migration has failed without a snapshot
 ==============================  ===============================================
 """
@@ -41,6 +42,7 @@ from ood.snapshots.saved_app import SavedAppDirectory
 from ood.text.jsontext import parse_json
 
 LABEL, DRAFT, FORMER, DOUBTFUL_MARK = "copy.json", ".draft", ".former.json", ".uncopied"
+VISITED = ".visited.json"
 ROOM_STEP_BYTES = 64 << 20
 """Least space to free for another attempt, so that there are few of them."""
 
@@ -330,13 +332,28 @@ class SnapshotStore:
 
     def record_settings(self, name: str, app: App) -> None:
         """Record the settings of an app that goes while its data stays."""
-        replace_file(self._of(name) / FORMER, msgspec.json.encode(to_plain(app)))
+        directory = self._of(name)
+        if not app.serves_http and (earlier := self.former_web_app(name)):
+            replace_file(directory / VISITED, msgspec.json.encode(to_plain(earlier)))
+        replace_file(directory / FORMER, msgspec.json.encode(to_plain(app)))
+        if app.serves_http:
+            (directory / VISITED).unlink(missing_ok=True)
+
+    def former_web_app(self, name: str) -> App | None:
+        """Return the settings of the last app of this name that had visitors."""
+        last = self.former_settings(name)
+        return last if last is not None and last.serves_http else self._recorded(name, VISITED)
+
+    def _recorded(self, name: str, file: str) -> App | None:
+        with suppress(OSError, ValueError, OodError):
+            plain = parse_json((self.directory / name / file).read_bytes())
+            return parse_document({"apps": {name: plain}}).app(name)
+        return None
 
     def former_settings(self, name: str) -> App | None:
         """Return the last known settings of an app that was deleted or has moved away."""
-        with suppress(OSError, ValueError, OodError):
-            plain = parse_json((self.directory / name / FORMER).read_bytes())
-            return parse_document({"apps": {name: plain}}).app(name)
+        if (recorded := self._recorded(name, FORMER)) is not None:
+            return recorded
         newest = self.newest_files(name)
         with suppress(OSError, OodError):
             return None if newest is None else newest.read_settings(newest.read_info().name)

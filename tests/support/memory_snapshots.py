@@ -116,6 +116,9 @@ class MemorySnapshots:
     def trouble(self, app: str) -> tuple[Finding, ...]:
         return ()
 
+    def former_web_app(self, name: str) -> App | None:
+        return None
+
     def former_settings(self, name: str) -> App | None:
         return None
 

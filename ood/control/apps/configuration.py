@@ -116,9 +116,7 @@ class ConfigCommands:
         former = self._deps.snapshots.former_settings(name)
 
         def with_rules(document: Document) -> tuple[App, list[str]]:
-            app, notes = with_rules_of_deleted_app(
-                document, name, planned(document), values, self._deps.snapshots.former_settings
-            )
+            app, notes = self._with_former_rules(document, name, planned(document), values)
             return with_kept_rules(name, app, rules_in_directory(name, app)), notes
 
         def change(document: Document) -> Document:
@@ -227,9 +225,11 @@ class ConfigCommands:
         withheld: Withheld | None = None
         if name is not None and _DIRECTORY_KEYS & set(changes):
             withheld = await self._withheld(name, change(self._store.document).apps[name])
-        warnings = []
+        warnings: list[str] = []
+        if name is not None and not present.serves_http:
+            warnings += self._with_former_rules(self._store.document, name, app, changes)[1]
         if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
-            warnings = await self._provide(name, change(self._store.document).apps[name], changes)
+            warnings += await self._provide(name, change(self._store.document).apps[name], changes)
         if name is None and DNS_KEYS & set(map(head_of, changes)):
             warnings = await self._deps.check_dns_provider(change(self._store.document).settings)
         before = self._store.document
@@ -285,6 +285,8 @@ class ConfigCommands:
         if not before.port and changes.get("type", before.type) != before.type:
             before = msgspec.structs.replace(before, port=self.free_port(document))
         app = with_user_changes(changed_app(name, before, changes), changes)
+        if not before.serves_http:
+            app, _ = self._with_former_rules(document, name, app, changes)
         check_new_access_rules(before, changes)
         check_other_sites(document, name, app)
         if app.origins or before.origins:  # keys that are reset get the release's values
@@ -300,6 +302,12 @@ class ConfigCommands:
         if app.preview_branches and any(key.startswith("preview") for key in changes):
             return self._ready_for_previews(document, name)
         return document
+
+    def _with_former_rules(
+        self, document: Document, name: str, app: App, given: Collection[str]
+    ) -> tuple[App, list[str]]:
+        former = self._deps.snapshots.former_web_app
+        return with_rules_of_deleted_app(document, name, app, {*map(head_of, given)}, former)
 
     def _ready_for_previews(self, document: Document, name: str) -> Document:
         """Check that an app can have previews, and generate their password if needed.

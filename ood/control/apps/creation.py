@@ -146,7 +146,7 @@ class AppCreator:
             progress.note(f"{name} already exists, from the same source")
             return False
         app, notes = with_rules_of_deleted_app(
-            self._store.document, name, app, values, self._snapshots.former_settings
+            self._store.document, name, app, values, self._snapshots.former_web_app
         )
         self._configuration.checked(self._store.document.with_app(name, app))
         async with self._set_up(name, app, values, progress, "creating the app's user") as app:

@@ -167,6 +167,9 @@ class AppSnapshots(SnapshotTaker):
     def former_settings(self, name: str) -> App | None:
         return self._snapshots.former_settings(name)
 
+    def former_web_app(self, name: str) -> App | None:
+        return self._snapshots.former_web_app(name)
+
     def tenants(self, name: str) -> list[str]:
         return self._deps.ownership.tenants(name)
 

@@ -334,6 +334,22 @@ class OwnerTests(WaysTestCase):
             self.assertEqual(403, self.status("notes.localhost", "/office", Authorization=ANN))
             self.service.ood("delete", "notes")
 
+    def test_access_rules_stay_with_the_data_while_the_app_is_a_worker(self) -> None:
+        write_sources(directory := self.service.directory / "notes", {"server.js": NAMED})
+        init, port = ("init", "notes", "--cwd", str(directory)), str(*free_ports(1))
+        self.service.ood(*init, "--port", port, "-s", "basicAuth.ann", HASH)
+        for _ in range(2):
+            self.service.ood("delete", "notes")
+            self.service.ood(*init, "--worker")
+        self.service.ood("delete", "notes")
+        self.service.ood(*init, "--port", port)
+        self.assertEqual(["ann"], [*self.service.json("config", "-a", "notes")["basicAuth"]])
+        self.service.ood("delete", "notes")
+        self.service.ood(*init, "--worker")
+        self.set("notes", {"type": "node", "port": port})
+        self.service.ood("start", "notes")
+        self.assertEqual(401, self.status("notes.localhost"))
+
     def test_access_rules_of_the_project_apply_in_its_own_directory(self) -> None:
         (self.service.directory / "ood.json").write_text(json.dumps({"basicAuth": {"ann": HASH}}))
         place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
