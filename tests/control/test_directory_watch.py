@@ -14,7 +14,7 @@ from ood.control.databases.open_steps import OpenSteps
 from ood.control.deploying.directory_reader import DirectoryReader
 from ood.control.deploying.directory_watch import PAUSE_SECONDS, SETTLE_SECONDS, DirectoryWatch
 from ood.control.machines import Machines
-from ood.errors import InvalidError, LossError
+from ood.errors import InvalidError, OodError
 from ood.model.document import App
 from ood.model.http.private_files import Withheld
 from ood.store.config_file import FileStore
@@ -108,7 +108,7 @@ class OwnRulesTests(WatchCase):
         self.declare(allow=[OFFICE])
         self.declare(allow=["0.0.0.0/0"], rules={"/admin": {"deny": ["all"]}})
         self.assertEqual((self.app.allow, [*self.app.rules]), ((OFFICE,), ["/admin"]))
-        self.failureResultOf(self.restart(), LossError)
+        self.assertIn("is now open", str(self.failureResultOf(self.restart(), OodError).value))
 
     def test_rules_outlast_their_file(self) -> None:
         self.declare(allow=[OFFICE])

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.deploy.releases.outside_fetch import network_variables
 from ood.model.document import App
 
-SERVICE = {"PATH": "/bin", "GIT_SSL_CAINFO": "/etc/ca.pem"}
+SERVICE = {"PATH": "/bin", "LC_ALL": "C", "GIT_SSL_CAINFO": "/etc/ca.pem"}
 ENV = {"https_proxy": "http://proxy.example", "GIT_SSL_NO_VERIFY": "1"}
 
 

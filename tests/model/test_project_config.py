@@ -91,8 +91,8 @@ class SiteFileTests(TestCase):
     def test_short_duration_needs_a_unit_unless_the_app_already_has_it(self) -> None:
         for values in ({"killTimeout": 30}, {"rules": {"/a": {"responseTimeout": 30}}}):
             text = {"ood.json": json.dumps(values)}.get
-            error = self.assertRaises(InvalidError, read_project_config, APP, text)
-            self.assertIn("30 needs a unit, such as 30s or 30ms", str(error))
+            with self.assertRaisesRegex(InvalidError, "30 needs a unit, such as 30s or 30ms"):
+                read_project_config(APP, text)
             self.assertEqual(read_project_config(APP, text, convert(values, App)).config, values)
             self.assertEqual(read(ood_json=export_project_config(APP, values)[0]).config, values)
 

@@ -133,16 +133,15 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
 
 
 def _refuse_last_user(app: str, user: str, paths: Sequence[str]) -> NoReturn:
-    raise ConflictError(
-        f"{user} is the last user of {app}, which needs a password for {', '.join(paths)}",
+    reason = f"{user} is the last user of {app}, which needs a password for {', '.join(paths)}"
+    unset = f"ood config -a {quote(app)} --unset basicAuth --unset basicAuthPaths"
+    remedies = (
         Remedy(
             "to keep that protection, first add another user", f"ood password {quote(app)} USER"
         ),
-        Remedy(
-            "to admit everybody there",
-            f"ood config -a {quote(app)} --unset basicAuth --unset basicAuthPaths",
-        ),
+        Remedy("to admit everybody there", unset),
     )
+    raise ConflictError(reason, remedies)
 
 
 cache = group(

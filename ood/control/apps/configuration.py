@@ -193,6 +193,7 @@ class ConfigCommands:
         *,
         replaces: bool,
     ) -> dict[str, Any]:
+        warnings: list[str] = []
         if name is not None:
             present = self._store.document.app(name)
             if present.serves_http and changes.get("port", "") is None:
@@ -206,6 +207,8 @@ class ConfigCommands:
             if changes.get("type") == PROXY:
                 changes = {"user": None, "confine": None, **changes}  # ood may have chosen them
             app = changed_app(name, present, changes if replaces else _completed(present, changes))
+            if not present.serves_http:
+                warnings += self._with_former_rules(self._store.document, name, app, changes)[1]
             first_user = app.is_program and not present.is_program and app.user is None
             if "user" in changes or first_user:
                 changes = {**changes, "user": await choose_user(self._deps.data, name, app)}
@@ -225,9 +228,6 @@ class ConfigCommands:
         withheld: Withheld | None = None
         if name is not None and _DIRECTORY_KEYS & set(changes):
             withheld = await self._withheld(name, change(self._store.document).apps[name])
-        warnings: list[str] = []
-        if name is not None and not present.serves_http:
-            warnings += self._with_former_rules(self._store.document, name, app, changes)[1]
         if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
             warnings += await self._provide(name, change(self._store.document).apps[name], changes)
         if name is None and DNS_KEYS & set(map(head_of, changes)):

@@ -11,7 +11,7 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.machines import Machines
 from ood.errors import NotFoundError, Remedy, remedies_of
 from ood.model.access.closed_paths import CLOSED_PATH, closed_path_steps
-from ood.model.access.downloads import download_advice
+from ood.model.access.downloads import download_steps
 from ood.model.data.engines import SQL
 from ood.model.data.tables import has_own_tables
 from ood.model.document import App, Document, to_plain
@@ -119,7 +119,7 @@ class OpenSteps:
         steps = [*closed_path_steps(name, app)]
         if app.release is None:
             steps += filter(None, [self.unapplied_rules.get(name)])
-            steps += download_advice(name, self.linked_files.get(name, ()), app.public_files)
+            steps += download_steps(name, self.linked_files.get(name, ()), app.public_files)
         left = (step for step in steps if step.id not in app.dismissed_steps)
         return [*left, *self._planned(name, app)]
 

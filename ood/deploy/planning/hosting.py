@@ -13,7 +13,7 @@ from ood.deploy.planning.situation import Situation
 from ood.detect.hosting.facts import HOSTING_FILES, RULE_KEYS, HostingFacts, Unsupported
 from ood.errors import Remedy, mask_credentials
 from ood.model.access.closed_paths import CLOSED_PATHS, HIDDEN_FILES, closed_path_steps
-from ood.model.access.downloads import download_advice
+from ood.model.access.downloads import download_steps
 from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.origins import PACKED, origin_of
 from ood.model.document import App, to_plain
@@ -68,7 +68,7 @@ def closing_steps(situation: Situation, settings: Mapping[str, Any]) -> Iterator
 
 def hosting_findings(situation: Situation, facts: HostingFacts) -> Iterator[PlanFinding]:
     """Yield the offer to apply an existing app's files, and what ood can't take over from them."""
-    yield from download_advice(situation.name, facts.withheld.linked, situation.app.public_files)
+    yield from download_steps(situation.name, facts.withheld.linked, situation.app.public_files)
     choice = situation.declared(HOSTING_FILES)
     if not situation.applies_hosting_files:
         if choice or situation.app.recipe:

@@ -8,23 +8,22 @@ from shlex import join
 from ood.errors import Remedy
 from ood.model.access.effective import is_within
 from ood.model.data.tables import abbreviate_names
-from ood.model.plan_findings import PlanFinding, plan_advice
+from ood.model.plan_findings import PlanFinding, plan_step
 
 PUBLIC_FILES = "publicFiles"
 
 
-def download_advice(
+def download_steps(
     name: str, linked: Iterable[str], public: Sequence[str]
 ) -> Iterator[PlanFinding]:
-    """Yield a warning if some of the ``linked`` files aren't in the app's ``publicFiles``."""
+    """Yield a step if some of the ``linked`` files aren't in the app's ``publicFiles``."""
     if hidden := [path for path in linked if not any(is_within(path, each) for each in public)]:
         command = ("ood", "config", "-a", name, "-s", PUBLIC_FILES, ",".join((*public, *hidden)))
-        yield plan_advice(
+        yield plan_step(
             "hidden_download",
             "Pages link to files that get 404, because they look like server code, data or "
             f"secrets: {abbreviate_names(hidden)}.",
             Remedy("if anyone may download them", join(command)),
             subject=", ".join(hidden),
             done_by=() if public else [PUBLIC_FILES],
-            warning=True,
         )
