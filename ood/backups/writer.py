@@ -22,6 +22,7 @@ from ood.backups.core.restic_snapshots import (
     TAG,
     RepositoryContents,
     app_tags,
+    generation_tags,
     member_tags,
     settings_tags,
 )
@@ -142,6 +143,7 @@ class BackupWriter:
                 (saved / file).write_text(text, "utf-8")
             size: int = await context.in_thread(_size_of, saved)
             tags = (*app_tags(name, size + pieces.bytes, part_of), *pieces.tags)
+            tags += generation_tags(context.record.record.deletions.get(name, 0))
             if self._is_extra and name in context.record.record.deleted:
                 tags += (SUCCESSOR_TAG,)
             await self._send(saved, (*tags, *([PARTIAL_TAG] if failure else [])), size)

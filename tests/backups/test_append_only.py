@@ -54,3 +54,13 @@ class PruningTests(SynchronousTestCase):
     def test_machines_have_separate_histories(self) -> None:
         self.add("other", 15, 15, "ood site=shop machine=b")
         self.assert_only_the_oldest_goes()
+
+    def test_app_with_a_deleted_apps_name_displaces_none_of_its_backups(self) -> None:
+        for age in (17, 16):
+            self.add(f"new{age}", age, age, "ood site=shop generation=1")
+        self.assert_only_the_oldest_goes()
+
+    def test_app_with_a_renamed_apps_name_displaces_none_of_its_backups(self) -> None:
+        for age in (17, 16):
+            self.add(f"new{age}", age, age, "ood site=shop renames=shop:store")
+        self.assert_only_the_oldest_goes()

@@ -55,5 +55,17 @@ def _old_backups(
 ) -> list[str]:
     """Return the IDs that a machine would remove itself; its newest settings list its apps."""
     settings = max((found for found in own if not found.app), key=lambda s: s.time, default=None)
+    own = _with_last_marked(own)
     expired = expired_backups(own, settings.apps, now) if settings else ()
     return [*expired, *surplus_backups(own, policy, now)]
+
+
+def _with_last_marked(own: Sequence[ResticSnapshot]) -> list[ResticSnapshot]:
+    """Mark an app's last snapshot before another app took its name; its machine can't tag it."""
+    later: dict[str, tuple[int, int]] = {}
+    marked = []
+    for found in sorted(own, key=lambda found: found.time, reverse=True):
+        life = (found.generation, sum(rename.old == found.app for rename in found.renames))
+        marked.append(found._replace(is_last=found.is_last or later.get(found.app, life) != life))
+        later[found.app] = life
+    return marked

@@ -73,6 +73,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar notified: whether the user was notified of the problem.
     :ivar gaps: what the newest backup of each app lacks; the empty name is for the settings.
     :ivar deleted: apps that were deleted since the last backup.
+    :ivar deletions: how many apps of each name were deleted since there is a repository.
     :ivar saved: each app's last good backup; None if an earlier ood has made the last backup.
     :ivar errors: the message and hint for each app that the last backup didn't save.
     :ivar faults: the message and hint for each app that failed the last restore test.
@@ -99,6 +100,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     notified: bool = msgspec.field(default=False, name="told")
     gaps: Mapping[str, tuple[DataGap, ...]] = {}
     deleted: frozenset[str] = frozenset()
+    deletions: Mapping[str, int] = {}
     restore: UnfinishedRestore | None = None
     saved: Mapping[str, datetime] | None = None
     errors: Mapping[str, tuple[str, str]] = {}

@@ -95,6 +95,7 @@ class ResticSnapshot(NamedTuple):
     :ivar digest: a fingerprint of the files in ``pieces``, for reusing them; may be empty.
     :ivar renames: the renames of apps on the machine before this backup.
     :ivar later_renames: the renames since then, already applied to the names above.
+    :ivar generation: how many apps of this name the machine had deleted before.
     """
 
     id: str
@@ -114,6 +115,7 @@ class ResticSnapshot(NamedTuple):
     later_renames: tuple[Rename, ...] = ()
     is_extra: bool = False
     is_successor: bool = False
+    generation: int = 0
 
     @property
     def has_all_pieces(self) -> bool:
@@ -183,6 +185,11 @@ def app_tags(app: str, size: int, part_of: str | None) -> tuple[str, ...]:
     return f"site={app}", f"bytes={size}", *([f"partOf={part_of}"] if part_of else [])
 
 
+def generation_tags(deletions: int) -> tuple[str, ...]:
+    """Return the restic tag that tells an app from its deleted namesakes, if it has any."""
+    return (f"generation={deletions}",) if deletions else ()
+
+
 def member_tags(member: str) -> tuple[str, ...]:
     """Return the restic tag with this machine's name in its cluster, if it has one."""
     return (f"member={member}",) if member else ()
@@ -219,9 +226,9 @@ def _time(plain: Mapping[str, Any]) -> datetime:
     return datetime.fromisoformat(plain["time"][:19]).replace(tzinfo=timezone.utc)
 
 
-def _size(named: Mapping[str, str]) -> int:
+def _number(named: Mapping[str, str], key: str) -> int:
     try:
-        return int(named.get("bytes", 0))
+        return int(named.get(key, 0))
     except ValueError:  # a forged snapshot must not make the others unreadable
         return 0
 
@@ -236,7 +243,7 @@ def _parse_piece(plain: Mapping[str, Any]) -> BackupPiece | None:
     if PIECE_TAG not in tags or "piece" not in named:
         return None
     machine, app, path = (named.get(key, "") for key in ("machine", "of", "path"))
-    size = _size(named)
+    size = _number(named, "bytes")
     return BackupPiece(
         named["piece"], _time(plain), machine, app, path, size, plain["id"], _renames(named)
     )
@@ -252,7 +259,8 @@ def parse_restic_snapshot(plain: Mapping[str, Any]) -> ResticSnapshot | None:
         time=_time(plain),
         origin=BackupOrigin(plain.get("hostname", "").partition("/")[0], named.get("machine", "")),
         app=named.get("site", ""),
-        bytes=_size(named),
+        bytes=_number(named, "bytes"),
+        generation=_number(named, "generation"),
         apps=tuple(filter(None, named.get("sites", "").split("/"))),
         part_of=named.get("partOf", ""),
         is_last=LAST_TAG in tags,
