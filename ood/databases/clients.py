@@ -273,6 +273,13 @@ class IDumpCommandEngine(Interface):
         """Return the command that writes a dump to standard output, with its user and warnings."""
 
 
+class IDamageCheckEngine(Interface):
+    """A database engine whose switch drops the damaged tables that it can't set aside."""
+
+    def damaged_tables(login: Login) -> Awaitable[Sequence[str]]:
+        """Return the tables that the server can't open, and that no dump can have."""
+
+
 class IEmptyingEngine(Interface):
     """A database engine that can undo a load by emptying an external database again."""
 

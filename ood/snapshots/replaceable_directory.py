@@ -6,7 +6,7 @@ import errno
 import os
 import secrets
 import stat
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from shlex import quote
@@ -20,6 +20,7 @@ from ood.errors import ConflictError, OodError, Remedy
 from ood.model.data.persistent_files import STAGING
 from ood.model.remedies import enter_command
 from ood.snapshots.copying import tree_jobs
+from ood.snapshots.copying.acls import Acls, read_acls, stop_inheriting, write_acls
 from ood.snapshots.copying.tree_copier import Owner
 from ood.snapshots.restore_journal import PreservedPath
 from ood.system.filecopy import sync_disk
@@ -114,6 +115,7 @@ class ReplaceableDirectory:
         *,
         spent: bool = False,
         closed: bool = False,
+        acls: Mapping[str, Acls] | None = None,
         meter: ProgressMeter | None = None,
     ) -> None:
         """Prepare the next content.
@@ -121,6 +123,7 @@ class ReplaceableDirectory:
         :param saved_tree: None leaves the directory empty.
         :param spent: whether the files of ``saved_tree`` aren't needed afterwards.
         :param closed: whether to keep other users out, whatever the mode of ``saved_tree`` is.
+        :param acls: those of ``saved_tree`` by path; with None, files inherit the directory's.
         :raises OodError: there isn't enough space, or something can't be replaced.
         """
         for point in mounts_below(f"/proc/self/fd/{self._fd}"):
@@ -136,6 +139,8 @@ class ReplaceableDirectory:
                 os.chmod(COPYING, stat.S_IMODE(os.fstat(self._fd).st_mode), dir_fd=staging)
             else:
                 target = f"/proc/self/fd/{staging}/{COPYING}"
+                if acls is not None:
+                    stop_inheriting(target)
                 tree_jobs.copy_saved_tree(
                     saved_tree,
                     target,
@@ -145,6 +150,7 @@ class ReplaceableDirectory:
                     fds=(staging,),
                     meter=meter,
                 )
+                _give_acls(target, acls or {})
             if closed:
                 mode = stat.S_IMODE(os.stat(COPYING, dir_fd=staging).st_mode)
                 os.chmod(COPYING, mode & ~stat.S_IRWXO, dir_fd=staging)
@@ -152,14 +158,16 @@ class ReplaceableDirectory:
             os.rename(COPYING, NEW, src_dir_fd=staging, dst_dir_fd=staging)
             os.fsync(staging)
 
-    def _take_over(self, saved: os.stat_result) -> None:
-        """Give the directory the owner and mode of the saved one, if its disk has such things."""
-        present = os.fstat(self._fd)
+    def _take_over(self, new: int) -> None:
+        """Give the directory the owner, mode and ACLs of the new one, if its disk has them."""
+        present, saved = os.fstat(self._fd), os.fstat(new)
         is_given = os.geteuid() == 0 and userfiles.effective_owner(saved) != 0
         with suppress(PermissionError):
             # The mode comes first: for another group, chmod drops the setgid bit.
             if (is_given or present.st_uid == saved.st_uid) and present.st_mode != saved.st_mode:
                 os.fchmod(self._fd, stat.S_IMODE(saved.st_mode))
+            if is_given or present.st_uid == saved.st_uid:
+                write_acls(self._fd, read_acls(f"/proc/self/fd/{new}/."))
             if is_given:
                 os.fchown(self._fd, saved.st_uid, saved.st_gid)
 
@@ -188,7 +196,7 @@ class ReplaceableDirectory:
                     _carry(
                         self._fd, inner, staging, inner, lambda found: stat.S_ISDIR(found.st_mode)
                     )
-            self._take_over(os.fstat(new))
+            self._take_over(new)
         self._exchange()
 
     def preserve(self, move: PreservedPath) -> None:
@@ -333,3 +341,13 @@ def _displace(name: str, parent: int, staging: int) -> None:
         os.mkdir(UNUSED, 0o700, dir_fd=staging)
     with suppress(FileNotFoundError):
         os.rename(name, f"{UNUSED}/{secrets.token_hex()}", src_dir_fd=parent, dst_dir_fd=staging)
+
+
+def _give_acls(copy: str, acls: Mapping[str, Acls]) -> None:
+    """Set the ACLs in a copy that only ood can reach, without following its symlinks."""
+    top = os.path.realpath(copy)
+    for path, found in acls.items():
+        is_plain = os.path.realpath(f"{copy}/{path}") == os.path.normpath(f"{top}/{path}")
+        with suppress(FileNotFoundError, NotADirectoryError):
+            if is_plain:
+                write_acls(f"{copy}/{path}", found)

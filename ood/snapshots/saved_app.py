@@ -34,7 +34,8 @@ from ood.model.data.snapshots import DataGap
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.model.schema.checks import parse_document
-from ood.snapshots.copying.tree_copier import Owner, TreeSummary
+from ood.snapshots.copying.acls import Acls
+from ood.snapshots.copying.tree_copier import Owner, TreeSummary, saved_acls
 from ood.store.config_file import encode
 from ood.text.jsontext import parse_json
 
@@ -164,6 +165,13 @@ class SavedAppDirectory:
     def tree_summary(self, tree: str) -> TreeSummary:
         """Return the record of what the copy of a tree contains."""
         return self._read(f"{tree}.json", TreeSummary)
+
+    def acls(self, tree: str, owners: OwnerMap) -> Mapping[str, Acls] | None:
+        """Return a tree's ACLs by path; None if they weren't recorded."""
+        with suppress(NotFoundError):
+            if (summary := self.tree_summary(tree)).acls is not None:
+                return saved_acls(summary, owners)
+        return None
 
     def write_certificates(self, copied: Mapping[str, bytes]) -> None:
         """Store certificates with their keys."""

@@ -26,6 +26,7 @@ from ood.databases.clients import (
     DatabaseError,
     DatabaseExistsError,
     IAdmittingEngine,
+    IDamageCheckEngine,
     IDumpCommandEngine,
     IEmptyingEngine,
     IPrivilegeCheckEngine,
@@ -93,6 +94,7 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
     IAdmittingEngine,
     IConnectionCountingEngine,
     ICountingEngine,
+    IDamageCheckEngine,
     IDumpStreamingEngine,
     IPasswordRotationEngine,
     IRetainingEngine,
@@ -462,6 +464,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         finally:
             await self._admin.run(sql.drop_databases([], _readers(staged)))
         return {table: rows for table, rows in counts.items() if table != objects.PENDING}
+
+    async def damaged_tables(self, login: Login) -> Sequence[str]:
+        return await (await self._staging(login)).damaged_tables()
 
     async def retained_name(self, login: Login) -> str:
         return await (await self._staging(login)).retained_name()

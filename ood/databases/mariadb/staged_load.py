@@ -169,6 +169,13 @@ class StagedLoad:
             return ""
         return await self._free_name()
 
+    async def damaged_tables(self) -> Sequence[str]:
+        try:
+            return (await self._catalog(self._login.database)).damaged_tables
+        finally:
+            if self._read() is None:
+                await self.discard()  # the user that has looked
+
     async def drop_own_tables(self, old: str) -> None:
         """Leave only the app's tables in the database to which a switch has moved them."""
         tables = (objects.qualified_name(old, table) for table in (PENDING, DEFINITIONS))

@@ -16,6 +16,7 @@ from ood.common.progress import ProgressMeter
 from ood.common.userfiles import UserIdentity
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
 from ood.snapshots.copying import sqlite
+from ood.snapshots.copying.acls import Acls
 from ood.snapshots.copying.directory_entries import (
     OpenEntry,
     inode_and_ctime,
@@ -73,6 +74,7 @@ class TreeSummary(msgspec.Struct):
     :ivar users: ids of all owners; ``groups`` are those of their groups.
     :ivar outside: targets of links that lead out of the copied directories.
     :ivar has_paused: whether the app was paused for the copy.
+    :ivar acls: those of the originals that have any, by path; None if they weren't recorded.
     """
 
     files: int = 0
@@ -84,6 +86,7 @@ class TreeSummary(msgspec.Struct):
     groups: set[int] = set()
     outside: set[str] = set()
     has_paused: bool = False
+    acls: dict[str, Acls] | None = None
 
 
 def same_owner(uid: int, gid: int) -> Owner:

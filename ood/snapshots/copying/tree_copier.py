@@ -9,13 +9,14 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Iterable
 from urllib.parse import quote_from_bytes, unquote_to_bytes
 
 from ood.common import userfiles
 from ood.common.atomic import FULL_ERRORS, unreserved_bytes
 from ood.errors import OodError, UnavailableError
-from ood.snapshots.copying import sqlite
+from ood.model.data.persistent_files import PACKAGES
+from ood.snapshots.copying import acls, sqlite
 from ood.snapshots.copying.directory_entries import (
     DirectoryListing,
     OpenEntry,
@@ -78,6 +79,9 @@ class TreeCopier(RegularFileCopier):
             top.st_gid if is_kept and userfiles.is_read_only_release(top) else None
         )
         self._earlier.begin_tree()
+        if self._reader is not None and not self._ahead:
+            self.summary.acls = {}
+            self._record_acls(source, "", ["."])
         try:
             if self._ahead:
                 self._files.spared = max(unreserved_bytes(os.statvfs(target)), 0) / 2
@@ -124,11 +128,23 @@ class TreeCopier(RegularFileCopier):
             is_changed = True
             with self._app_paused():
                 self._refresh(listing.reread())
+        self._record_acls(source, listing.prefix, seen)
         status = os.fstat(source)
         self._record_owner(status)
         if is_changed or comparable_metadata(os.lstat(target)) != comparable_metadata(status):
             self._copy_metadata(target, status)
             self._written(target)
+
+    def _record_acls(self, directory: int, prefix: str, names: Iterable[str]) -> None:
+        summary = self.summary
+        are_packages = self._read_only_for is not None and f"{PACKAGES}/" in prefix
+        if summary.acls is None or are_packages:  # these are many, and ood has set their modes
+            return
+        for name in names:
+            if found := acls.read_acls(f"/proc/self/fd/{directory}/{name}"):
+                summary.acls[quote_path(prefix + name)] = found
+                summary.users |= acls.named_ids(found, acls.USER)
+                summary.groups |= acls.named_ids(found, acls.GROUP)
 
     def _keep(self, listing: DirectoryListing, name: str) -> bool:
         """Keep an entry from an earlier pass if it is still right; return whether it is."""
@@ -316,6 +332,14 @@ def check_sqlite_copies(directory: str, recorded: TreeSummary) -> None:
         raise DamagedDatabaseError(
             f"the saved database {printable_path(name)} is damaged: {problem}"
         )
+
+
+def saved_acls(recorded: TreeSummary, owner: Callable[[int, int], Owner]) -> dict[str, acls.Acls]:
+    """Return a saved tree's ACLs with this server's IDs, by path; that of the tree is ``.``."""
+    return {
+        os.fsdecode(unquote_to_bytes(path)): acls.with_owners(found, owner)
+        for path, found in (recorded.acls or {}).items()
+    }
 
 
 def quote_path(path: str) -> str:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from ood.common.progress import track_progress
 from ood.databases.clients import (
     IAdmittingEngine,
+    IDamageCheckEngine,
     IPrivilegeCheckEngine,
     IRecreatingEngine,
     NotLoadableError,
@@ -37,6 +38,7 @@ from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine
 from ood.model.data.database_origins import DatabaseOrigin
 from ood.model.data.env_references import LOCAL_HOSTS
 from ood.model.data.snapshots import BackupSource, DataGap, split_remarks
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.net.listen import port_is_free
@@ -343,6 +345,16 @@ class DatabaseLoads:
                     "be replaced, too"
                 )
         return risks
+
+    async def losses(self) -> list[Loss]:
+        """Return the tables that neither the undo snapshot nor the database server may keep."""
+        found = []
+        for login in filter(self.is_staged, self.replaced()):
+            engine = IDamageCheckEngine(self.databases.engine_of(login), None)
+            if engine is not None and (tables := ", ".join(await engine.damaged_tables(login))):
+                text = f"the damaged tables {tables} can't be saved, and may be lost for good"
+                found.append(Loss(self.name, f"tables:{login.engine}", text))
+        return found
 
     async def test_risky_dumps(self) -> None:
         """Try the dumps on this machine whose failure would damage their database."""

@@ -9,7 +9,7 @@ import errno
 import os
 import shutil
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from threading import Event
@@ -18,6 +18,7 @@ from ood.common.atomic import unreserved_bytes
 from ood.common.progress import ProgressMeter
 from ood.common.userfiles import DIRECTORY_FLAGS, PATH_FLAGS, UserIdentity, acting_as
 from ood.snapshots.copying import sqlite
+from ood.snapshots.copying.acls import Acls, write_acls
 from ood.system.filecopy import copy_content, sync_disk
 from ood.system.live_copy import NEW_FILE_FLAGS
 from ood.system.usertree import PUBLIC_MODE, exchange
@@ -36,12 +37,14 @@ class PathSwap:
     :ivar aside: a new directory on the same mount, which gets the previous content.
     :ivar user: the user with whose permissions all files are written.
     :ivar spared: paths relative to ``target`` that stay as they are.
+    :ivar acls: those of the saved files, by their paths.
     """
 
     source: str
     target: str
     aside: str
     user: UserIdentity
+    acls: Mapping[str, Acls]
     spared: Sequence[str] = ()
 
     @property
@@ -50,7 +53,7 @@ class PathSwap:
 
     def prepare(self, _: Event, meter: ProgressMeter) -> int:
         """Write the content beside the live one; return its inode."""
-        copy = _Copy(self.user, meter)
+        copy = _Copy(self.user, meter, self.acls)
         with ExitStack() as stack:
             with acting_as(self.user):
                 new = stack.enter_context(_directory(f"{self.aside}/{NEW}", PRIVATE_MODE))
@@ -120,6 +123,7 @@ class _Copy:
 
     user: UserIdentity
     meter: ProgressMeter
+    acls: Mapping[str, Acls]
 
     def entry(self, source: str, directory: int, name: str) -> None:
         status = os.lstat(source)
@@ -141,6 +145,7 @@ class _Copy:
                 self.meter.bytes += status.st_size
             with acting_as(self.user):
                 os.chmod(copy, _own_mode(status.st_mode))
+                write_acls(copy, self.acls.get(source, {}))
                 os.utime(copy, ns=(status.st_atime_ns, status.st_mtime_ns))
         finally:
             os.close(copy)

@@ -287,6 +287,7 @@ class RestoreTransaction:
     async def _prepare(self, target: RestoreTarget) -> None:
         name, saved, deps = target.name, target.saved, self._deps
         before = target.before = self._replacer.store.document.apps.get(name)
+        require_consent(await target.loads.losses())
         if saved is None or saved.read_info().partial:
             plan = AppRestorePlan(app=self._replacer.store.document.app(name), trees={}, records={})
         else:
@@ -385,6 +386,7 @@ class RestoreTransaction:
                     self._deps.interrupt,
                     spent=target.spent,
                     closed=closed,
+                    acls=saved.acls(tree, owners),
                     meter=meter,
                 )
             if closed:

@@ -24,7 +24,7 @@ from ood.snapshots.copying import sqlite
 from ood.snapshots.copying.tree_copier import is_multifile_database, quote_path
 from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
 from ood.snapshots.restoring.path_swap import PathSwap
-from ood.snapshots.saved_app import SavedAppDirectory
+from ood.snapshots.saved_app import OwnerMap, SavedAppDirectory
 from ood.snapshots.service.backup_saver import BackupSaver
 from ood.snapshots.service.base import shielded
 from ood.system.accounts import find_account
@@ -111,12 +111,15 @@ class PathRestorer(BackupSaver):
         self, name: str, place: _PathLocation, saved: SavedAppDirectory, source: str
     ) -> PathSwap:
         app, (tree, _, inner) = self._store.document.app(name), source.partition("/")
-        user = find_account(app.user, app.group).identity
+        account = find_account(app.user, app.group)
+        user = account.identity
         if user.uid == 0:  # as for static files in somebody's directory
             parent = next(filter(userfiles.is_directory, Path(place.real).parents))
             user = userfiles.identity_of(userfiles.owner_of(parent))
         excluded = saved.read_info().excluded.get(tree, ())
+        acls = saved.acls(tree, OwnerMap(saved.read_info(), (account.uid, account.gid))) or {}
         return PathSwap(
+            acls={str(saved.tree(tree) / path): found for path, found in acls.items()},
             source=str(saved.path / source),
             target=place.real,
             aside=f"{_keeper(place, user.uid)}/{ASIDE}/restore-{self._snapshots.next_name()}",

@@ -294,6 +294,17 @@ class MariadbTests(LostServerCase):
             self.query(replace(taken, database="information_schema"), "DO 1;"), DatabaseError
         )
 
+    async def test_restore_stops_before_it_drops_a_damaged_table(self) -> None:
+        self.machine.make("shop")
+        login = await self.machine.databases.provide("shop", self.kind)
+        await self.query(login, "CREATE TABLE orders (name text);")
+        await self.machine.sites.save("shop", self.top / "shop")
+        (directory,) = await self.admin("FLUSH TABLES; SELECT @@datadir;")
+        Path(directory, "shop/orders.frm").write_bytes(b"damaged" * 100)
+
+        self.assertIn("damaged tables orders", await self.refused(self.restore("shop"), OodError))
+        self.assertEqual(await self.query(login, "SHOW TABLES;"), ["orders"])
+
 
 class RedisTests(LostServerCase):
     skip = NO_REDIS or None
