@@ -11,11 +11,13 @@ from unittest import mock
 from twisted.internet.defer import succeed
 
 from ood.api.operations.backups import BackupHandlers
+from ood.api.operations.databases import DatabaseHandlers
 from ood.cli.cluster import membership
 from ood.cli.console import prompts
 from ood.errors import Choice, OodError, QuestionError
 from ood.model.cluster.members import NO_ETCD
 from ood.model.cluster.recovery import LocalCopy, RecoveryPlan
+from ood.model.logins import Database
 from ood.testing.addresses import MemoryAddresses
 from ood.testing.cluster import HERE, OTHER
 from tests.cli.support import CliCase, PackageCase, piped
@@ -121,6 +123,18 @@ class RecoveryTests(CliCase):
         self.assertIn("wiki is down until server2 is back", result.out)
         self.assertNotIn("ood restore", result.out)
         self.assertIn("203.0.113.10", self.ood("cluster", "address").out)
+
+    def test_database_of_a_deleted_app_is_no_loss(self) -> None:
+        self.cluster.machines, self.cluster.majority = (HERE,), True
+        self.plan = RecoveryPlan(recovered=True)
+        address = {"host": "127.0.0.1", "port": 5432, "database": "blog", "user": "blog"}
+        left = Database(
+            app="blog", engine="postgres", title="", deleted=True, machine="server2", **address
+        )
+        self.patch(DatabaseHandlers, "_admin", mock.Mock(databases=lambda: [left]))
+        self.assertIn("blog", self.ood("database", "list").out)
+        result = self.ood("cluster", "recover", "--yes")
+        self.assertEqual((result.status, "blog" in result.out), (0, False))
 
     def test_repeated_recovery_restores_the_floating_ip_and_offers_a_backup(self) -> None:
         self.cluster.machines, self.cluster.majority = (HERE,), True

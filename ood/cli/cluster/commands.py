@@ -296,7 +296,7 @@ async def readmit(session: CommandContext, machine: str) -> None:
         await session.client.ask(routes.readmit_machine(machine))
     session.output.result({"name": machine}, f"{machine} is a member again.")
     if not session.output.json:
-        session.output.advise("Any data that only it has will be listed in", "ood problems")
+        session.output.advise("Any data that only it has is listed in", "ood problems")
 
 
 @subcommand("merge", "sudo ood cluster merge shop.example")

@@ -182,10 +182,11 @@ async def _status(session: CommandContext) -> responses.ClusterStatus | None:
 
 
 async def database_machines(session: CommandContext) -> list[tuple[str, str]]:
-    """Return ``(app, machine)`` for each database that ood manages; ``""`` is this machine."""
+    """Return ``(app, machine)`` for the existing apps' own databases; ``""`` is this machine."""
     with suppress(ApiError):
         found = (await session.client.ask(routes.list_databases()))["databases"]
-        return [(one["app"], one["machine"]) for one in found if not one["external"]]
+        own = (one for one in found if not (one["external"] or one["deleted"]))
+        return [(one["app"], one["machine"]) for one in own]
     return []
 
 

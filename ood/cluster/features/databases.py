@@ -26,7 +26,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.api.responses import WebRequest, json_response
-from ood.api.router import Route, Router
+from ood.api.router import Handler, Route, Router
 from ood.cluster.features.dependencies import ClusterContext, Consequence, FeatureDependencies
 from ood.cluster.membership.client import accept_upgrade
 from ood.cluster.membership.standing import MemberState
@@ -49,6 +49,7 @@ KEYS = "databases/"
 MOVES = "moves/"
 """Prefix of the records of moving apps, whose databases may still return to their machines."""
 TOPIC = "databases"
+SETTLED_PATH = f"/cluster/{TOPIC}/settled"
 FILE = "databases.json"
 PORTS = range(20200, 30000)
 """Loopback ports for apps; below Linux's ephemeral port range."""
@@ -320,6 +321,15 @@ class SharedDatabases(BackgroundService):
                 )
         self._brought = {}
 
+    async def is_settled(self, _request: WebRequest) -> object:
+        """Whether this machine has set aside all databases that were replaced while it was out."""
+        is_superseded = (
+            key in self._known and self._known[key].login.instance != login.instance
+            for key, login in self._stored().items()
+            if self._databases.registry.is_replicated(login.instance)
+        )
+        return not self._brought and not any(is_superseded)
+
     # -- RemoteDatabases
 
     def of(self, app: str) -> Sequence[RemoteDatabase]:
@@ -549,5 +559,9 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     databases = SharedDatabases(cluster, deps)
     deps.databases.others = databases
     cluster.problem_sources.append(databases.problems)
-    cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{engine}"), databases.forward)]))
+    routes: list[tuple[Route, Handler]] = [
+        (Route("GET", "/settled"), databases.is_settled),
+        (Route("GET", "/{app}/{engine}"), databases.forward),
+    ]
+    cluster.routes.mount(TOPIC, Router(routes))
     databases.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

@@ -42,6 +42,7 @@ def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
                     Remedy(f"on {me}, move it to dumps for the developer to merge", command),
                 ),
                 after_seconds=SETTLE_SECONDS,
+                is_listed_early=True,
             )
 
     deps.problems.add("the replaced databases", troubles)

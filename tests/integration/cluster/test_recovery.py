@@ -145,6 +145,8 @@ class StandbyTests(RecoveryCase):
         self.assertEqual(patroni_log.read_text(), logged)
 
         self.readmit(one)
+        for data in ("shop may lack files", "shop may lack data"):
+            self.assertTrue(self.commands(two, data), f"not listed at once: {data}")
         self.readmit(three)
         self.until(lambda: self.get(ADDRESS, "crm", "/orders") == "first", "crm is back")
         self.assertIn("Added 1 file", three.ood(*self.remedy(three, "shop may lack files")))

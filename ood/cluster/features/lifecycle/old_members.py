@@ -14,6 +14,7 @@ from ood.api.requests import json_body
 from ood.api.responses import WebRequest
 from ood.api.router import Route, Router
 from ood.cluster.features.channel import MemberChannel
+from ood.cluster.features.databases import SETTLED_PATH
 from ood.cluster.features.dependencies import FeatureDependencies
 from ood.cluster.features.lifecycle.superseded import SupersededCluster, read_superseded
 from ood.cluster.membership.client import (
@@ -28,8 +29,8 @@ from ood.cluster.membership.recovery_proof import PROOFS_PATH, TOPIC, RecoveryPr
 from ood.cluster.membership.roster import RosterEntry
 from ood.cluster.membership.standing import StandingMonitor
 from ood.cluster.membership.tls import pin_of_peer
-from ood.common.background import BackgroundService, with_plain_cancellation
-from ood.common.clock import Condition, wall_time
+from ood.common.background import BackgroundService, wait_shielded, with_plain_cancellation
+from ood.common.clock import wall_time
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy, UnavailableError
 from ood.interfaces import IClusterAdmin
 from ood.model.cluster.recovery import readmit_remedy
@@ -42,6 +43,8 @@ SEARCH_TIME = timedelta(days=30)
 """After this, a silent member's address may be somebody else's; it can still ask by itself."""
 RESTART_SECONDS = 60.0
 """Time for a member to restart ood, as a passive one or in this cluster."""
+SETTLE_SECONDS = 60.0
+"""Further time for it to stop its former standbys, and to set their data aside."""
 
 
 class _OldMember(NamedTuple):
@@ -64,6 +67,7 @@ class OldMembers(BackgroundService):
         self._standing, self._admin = standing, admin
         self._clusters = read_superseded(deps.home)
         self._has_asked: set[str] = set()
+        self._returning: set[str] = set()
         self._is_passive: dict[str, bool | None] | None = None if self._clusters else {}
         routes = [(Route("GET", "/"), self._proofs), (Route("POST", "/"), self._receive)]
         channel.routes.mount(TOPIC, Router(routes))
@@ -132,19 +136,19 @@ class OldMembers(BackgroundService):
     def __call__(self) -> list[Trouble] | None:
         if self._is_passive is None:
             return None
-        return [
+        outside = [
             _passive(name, self._members.me) if is_passive else _active(name)
             for name in self._outside
             if (is_passive := self._is_passive.get(name)) is not None
+            if name not in self._returning
         ]
+        return [*outside, *map(_returning, sorted(self._returning))]
 
     # -- the command
 
     async def readmit(self, name: str) -> None:
-        """Invite a passive member, and wait until it is online in this cluster."""
-        if old := self._outside.get(name):
-            await self._invite(name, old)
-        elif name not in self._members.machines:
+        """Invite a passive member, and wait until it lists the data that only it has."""
+        if name not in self._outside and name not in self._members.machines:
             raise NotFoundError(
                 f"this server has not recovered from a cluster with {name}",
                 (
@@ -152,12 +156,31 @@ class OldMembers(BackgroundService):
                     Remedy("to add a new server", "ood cluster invite"),
                 ),
             )
-        deadline = self._clock.seconds() + RESTART_SECONDS
-        if not await Condition(self._clock).until(
-            lambda: name in self._members.answering, deadline, POLL_SECONDS
-        ):
-            hint = Remedy(f"on {name}, see", "ood problems")
-            raise UnavailableError(f"{name} hasn't come online in this cluster", hint)
+        await wait_shielded(self._background.start(self._take_back(name)))
+
+    async def _take_back(self, name: str) -> None:
+        self._returning.add(name)
+        try:
+            if old := self._outside.get(name):
+                await self._invite(name, old)
+            deadline = self._clock.seconds() + RESTART_SECONDS + SETTLE_SECONDS
+            while not await self._is_settled(name):
+                if self._clock.seconds() > deadline:
+                    is_online = name in self._members.answering
+                    what = "finished checking its data" if is_online else "come online"
+                    hint = Remedy(f"on {name}, see", "ood problems")
+                    raise UnavailableError(f"{name} hasn't {what} in this cluster", hint)
+                await deferLater(self._clock, POLL_SECONDS)
+        finally:
+            self._returning.discard(name)
+
+    async def _is_settled(self, name: str) -> bool:
+        if name not in self._members.answering:
+            return False
+        try:
+            return bool(await self._members.ask(name, "GET", SETTLED_PATH, seconds=ANSWER_SECONDS))
+        except OodError as error:  # the last release has no such route
+            return not isinstance(error, UnavailableError)
 
     async def _invite(self, name: str, old: _OldMember) -> None:
         deadline = self._clock.seconds() + RESTART_SECONDS
@@ -183,6 +206,12 @@ def _passive(name: str, me: str) -> Trouble:
         "have data that the cluster lacks.",
         remedies=(readmit_remedy(name, me),),
     )
+
+
+def _returning(name: str) -> Trouble:
+    """Continue the problem of a passive member until that lists its own."""
+    cause = f"{name} is being taken back, and may have data that the cluster lacks."
+    return Trouble(kind="old_member", subject=name, topic="passive", cause=cause)
 
 
 def _active(name: str) -> Trouble:

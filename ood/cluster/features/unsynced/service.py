@@ -20,7 +20,7 @@ from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.common.background import wait_shielded
 from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.model.cluster.recovery import MergedFiles
-from ood.model.monitoring.findings import Finding
+from ood.model.monitoring.problems import Trouble
 
 INCOMING = ".incoming"
 
@@ -37,14 +37,22 @@ class UnsyncedFiles:
         ]
         cluster.routes.mount(UNSYNCED, Router(routes))
 
-    def problems(self) -> Iterator[Finding]:
+    def problems(self) -> Iterator[Trouble]:
         for app in self._deps.store.document.apps:
             if (self._apps / app / UNSYNCED).exists():
                 yield from self._problems(app, self._apps / app / UNSYNCED)
 
-    def _problems(self, app: str, directory: Path) -> Iterator[Finding]:
-        def finding(code: str, cause: str, remedy: Remedy) -> Finding:
-            return Finding(kind="cluster", code=code, subject=app, cause=cause, remedies=(remedy,))
+    def _problems(self, app: str, directory: Path) -> Iterator[Trouble]:
+        def finding(code: str, cause: str, remedy: Remedy) -> Trouble:
+            me = self._members.me
+            return Trouble(
+                kind="cluster",
+                code=code,
+                subject=me,
+                topic=f"{code} {app}",
+                cause=f"{me}: {cause}.",
+                remedies=(remedy,),
+            )
 
         if list_batches(directory.parent):
             yield finding(
@@ -131,5 +139,5 @@ class UnsyncedFiles:
 
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     files = UnsyncedFiles(cluster, deps)
-    cluster.problem_sources.append(files.problems)
+    deps.problems.add("the unsynced files", files.problems)
     deps.api.cluster_handlers.merge = files.merge
