@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from shlex import quote
+from shlex import join, quote
 
 import msgspec
 
@@ -55,21 +55,30 @@ async def plan_restore(order: RestoreOrder, context: BackupContext) -> RestorePl
 
 
 async def restore(
-    order: RestoreOrder, context: BackupContext, progress: StepReporter
+    order: RestoreOrder,
+    is_followed: Callable[[], bool],
+    context: BackupContext,
+    progress: StepReporter,
 ) -> RestoreResult:
     """Restore the requested apps and settings, and wait until the apps answer.
 
     ``order`` may instead ask for part of an app, or for extraction into a directory. If several
     apps are requested, their failures are listed in the result, and a retry skips the others.
 
+    :param is_followed: whether the caller is still there to get the result.
     :raises OodError: there is no such backup, or the only requested app failed.
     """
     progress("reading the backups")
     with translate_disk_errors():
         work = await _prepare(order, context)
-        if order.path or order.only:
-            return await work.put_selection(progress)
-        return await (work.unpack(progress) if order.directory else work.run(progress))
+        if order.directory:
+            return await work.unpack(progress)
+        unreported = context.data.unreported
+        unreported.begin(work.apps, work.command, is_followed, is_atomic=not order.path)
+        try:
+            return await (work.put_selection if order.path or order.only else work.run)(progress)
+        finally:
+            unreported.end(is_reported=is_followed() and not context.stopping.is_set())
 
 
 async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
@@ -131,6 +140,29 @@ class _Restore:
         self._gaps: list[DataGap] = []
         self._unrestored: list[DataGap] = []
 
+    @property
+    def apps(self) -> list[str]:
+        """The apps that are yet to be restored."""
+        return [saved.app for saved in self._apps]
+
+    @property
+    def command(self) -> str:
+        """The command that repeats this restore, from these very backups."""
+        order, found = self._order, self._found
+        options = {
+            "--from": order.place,
+            "--machine": "" if self._is_own else found.machine.label,
+            "--at": backup_name(max((saved.time for saved in found.apps), default=found.time)),
+            "--only": order.only,
+            "--path": order.path,
+        }
+        words = (word for option in options.items() if option[1] for word in option)
+        return join(("ood", "restore", *order.sites, *words))
+
+    @property
+    def _is_own(self) -> bool:
+        return self._found.machine.origin.id == self._context.origin.id
+
     async def plan(self) -> RestorePlan:
         found = self._found
         return RestorePlan(
@@ -150,7 +182,7 @@ class _Restore:
             settings=to_rfc3339(self._settings.time) if self._settings else None,
             missing=found.missing,
             done=tuple(saved.app for saved in self._back),
-            other_parts=self._other_components([saved.app for saved in self._apps]),
+            other_parts=self._other_components(self.apps),
             packages=() if self._order.directory else await self._missing_servers(),
         )
 
@@ -193,6 +225,7 @@ class _Restore:
         progress(f"restoring the {self._order.only or 'files'} of {name}")
         async with context.locked(name):
             result = await restore_selection(self._order, context, self._restic, saved)
+        context.data.unreported.note_restored(name)
         progress("waiting for the app to respond")
         return RestoreResult(
             time=time,
@@ -235,12 +268,11 @@ class _Restore:
 
     async def _restore_apps(self, progress: StepReporter) -> None:
         names = tuple(saved.app for saved in self._found.apps)
-        is_own = self._found.machine.origin.id == self._context.origin.id
         occasion = msgspec.structs.replace(
             self._context.data.occasion("the restore", apps=names),
             attempts=self._attempts,
             done=tuple(saved.app for saved in self._back),
-            backup=BackupSource.THIS_SERVER if is_own else BackupSource.OTHER_SERVER,
+            backup=BackupSource.THIS_SERVER if self._is_own else BackupSource.OTHER_SERVER,
         )
         self._attempts += (occasion.name,)
         errors, waiting = self._failures.errors, await self._ordered()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
@@ -209,7 +210,13 @@ class Backups(TaskService):
             costs = {
                 name: cost for name, cost in record.record.costs.items() if name not in deleted
             }
-            record.change(deleted=record.record.deleted | deleted, saved=remaining, costs=costs)
+            deletions = dict(Counter(record.record.deletions) + Counter(deleted))
+            record.change(
+                deleted=record.record.deleted | deleted,
+                deletions=deletions,
+                saved=remaining,
+                costs=costs,
+            )
         if self.running:
             self._schedule.converge(wanted=document.settings.backup_to != OFF)
             self._extras.converge(document.apps)
@@ -416,8 +423,11 @@ class Backups(TaskService):
         async with self._listing:
             return await restore.plan_restore(order, self._context)
 
-    def restore(self, order: RestoreOrder, report: OnStep) -> Deferred[RestoreResult]:
-        return self.tracked(lambda: self._exclusively(partial(restore.restore, order), report))
+    def restore(
+        self, order: RestoreOrder, report: OnStep, is_followed: Callable[[], bool]
+    ) -> Deferred[RestoreResult]:
+        work = partial(restore.restore, order, is_followed)
+        return self.tracked(lambda: self._exclusively(work, report))
 
     async def _scheduled(
         self, kind: str, text: str, work: Callable[[BackupContext, StepReporter], Awaitable[None]]

@@ -67,6 +67,7 @@ def _add_known(subsystems: Subsystems) -> None:
         "the sites' data",
         lambda: state_sources.data_troubles(store.document.apps, subsystems.state.archives.trouble),
     )
+    problems.add("the interrupted restores", subsystems.state.archives.unreported.troubles)
     problems.add(
         "the apps' settings", lambda: state_sources.time_zone_troubles(store.document.apps, is_mine)
     )

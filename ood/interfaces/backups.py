@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 
 from twisted.internet.defer import Deferred
@@ -77,8 +77,14 @@ class IBackups(Interface):
     def plan(order: RestoreOrder) -> Deferred[RestorePlan]:
         """Fire with what a restore would do, without changing anything."""
 
-    def restore(order: RestoreOrder, report: OnStep) -> Deferred[RestoreResult]:
-        """Restore apps, after taking a snapshot of their present data."""
+    def restore(
+        order: RestoreOrder, report: OnStep, is_followed: Callable[[], bool]
+    ) -> Deferred[RestoreResult]:
+        """Restore apps, after taking a snapshot of their present data.
+
+        :param is_followed: whether the caller is still there; if not, the outcome is listed among
+            the problems and advice.
+        """
 
 
 class IMoves(Interface):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -21,6 +21,7 @@ from ood.model.logins import (
     ServerProfile,
 )
 from ood.model.monitoring.findings import Finding
+from ood.model.monitoring.problems import Trouble
 from ood.model.monitoring.sessions import SessionSample
 
 if TYPE_CHECKING:
@@ -408,11 +409,36 @@ class ISnapshotBase(Interface):
         """
 
 
+class IUnreportedRestores(Interface):
+    """Keeps the outcome of a restore from a backup until somebody has been told of it."""
+
+    def begin(
+        apps: Sequence[str], command: str, is_followed: Callable[[], bool], *, is_atomic: bool
+    ) -> None:
+        """Record a restore before it changes anything; there is only one at a time.
+
+        :param command: repeats it.
+        :param is_followed: whether its caller is still connected.
+        :param is_atomic: false if it replaces data without :meth:`IAppArchives.load`.
+        """
+
+    def note_restored(app: str, snapshot: str = "") -> None:
+        """Record that an app gets the restored data, and the snapshot with its previous data."""
+
+    def end(*, is_reported: bool) -> None:
+        """Record the end of the restore, and forget it if its caller gets the result."""
+
+    def troubles() -> Iterable[Trouble]:
+        """Say which data is live after the unreported restores, and how to get the other."""
+
+
 class IAppArchives(ISnapshotBase):
     """Saves a complete app (settings, files and databases) to a directory, and restores it.
 
     Backups, snapshots before an update, and moves to other machines all use this.
     """
+
+    unreported: IUnreportedRestores = Attribute("The restores whose callers may miss the result.")
 
     def save(
         app: str, directory: Path, pieces: IPieceUploader | None = None

@@ -63,6 +63,7 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     :ivar created: engines of databases that the app didn't have.
     :ivar recreated: those of them that are external, and didn't exist.
     :ivar occasion: name of the command's snapshots.
+    :ivar is_move: whether the app is moving here from another server.
     """
 
     state: str
@@ -83,6 +84,12 @@ class RestoreJournal(msgspec.Struct, frozen=True, kw_only=True):
     created: tuple[str, ...] = ()
     recreated: tuple[str, ...] = ()
     occasion: str = ""
+    is_move: bool = False
+
+    @property
+    def replaces_data(self) -> bool:
+        """False if the app is only paused."""
+        return bool(self.directories or self.staged)
 
 
 class JournalStore:

@@ -48,7 +48,7 @@ class MemoryBackups:
         self.orders.append((repository, key))
         return succeed([BackupSet(name="20260102-030405", time="", machine="a", sites=())])
 
-    def restore(self, order: RestoreOrder, told: OnStep) -> Deferred[RestoreResult]:
+    def restore(self, order: RestoreOrder, told: OnStep, _: object) -> Deferred[RestoreResult]:
         self.orders.append(order)
         told(Step(step="restoring shop", elapsed_ms=1))
         return (

@@ -43,6 +43,7 @@ from ood.model.deployment.release import Step
 from ood.model.document import App
 from ood.model.schema import changed_settings
 from ood.model.status import AppStatus
+from ood.snapshots.restoring.unreported import UnreportedRestores
 from ood.snapshots.service import backup_saver
 from ood.store.config_file import FileStore
 from ood.system import live_copy
@@ -73,6 +74,9 @@ class Sites:
         self.unsafe: set[str] = set()
         self.servers: dict[str, str] = {}
         self._store = store
+        self.unreported = UnreportedRestores(
+            directory.with_name("restores.json"), lambda: store.document.apps, lambda _: False
+        )
 
     async def add(self, name: str, files: Mapping[str, str], **settings: Any) -> None:
         """Write a site's files and add the site to the document."""
@@ -179,7 +183,7 @@ class Machine:
         (place / "recovery.key").write_text(KEY)
         self.store = data.store if data else FileStore(self.home, deferToThread)
         self.sites = data.sites if data else Sites(directory / "sites", self.store)
-        self.now, self.is_out = NIGHT, False
+        self.now, self.is_out, self.is_followed = NIGHT, False, True
         self.deployments = Deployments()
         self.events = EventBus()
         self.steps: list[Step] = []
@@ -242,7 +246,8 @@ class Machine:
             await self.store.update(lambda document, site=site: document.without_app(site))
 
     async def restore(self, *sites: str, **order: Any) -> Any:
-        return await self.backups.restore(RestoreOrder(sites=sites, **order), self.steps.append)
+        wanted = RestoreOrder(sites=sites, **order)
+        return await self.backups.restore(wanted, self.steps.append, lambda: self.is_followed)
 
 
 class BackupCase(TestCase):

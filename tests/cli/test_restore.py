@@ -14,7 +14,6 @@ from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
 from ood.cli.data import restore
 from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
-from ood.model.deployment.release import OnStep
 from tests.cli.support import TOKEN, PackageCase
 from tests.support.apt import APT_INSTALL
 
@@ -46,7 +45,7 @@ class RestoreTests(PackageCase):
             RestorePlan(label="web", machine="web/aa", until="2026", sites=sites, packages=missing)
         )
 
-    def restore(self, order: RestoreOrder, _: OnStep) -> Deferred[RestoreResult]:
+    def restore(self, order: RestoreOrder, *_: object) -> Deferred[RestoreResult]:
         sites = () if self.orders else ("blog",)
         self.orders.append((order, self.is_installed()))
         failed = {"shop": "not its files"} if self.unsafe and not order.overwrite else {}

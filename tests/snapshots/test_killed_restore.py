@@ -146,6 +146,9 @@ class KilledTests(SynchronousTestCase):
             found = again.state()
             self.assertIn(found, (old, new), f"killed before change {change}")
             put_back.append(found == old)
+            for said in again.sites.unreported.troubles():
+                live = "restored data is live" if found == old else "previous data is live"
+                self.assertIn(live, said.cause)
             self.assertEqual(list(home.glob("copies/.replacing/[!.]*")), [])
             self.assertEqual(os.listdir(home / "databases"), ["shop"])
             self.assertEqual(len(again.sites.list_snapshots("shop")), found == old)

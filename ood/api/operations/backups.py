@@ -50,6 +50,12 @@ class BackupOperationGroup(OperationGroup):
             )
         return b""
 
+    async def _restore(self, request: WebRequest, backups: IBackups, order: RestoreOrder) -> bytes:
+        closed = request.notifyFinish().addErrback(lambda _: None)  # the client has disconnected
+        return await self._follow(
+            request, lambda report: backups.restore(order, report, lambda: not closed.called)
+        )
+
 
 class BackupHandlers(BackupOperationGroup):
     """API handlers that create, list, test and restore backups."""
@@ -162,8 +168,7 @@ class BackupHandlers(BackupOperationGroup):
         """Restore apps, after taking a snapshot of their current data; continues if the client
         disconnects.
         """
-        order = _restore_order(request)
-        return await self._follow(request, lambda report: self._backups.restore(order, report))
+        return await self._restore(request, self._backups, _restore_order(request))
 
 
 def explain_cancellation(failure: Failure) -> Failure:

@@ -220,4 +220,4 @@ class FileHandlers(BackupOperationGroup):
     async def restore_file(self, request: WebRequest, app: str) -> bytes:
         """Restore one file or directory. If it exists, it is set aside, and the app restarts."""
         backups, order = self._backups(app), RestoreOrder(sites=(app,), **RESTORE.read(request))
-        return await self._follow(request, lambda report: backups.restore(order, report))
+        return await self._restore(request, backups, order)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import partial
 from typing import Any
 
 import click
 
 from ood.cli.connection import responses, routes
-from ood.cli.connection.access import ApiError
+from ood.cli.connection.access import ApiError, NotRunningError
 from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
 from ood.cli.console.text import decimal_size, format_age, format_time
 from ood.cli.data.backup_api import ask_with_key, run_with_progress
+from ood.cli.data.interrupted_restore import is_going_down, outcome_of_restore
 from ood.cli.data.rollback import show_replacement_notes
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.packages import install_first_available
@@ -21,7 +21,7 @@ from ood.cli.session import CommandContext
 from ood.cli.side_effects import accept_losses, asking_about_losses
 from ood.cli.status.problems import ask_findings
 from ood.common.clock import wall_time
-from ood.errors import DataLossRiskError, OodError
+from ood.errors import DataLossRiskError, OodError, UnavailableError
 from ood.model.remedies import see_why
 
 
@@ -37,6 +37,7 @@ class RestoreRunner:
         self._order = dict(order)
         self._tried_packages: list[Sequence[str]] = []
         self._declined: list[str] = []
+        self._planned: list[str] = []
 
     async def extract_files(self) -> None:
         """Write an app's files into a directory."""
@@ -54,8 +55,7 @@ class RestoreRunner:
         self._confirm_part(
             what, "If it still exists, ood moves it aside and restarts the app.", yes=yes
         )
-        result = await run_with_progress(self._session, routes.restore_backup(), self._order)
-        self._show_part(what, result)
+        self._show_part(what, await self._restore())
 
     async def restore_only(self, part: str, *, yes: bool, overwrite: bool) -> None:
         """Restore either the database or the files of an app."""
@@ -104,6 +104,7 @@ class RestoreRunner:
         """Return the plan, and keep to its backups, even if another one is made meanwhile."""
         plan = await ask_with_key(self._session, routes.plan_restore(), self._order)
         self._order |= {"machine": plan["machine"], "until": plan["until"]}
+        self._planned = [app["name"] for app in plan["sites"]]
         return plan
 
     async def _confirm(self, plan: responses.RestorePlan) -> None:
@@ -124,12 +125,25 @@ class RestoreRunner:
         if not confirm(f"Restore now?{kept}", default=True):
             raise click.Abort
 
+    async def _restore(self) -> responses.RestoreResult:
+        """Send the order; if ood stops meanwhile, fail with the outcome."""
+        try:
+            return await run_with_progress(self._session, routes.restore_backup(), self._order)
+        except ApiError as error:
+            may_stop = error.code == UnavailableError.code
+            if not (may_stop and await is_going_down(self._session, self._planned)):
+                raise
+        except NotRunningError:
+            raise
+        except UnavailableError:
+            pass  # the connection is lost
+        raise await outcome_of_restore(self._session, self._planned)
+
     async def _attempt(self) -> responses.RestoreResult:
         """Run the restore, retrying after installing a package or confirming an overwrite."""
-        restore = partial(run_with_progress, self._session, routes.restore_backup(), self._order)
         while True:
             try:
-                return await asking_about_losses(self._session, restore)
+                return await asking_about_losses(self._session, self._restore)
             except ApiError as error:
                 packages = error.error.get("packages")
                 unsafe = self._order["sites"] if error.code == DataLossRiskError.code else ()

@@ -75,6 +75,10 @@ MANUAL = "manual"
 """The kind of a snapshot that the administrator has asked for. It is kept until it is deleted."""
 
 
+RESTORE_OUTCOME = "restore_outcome"
+"""The kind of the findings that say how an interrupted restore has ended."""
+
+
 class BackupSource(Enum):
     """The server that has made a backup."""
 

@@ -158,7 +158,7 @@ class DataReplacer:
     async def switch(self, name: str, work: RestoreJournal, loads: DatabaseLoads) -> None:
         """Move the new content into place."""
         present = self.store.document.apps.get(name)
-        if (work.directories or work.staged) and present is not None and present.running:
+        if work.replaces_data and present is not None and present.running:
             await self.pause(name)  # it was started meanwhile
         try:
             await self.in_thread(self._exchange, work)

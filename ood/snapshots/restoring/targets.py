@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from msgspec.structs import replace
 
+from ood.interfaces.data import IUnreportedRestores
 from ood.model.data.snapshots import DataGap
 from ood.model.document import App
 from ood.snapshots.interruption import Interruption
@@ -41,6 +42,7 @@ class RestoreDependencies:
     loaded: JournalStore
     interrupt: Interruption
     restored: OnRestored
+    unreported: IUnreportedRestores
 
 
 @dataclass

@@ -328,6 +328,7 @@ class RestoreTransaction:
             overwritten=(),
             created=tuple(load.engine for load in loads if load.is_new),
             occasion=self._occasion.name,
+            is_move=target.loads.moving,
         )
         deps.recovery.dismiss(name)
         target.record(self._journals)
@@ -490,6 +491,9 @@ class RestoreTransaction:
             if target.saved is not None:
                 self._deps.loaded.write(target.name, target.work)
             self._journals.write(target.name, replace(target.work, state=COMMITTED))
+        for target in self._targets:
+            if target.work is not None and (target.saved or target.work.replaces_data):
+                self._deps.unreported.note_restored(target.name, target.work.copy)
 
     async def _undo(self, targets: Sequence[RestoreTarget]) -> str:
         """Resume the apps on their previous data; return the state of those that can't be."""

@@ -24,7 +24,7 @@ from ood.interfaces import (
     IRunningCommands,
     IStore,
 )
-from ood.interfaces.data import IDatabases
+from ood.interfaces.data import IDatabases, IUnreportedRestores
 from ood.model.data.snapshots import REPLACED, ReplacementResult, SnapshotOccasion
 from ood.model.document import App
 from ood.model.monitoring.findings import Finding
@@ -41,6 +41,7 @@ from ood.snapshots.restoring.restore_checks import TEMPORARY
 from ood.snapshots.restoring.targets import OnRestored, RestoreDependencies, RestoreTarget
 from ood.snapshots.restoring.transaction import RestoreTransaction
 from ood.snapshots.restoring.undo_snapshots import UndoSnapshots
+from ood.snapshots.restoring.unreported import UnreportedRestores
 from ood.snapshots.saved_app import SavedAppDirectory
 from ood.snapshots.saving.app_saver import AppSaver
 from ood.snapshots.store import SnapshotStore
@@ -51,6 +52,8 @@ S = TypeVar("S", bound=TaskService)
 
 P = ParamSpec("P")
 
+UNREPORTED = "unreported-restores.json"
+"""File in the state directory with the outcomes of interrupted restores."""
 JOURNALS, LOADED = ".replacing", ".loaded"
 """Directories for journals, beside the snapshots of apps; app names never begin with a dot."""
 
@@ -139,6 +142,9 @@ class SnapshotServiceBase(TaskService):
             commands,
         )
         self._recovery = RestoreRecovery(self._replacer, clock, alert)
+        self._unreported = UnreportedRestores(
+            directory.with_name(UNREPORTED), lambda: store.document.apps, self._recovery.is_pending
+        )
         self._deps = RestoreDependencies(
             planner=self._planner,
             ownership=DirectoryOwnership(directory.parent, files, store, snapshots, loaded),
@@ -149,6 +155,7 @@ class SnapshotServiceBase(TaskService):
             loaded=loaded,
             interrupt=interrupt,
             restored=restored,
+            unreported=self._unreported,
         )
         self._locks = self._recovery.locks
         self._saving: dict[str, Interruption] = {}
@@ -159,6 +166,10 @@ class SnapshotServiceBase(TaskService):
         for name in {*self._snapshots.apps()} - {*self._replacer.journals.names()}:
             with suppress(OSError):
                 self._snapshots.discard_remains(name)
+        journals = self._replacer.journals
+        self._unreported.resume(
+            {name: work for name in journals.names() if (work := journals.read(name))}
+        )
         self._recovery.start()
         for name, app in self._store.document.apps.items():
             if app.release is not None:
@@ -212,6 +223,10 @@ class SnapshotServiceBase(TaskService):
         return SnapshotOccasion(
             name=self._snapshots.next_name(), reason=reason, kind=kind, apps=tuple(apps)
         )
+
+    @property
+    def unreported(self) -> IUnreportedRestores:
+        return self._unreported
 
     def trouble(self, app: str) -> tuple[Finding, ...]:
         return self._recovery.trouble(app)

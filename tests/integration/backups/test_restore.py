@@ -16,13 +16,14 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.backups.restic import is_installed
 from ood.databases.postgres.server import program_path
+from ood.net.listen import port_is_free
 from ood.plugins.ood_databases import SYSTEMD
 from tests.backups.quick import KEY, make_repository
 from tests.support.apps import nodes
 from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
-from tests.support.ood import OOD, RunningOod
+from tests.support.ood import OOD, RunningOod, wait_until
 
 SERVER = """
 const fs = require('fs');
@@ -242,6 +243,44 @@ class SameMachineTests(RestoreCase):
         (outer / "letter").unlink()
         self.old.ood("restore", "outer", "inner", "--yes")
 
+    def test_interrupted_restore_says_which_data_is_live(self) -> None:
+        old, state = self.old, self.site("shop") / "state"
+        self.back_up()
+        state.write_text("new")
+
+        def begin() -> subprocess.Popen[str]:
+            command = [*OOD, "restore", "shop", "--yes"]
+            running = subprocess.Popen(
+                command, env=old.environment, stderr=subprocess.PIPE, text=True
+            )
+            assert running.stderr is not None
+            self.addCleanup(running.stderr.close)
+            next(line for line in running.stderr if "restoring shop" in line)
+            return running
+
+        def other_data() -> list[str]:
+            listed = json.loads(old.run("problems", "--json").stdout)
+            found = (*listed["problems"], *listed["advice"])
+            return [one["command"] for one in found if one["kind"] == "restore_outcome"]
+
+        running = begin()
+        running.kill()
+        running.wait()
+        wait_until(other_data, "the outcome is listed")
+        self.assertIn("the restored data is live", " ".join(old.run("problems").stdout.split()))
+        self.assertEqual(state.read_text(), "old")
+        old.ood(*other_data()[0].split()[1:], "--yes")
+        self.assertEqual((state.read_text(), other_data()), ("new", []))
+
+        running = begin()
+        old.kill()
+        old.start()
+        said, live = " ".join(running.communicate()[1].split()), state.read_text()
+        self.assertIn(f"{'previous' if live == 'new' else 'restored'} data is live", said)
+        old.ood(*other_data()[0].split()[1:], "--yes")
+        self.assertNotEqual(state.read_text(), live)
+        self.assertEqual(other_data(), [])
+
     def test_restore_fails_if_the_site_does_not_run(self) -> None:
         needed = self.old.directory / "needed"
         needed.touch()
@@ -295,10 +334,12 @@ class NewMachineTests(RestoreCase):
         self.back_up()
         old.stop()
         shutil.rmtree(checkout)
+        self.assertTrue(port_is_free(login["port"]), "the old PostgreSQL still runs")
 
         new = self.machine()
         for options in ((), ("--overwrite",)):
-            new.ood(*self.from_backup(), "--yes", *options)
+            done = new.run(*self.from_backup(), "--yes", *options)
+            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
             self.assertEqual(subprocess.check_output([*psql, "TABLE orders"]), b"tea\n")
             listed = new.json("database", "list")["databases"]
             self.assertEqual([found["database"] for found in listed], [login["database"]] * 2)
