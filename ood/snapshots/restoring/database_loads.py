@@ -155,24 +155,34 @@ class DatabaseLoads:
         if shared is None or await self._failure(shared.login):
             return False
         load = DatabaseLoad(shared.login.engine, None, saved, is_new=True, arrived=True)
-        is_in_place = saved is not None and is_same_database(saved, shared.login)
-        if saved is None or not is_in_place or await self._failure(saved):
-            engine = IAdmittingEngine(self.databases.engine(load.engine), None)
-            if saved and is_in_place and engine and await engine.can_admit(saved, dump):
-                load.users = dump
-            else:
-                login = with_saved_name(shared.login, saved.database) if saved else shared.login
-                load.login, load.lost = replace(login, external=True), saved
-                if origin.credentials != shared.origin.credentials:
-                    self.risks.append(
-                        f"{self.name} had its own user in {_described(login)}, but would get the "
-                        f"login and privileges of {shared.app}"
-                    )
+        if saved is None or not await self._keeps_login(load, saved, shared.login, dump):
+            login = with_saved_name(shared.login, saved.database) if saved else shared.login
+            load.login, load.lost = replace(login, external=True), saved
+            if origin.credentials != shared.origin.credentials:
+                self.risks.append(
+                    f"{self.name} had its own user in {_described(login)}, but would get the "
+                    f"login and privileges of {shared.app}"
+                )
         self.notes.append(
             f"{_described(shared.login)} was restored with {shared.app}, which shares it"
         )
         self.loads.append(load)
         return True
+
+    async def _keeps_login(
+        self, load: DatabaseLoad, saved: Login, shared: Login, dump: Path
+    ) -> bool:
+        """Whether a saved login leads to a restored database; plan to add its user if necessary."""
+        if not is_same_database(saved, shared):
+            return False
+        if await self._failure(saved) is None:
+            return True
+        engine = self.databases.engine(saved.engine)
+        if IAdmittingEngine.providedBy(engine) and await IAdmittingEngine(engine).can_admit(
+            saved, dump
+        ):
+            load.users = dump
+        return load.users is not None
 
     async def _failure(self, login: Login) -> OodError | None:
         """Return why a login doesn't work; None if it does.
@@ -251,9 +261,11 @@ class DatabaseLoads:
         Another database instead is a risk, unless the original was lost with its server.
         """
         if is_local(login) and (backup or self.moving):
-            engine = IRecreatingEngine(self.databases.engine(login.engine), None)
-            if engine is not None and await engine.lacks(login):
-                if await engine.can_recreate(login, dump):
+            engine = self.databases.engine(login.engine)
+            if IRecreatingEngine.providedBy(engine) and await IRecreatingEngine(engine).lacks(
+                login
+            ):
+                if await IRecreatingEngine(engine).can_recreate(login, dump):
                     return DatabaseLoad(login.engine, dump, login, is_new=True, is_missing=True)
                 is_gone = True
             else:
@@ -350,8 +362,10 @@ class DatabaseLoads:
         """Return the tables that neither the undo snapshot nor the database server may keep."""
         found = []
         for login in filter(self.is_staged, self.replaced()):
-            engine = IDamageCheckEngine(self.databases.engine_of(login), None)
-            if engine is not None and (tables := ", ".join(await engine.damaged_tables(login))):
+            engine = self.databases.engine_of(login)
+            if not IDamageCheckEngine.providedBy(engine):
+                continue
+            if tables := ", ".join(await IDamageCheckEngine(engine).damaged_tables(login)):
                 text = f"the damaged tables {tables} can't be saved, and may be lost for good"
                 found.append(Loss(self.name, f"tables:{login.engine}", text))
         return found

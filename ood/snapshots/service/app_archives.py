@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from shlex import quote
+from shlex import join
 
 from msgspec.structs import replace
 from zope.interface import implementer
@@ -71,9 +71,10 @@ class AppArchives(PathRestorer):
 
     async def _finds_again(self, name: str, login: Login) -> bool:
         """Whether an app would reach its local, external database on a new server."""
-        engine = IRecreatingEngine(self._databases.engine_of(login), None)
+        engine = self._databases.engine_of(login)
+        may_recreate = IRecreatingEngine.providedBy(engine) and is_ordinary(login)
         with suppress(OodError):
-            if engine is not None and is_ordinary(login) and await engine.administers(login):
+            if may_recreate and await IRecreatingEngine(engine).administers(login):
                 return True
         app = self._store.document.app(name)
         env = await self._in_thread(read_app_variables, self._saver.apps, name, app)
@@ -285,7 +286,7 @@ class AppArchives(PathRestorer):
 
 
 def _unreachable_gap(app: str, title: str, login: Login) -> DataGap:
-    setting = f"ood config -a {quote(app)} -s env.VARIABLE '{{{login.engine}.url}}'"
+    setting = join(("ood", "config", "-a", app, "-s", "env.VARIABLE", f"{{{login.engine}.url}}"))
     return DataGap(
         app=app,
         text=f"its login for {title} on {login.host}, which ood can't create on a new server; the "

@@ -308,7 +308,7 @@ class SameMachineTests(RestoreCase):
         self.back_up()
         for name in ("shop", "host"):
             old.ood("delete", name, "--purge", "--yes")
-        old.ood("restore", "shop", "--yes")
+        old.ood("restore", "shop", "--yes", "--overwrite")
         shell = [*OOD, "database", "shell", "shop"]
         query = b"SELECT name FROM orders;"
         self.assertIn(b"tea", subprocess.check_output(shell, input=query, env=old.environment))
