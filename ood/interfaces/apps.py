@@ -352,6 +352,9 @@ class IAppData(Interface):
     ) -> Deferred[Sequence[DroppedFiles]]:
         """Return the written files that still can't follow, once a worker of the release is up."""
 
+    def carry_once(name: str, app: App, following: App, keys: Sequence[str]) -> Awaitable[None]:
+        """Have :meth:`share` pass dropped files on to one release, which asks about them again."""
+
     def forget_found(name: str, app: App, keys: Sequence[str]) -> Awaitable[None]:
         """Forget that ood has put paths into ``shared``, so that an administrator can."""
 

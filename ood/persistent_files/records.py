@@ -6,6 +6,7 @@
 ``manifests/RELEASE.attached``  while its release command runs: :class:`AttachmentRecord`
 ``manifests/RELEASE.created``   from then until the switch: :attr:`HandoverRecord.created`
 ``manifests/RELEASE.edits``     until the switch: :attr:`HandoverRecord.edited`
+``manifests/RELEASE.late``      added files that it got without a decision: :class:`LateRecord`
 ``manifests/RELEASE.programs``  its programs, if it is read-only: :mod:`ood.system.readonly`
 ``beside.json``                 the paths that are persistent because the app wrote to them
 ``guessed.json``                files taken for data that may be the project's, with versions
@@ -120,6 +121,13 @@ class AttachmentRecord(msgspec.Struct):
     joined: dict[str, tuple[int, str]]
     files: dict[str, FileVersion]
     inherited: list[str]
+
+
+class LateRecord(msgspec.Struct):
+    """The paths, as in the setting ``shared``, that a release gets from ``predecessor`` only."""
+
+    predecessor: str
+    keys: list[str]
 
 
 class MigrationRecord(msgspec.Struct):

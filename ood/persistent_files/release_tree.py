@@ -281,6 +281,7 @@ class ReleaseTree:
         self.attachment_record = self._manifest.with_suffix(".attached")
         self.created_record = self._manifest.with_suffix(".created")
         self.edits_record = self._manifest.with_suffix(".edits")
+        self.late_record = self._manifest.with_suffix(".late")
         self.unlisted: Collection[str] = ()
         self._executables: set[str] = set()  # noted as its files are listed
 

@@ -215,6 +215,10 @@ class AppData(Service):
     ) -> Deferred[Sequence[DroppedFiles]]:
         return self._run(switch_steps.find_dropped_after_start, name, app, following, moving=app)
 
+    async def carry_once(self, name: str, app: App, following: App, keys: Sequence[str]) -> None:
+        home = self._apps / name
+        await self._do(partial(switch_steps.record_late_files, home, app, following, keys))
+
     async def forget_found(self, name: str, app: App, keys: Sequence[str]) -> None:
         await self._do(partial(switch_steps.forget_found_paths, self._apps / name, app, keys))
 

@@ -6,7 +6,7 @@ Neither their arguments nor their results grow with the number of files.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 from ood.errors import WorkerError
@@ -20,6 +20,7 @@ from ood.persistent_files.directory_return import DirectoryReturn
 from ood.persistent_files.handover import abandoned_logs, written_files
 from ood.persistent_files.handover.committed_files import CommittedFiles
 from ood.persistent_files.handover.file_handover import FileHandover, complete_handover
+from ood.persistent_files.late_files import LateFiles
 from ood.persistent_files.release_command import attachment, created_files
 from ood.persistent_files.release_tree import (
     BESIDE,
@@ -84,6 +85,12 @@ def find_dropped_after_start(home: Path, app: App, following: App) -> Sequence[D
         if not app_files.has_release(following.release):
             return []
         return Succession(app_files, app, following, None).dropped_after_start()
+
+
+def record_late_files(home: Path, app: App, following: App, keys: Collection[str]) -> None:
+    with AppFiles.of(home, app) as app_files:
+        new = app_files.release(str(following.release), following.directory)
+        LateFiles(app_files.current(app), new).add(keys)
 
 
 def forget_found_paths(home: Path, app: App, keys: Collection[str]) -> None:
@@ -225,7 +232,8 @@ def hand_over_files(
             committed.compare(old)
             if old is not None:
                 created_files.set_aside_replaced_keys(old, new)
-        handover.run(is_idle=is_idle, overlaps=overlaps)
+        with nullcontext() if old is None else LateFiles(old, new).carried():
+            handover.run(is_idle=is_idle, overlaps=overlaps)
         if cwd:
             own_directory.OwnDirectory(new, cwd).copy_scattered(app.shared)
         if before is None:

@@ -29,6 +29,7 @@ from ood.persistent_files.core.file_changes import (
 )
 from ood.persistent_files.core.generated_settings import loses_values
 from ood.persistent_files.core.load_paths import ASSETS, is_script
+from ood.persistent_files.late_files import LateFiles, late_keys
 from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import (
     COMPARED_BYTES_MAX,
@@ -56,6 +57,7 @@ class WithheldFiles:
         self._old, self._new = old, new
         found = map(new.key, old.app_files.found_paths.with_new(()))
         self._declared = {path.rstrip("/") for path in shared}.difference(found)
+        self._unasked = late_keys(old)
 
     def before_start(self, *, will_start: bool) -> list[DroppedFiles]:
         """Return the files that need a decision, and those that the next start may write again."""
@@ -88,9 +90,15 @@ class WithheldFiles:
         for key in keys[:NAMED_MAX]:
             path, why = by_key[key]
             can_keep = is_text(key) and not self._would_hide_code(path)
-            yield DroppedFiles(format_paths([key]), why, where, (key,), can_keep, is_certain)
+            can_carry = can_keep and why == ADDED and self._is_added_only_in_old(path)
+            names = format_paths([key])
+            yield DroppedFiles(names, why, where, (key,), can_keep, is_certain, can_carry)
         if rest := tuple(keys[NAMED_MAX:]):
             yield DroppedFiles(format_paths(rest), TOO_MANY, where, rest, False, is_certain)
+
+    def _is_added_only_in_old(self, path: str) -> bool:
+        old, new = self._old, self._new
+        return path in old.changes.planted and new.counterpart(path, old) not in new.shipped
 
     def _key(self, path: str, why: str) -> str:
         """Return the entry for ``shared`` that keeps a file."""
@@ -101,10 +109,10 @@ class WithheldFiles:
         return old.key(path)
 
     def _undecided(self) -> Iterator[tuple[str, str]]:
-        old = self._old
+        old, late = self._old, LateFiles(self._old, self._new)
         for path in sorted({*old.changes.aside, *old.changes.data, *self._parked}):
             why = self._reason(path)
-            if why is not None and not self._is_decided(path):
+            if why is not None and not (self._is_decided(path) or late.has_arrived(path)):
                 yield path, why
 
     def _is_decided(self, path: str) -> bool:
@@ -185,7 +193,10 @@ class WithheldFiles:
         return tree.has_same_content(inner, self._new.tree, self._new.counterpart(path, self._old))
 
     def _is_written_at_start(self, path: str) -> bool:
-        return path in self._old.changes.aside and self._old.is_written_at_start(path)
+        old = self._old
+        if is_within(old.key(path), self._unasked):  # a start has already failed to reproduce it
+            return False
+        return path in old.changes.aside and old.is_written_at_start(path)
 
     def _is_regenerated(self, path: str) -> bool:
         old, new, place = self._old, self._new, self._new.counterpart(path, self._old)

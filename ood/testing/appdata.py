@@ -84,6 +84,9 @@ class MemoryAppData:
     ) -> Deferred[Sequence[DroppedFiles]]:
         return succeed(())
 
+    async def carry_once(self, name: str, app: App, following: App, keys: Sequence[str]) -> None:
+        """Do nothing: there are no files."""
+
     async def forget_found(self, name: str, app: App, keys: Sequence[str]) -> None:
         """Do nothing: there are no files."""
 

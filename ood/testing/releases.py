@@ -81,12 +81,12 @@ class MemoryReleases:
             return self._made[name][0]
 
         async def work() -> T:
+            draft = _MemoryDraft(build, report, migrates=self.migrates)
             try:
-                return await stages(_MemoryDraft(build, report, migrates=self.migrates))
-            except BaseException:
-                for release in made:
+                return await stages(draft)
+            finally:
+                for release in () if draft.is_finished else made:
                     await self.remove(name, release)
-                raise
 
         return Deferred.fromCoroutine(work())
 
@@ -169,7 +169,7 @@ class MemoryReleases:
 
 @implementer(IReleaseDraft)
 class _MemoryDraft:
-    build_migrates = is_pending_in_build = False
+    build_migrates = is_pending_in_build = is_finished = False
     digest = ""
     commit = None
     outline = Release(name="", time="", source="")
@@ -206,6 +206,7 @@ class _MemoryDraft:
         return self._release
 
     async def finish(self) -> Release:
+        self.is_finished = True
         return self._release
 
 

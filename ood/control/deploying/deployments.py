@@ -33,6 +33,7 @@ from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapsho
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
 from ood.control.deploying.switching import ReleaseSwitcher
+from ood.control.deploying.trial_builds import TrialBuilds
 from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
 from ood.control.machines import Machines
 from ood.control.records.interruptions import RecordProgress
@@ -209,17 +210,22 @@ class Deployments:
                 self._deps, apps, order, note, record, rehearse=self.rehearse
             )
             old_document = self._store.document
+
+            async def trial_target(app: str) -> ExistingAppTarget:
+                reporter = component_reporter(f"trying {app}", report)
+                complete = complete_order(self._app(app), order if app == name else component_order)
+                progress = DeploymentProgress(reporter, self._clock)
+                return await self._target(app, complete, progress, policy, trials)
+
+            trials = TrialBuilds((*components, name), trial_target)
             try:
                 for component in components:
                     before[component] = self._app(component)
+                    reporter = component_reporter(component, report)
                     await self._deploy(
-                        component,
-                        component_order,
-                        component_reporter(component, report),
-                        policy,
-                        retry,
+                        component, component_order, reporter, policy, trials, retry=retry
                     )
-                await self._deploy(name, order, report, policy, retry)
+                await self._deploy(name, order, report, policy, trials, retry=retry)
             except BaseException:
                 self.failed_migrations.update(apps if policy.may_have_migrated else ())
                 await run_shielded(self._after_failure(before, policy, note))
@@ -430,6 +436,8 @@ class Deployments:
         order: DeployOrder,
         report: OnStep,
         policy: UpdateSnapshotPolicy,
+        trials: TrialBuilds,
+        *,
         retry: str,
     ) -> None:
         """Create and activate a release.
@@ -454,25 +462,7 @@ class Deployments:
             correcting_source(name, app, order),
             retried_by(self._deps, name, retry, "restart", "deploy", "update"),
         ):
-            await self._deps.snapshots.resumed(name)
-            await self._ensure_user(name)
-            await self._machines.apply_user(name)
-            own = without_release(self._app(name))
-            own = with_newer_recipe(name, own) if order.new_recipe else own
-            target = ExistingAppTarget(
-                name=name,
-                app=with_parents_paths(self._store.document, own),
-                order=order,
-                progress=progress,
-                policy=policy,
-                deps=self._deps,
-                machines=self._machines,
-                switcher=self._switcher,
-                startup=self._startup,
-                in_use=partial(self.releases_in_use, name),
-                gate=SwitchGate(self._deps, name),
-                undisturbed=partial(self._undisturbed, policy.names),
-            )
+            target = await self._target(name, order, progress, policy, trials)
             try:
                 if app.stays_in_checkout:
                     from ood.control.deploying.checkout_app import update_checkout  # noqa: PLC0415
@@ -489,6 +479,36 @@ class Deployments:
                 if has_failed and self._app(name).deployed == app.deployed:
                     progress.note(f"the deployment failed, so {name} stays on its current release")
                 raise
+
+    async def _target(
+        self,
+        name: str,
+        order: DeployOrder,
+        progress: DeploymentProgress,
+        policy: UpdateSnapshotPolicy,
+        trials: TrialBuilds,
+    ) -> ExistingAppTarget:
+        """Make an app ready for a build."""
+        await self._deps.snapshots.resumed(name)
+        await self._ensure_user(name)
+        await self._machines.apply_user(name)
+        own = without_release(self._app(name))
+        own = with_newer_recipe(name, own) if order.new_recipe else own
+        return ExistingAppTarget(
+            name=name,
+            app=with_parents_paths(self._store.document, own),
+            order=order,
+            progress=progress,
+            policy=policy,
+            deps=self._deps,
+            machines=self._machines,
+            switcher=self._switcher,
+            startup=self._startup,
+            check_next_apps=partial(trials.check_apps_after, name),
+            in_use=partial(self.releases_in_use, name),
+            gate=SwitchGate(self._deps, name, lambda: policy.may_have_changed_data),
+            undisturbed=partial(self._undisturbed, policy.names),
+        )
 
     def _checkout(self, name: str, retry: str) -> CheckoutSwitcher:
         from ood.control.deploying.checkout_switch import CheckoutSwitcher  # noqa: PLC0415 - few apps need it

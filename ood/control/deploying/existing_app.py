@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
 from contextlib import (
     AbstractAsyncContextManager,
     AbstractContextManager,
@@ -19,7 +19,7 @@ from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
 from ood.control.deploying.risks import MIGRATION, START, DataRisk
-from ood.control.deploying.side_effects import SwitchGate
+from ood.control.deploying.side_effects import LateFilesError, SwitchGate
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
 from ood.control.deploying.update_policy import UpdateSnapshotPolicy
@@ -60,6 +60,7 @@ class ExistingAppTarget:
     :ivar order: what to deploy: source, git ref and options.
     :ivar policy: takes the update's snapshot when it is due.
     :ivar startup: judges whether starting the new release may lose data.
+    :ivar check_next_apps: asks for consent to the losses of the apps that are deployed after it.
     :ivar in_use: returns the releases that must stay, although they aren't current.
     :ivar undisturbed: marks the time in which visitors should get the current release.
     """
@@ -73,6 +74,7 @@ class ExistingAppTarget:
     machines: Machines
     switcher: ReleaseSwitcher
     startup: StartupSnapshotPolicy
+    check_next_apps: Callable[[DataRisk], Awaitable[None]]
     in_use: Callable[[], Collection[str]]
     gate: SwitchGate
     undisturbed: Callable[[], AbstractContextManager[None]]
@@ -113,7 +115,7 @@ class ExistingAppTarget:
 
     @asynccontextmanager
     async def migrating(self, stage: str, risk: DataRisk) -> AsyncIterator[LossWatch]:
-        await self.policy.rehearse(risk, self.progress)
+        await self._try_first(risk)
         await self.policy.take_snapshot(
             risk, partial(self.progress.step, f"{TAKING_SNAPSHOT} before {stage}")
         )
@@ -125,6 +127,11 @@ class ExistingAppTarget:
             self.policy.migration_seconds.append(self.deps.clock.seconds() - began)
         self.policy.is_applied |= stage == MIGRATION and risk is DataRisk.MIGRATION
 
+    async def _try_first(self, risk: DataRisk) -> None:
+        """Find what would stop the update halfway, before a stage changes anything."""
+        await self.check_next_apps(risk)
+        await self.policy.rehearse(risk, self.progress)
+
     @asynccontextmanager
     async def _watched(self, stage: str, risk: DataRisk) -> AsyncIterator[LossWatch]:
         share = {DataRisk.NONE: HALF, DataRisk.START: A_TENTH, DataRisk.MIGRATION: ANY_ROW}[risk]
@@ -134,6 +141,7 @@ class ExistingAppTarget:
         self.gate.record_columns(watch)
         self.policy.watches.setdefault(self.name, watch)
         self.policy.may_have_migrated |= risk is DataRisk.MIGRATION
+        self.policy.may_have_changed_data |= risk is not DataRisk.NONE
         try:
             async with watch.during(stage, self.progress.note, share):
                 yield watch
@@ -178,7 +186,7 @@ class ExistingAppTarget:
         new = self.following(release)
         policy.has_losses |= release.tables is not None and release.tables.has_losses
         risk = await self.startup.risk(name, old, new)
-        await policy.rehearse(risk, self.progress)
+        await self._try_first(risk)
         await policy.take_snapshot(risk, partial(self.progress.step, TAKING_SNAPSHOT))
         async with (
             self.startup.explaining_failure(name, old, new),
@@ -194,7 +202,7 @@ class ExistingAppTarget:
         return await required_verification(self.deps, self.name)
 
     async def verify_and_switch(self, release: Release, verification: Verification) -> None:
-        name, switcher, note = self.name, self.switcher, self.progress.note
+        name, note = self.name, self.progress.note
         new, overruled = configure_for_release(name, self._now(), release, self.order)
         for text in describe_release_settings(name, release, overruled):
             note(text)
@@ -205,6 +213,15 @@ class ExistingAppTarget:
             and verification is not Verification.SKIP
         ):
             await self._verify_site(new)
+        await self.gate.carry_late_files(release, new)
+        try:
+            await self._switch(release, verification)
+        except LateFilesError as error:
+            note(f"starting again, because {error.message}")
+            await self._switch(release, verification)
+
+    async def _switch(self, release: Release, verification: Verification) -> None:
+        name, switcher, note = self.name, self.switcher, self.progress.note
         async with switcher.handing_over(name, note):
             await switcher.share_data(name, release, self.order, note)
             await self.deps.inspect_storage(name)

@@ -14,8 +14,10 @@ from ood.control.deploying.file_decisions import FileDecisions
 from ood.control.records.columns import MissingColumns, columns_in
 from ood.control.settings.provenance import configure_for_release, with_persistent_paths
 from ood.detect.schema.facts import ADAPTS, MIGRATES
+from ood.errors import OodError
 from ood.events.action_log import on_own_initiative
 from ood.model.data.persistent_files import DroppedFiles
+from ood.model.data.tables import abbreviate_names
 from ood.model.deployment.origins import PROCFILE, declaration_of, origin_of
 from ood.model.deployment.release import OWN_DIRECTORY, DeployOrder, Release
 from ood.model.deployment.side_effects import (
@@ -59,11 +61,21 @@ def _may_change_start(current: Release, new: Release) -> bool:
     return where is not None and (where.file == PROCFILE or where.origin == origin_of(new))
 
 
-class SwitchGate:
-    """The comparison for one app's switch to another release."""
+class LateFilesError(OodError):
+    """A new worker lacks files that the next handover will pass on."""
 
-    def __init__(self, deps: Dependencies, name: str) -> None:
-        self._deps, self._name = deps, name
+
+class SwitchGate:
+    """The comparison for one app's switch to another release.
+
+    :param is_late: returns whether the switch may have changed data, so that it should go on.
+    """
+
+    def __init__(
+        self, deps: Dependencies, name: str, is_late: Callable[[], bool] = lambda: False
+    ) -> None:
+        self._deps, self._name, self._is_late = deps, name, is_late
+        self._is_repeated = False
         self._previous = self._app.deployed or ""
         self._releases = deps.releases.listed(name, self._app.deployed)
         self._current = next((release for release in self._releases if release.current), None)
@@ -104,7 +116,7 @@ class SwitchGate:
             for key in (current.config if current else ())
             if current and declaration_of(current, key).origin != origin
         }
-        is_next_version = self._is_later_version(release)
+        is_next_version = self.is_later_version(release)
         kept = {head_of(key) for key, where in app.origins.items() if where == KEPT}
         foreign |= kept.difference(
             key
@@ -136,10 +148,10 @@ class SwitchGate:
         app = self._app
         dropped = await self._deps.data.dropped(self._name, app, earlier, release, is_built=True)
         has, gets = await self._with_columns(holdings_of(app), holdings_of(earlier), release)
-        asked = asked_by_rollback(is_undo=self._is_later_version(release))
+        asked = asked_by_rollback(is_undo=self.is_later_version(release))
         await self._decide(has, gets, asked, dropped)
 
-    def _is_later_version(self, release: Release | None) -> bool:
+    def is_later_version(self, release: Release | None) -> bool:
         if release is None or self._current is None:
             return False
         return release.name > self._previous and origin_of(release) == origin_of(self._current)
@@ -151,10 +163,12 @@ class SwitchGate:
         asked: Collection[Subject],
         dropped: Sequence[DroppedFiles],
     ) -> None:
-        decisions = FileDecisions(self._name, dropped)
+        decisions = FileDecisions(self._name, dropped, is_late=self._is_late())
         has = replace(has, files=frozenset(str(files) for files in dropped if not files.keys))
-        await self._unlist(decisions.in_question)
+        # Otherwise the remedy, which adds them to the setting, would have no effect.
+        await self._unlist([key for key in decisions.in_question if key not in self._app.shared])
         self._require_consent(decisions, find_losses(self._name, has, gets, asked))
+        await self._unlist(decisions.in_question)
         self._missing_columns = has.columns - gets.columns
         await decisions.remember_unwanted(self._deps.data, self._app)
         if kept := decisions.kept:
@@ -164,10 +178,19 @@ class SwitchGate:
         by_hand = join(("ood", "update", self._name))
         decisions.require_consent(others, self._app.shared, "restart", by_hand)
 
+    async def carry_late_files(self, release: Release, following: App) -> None:
+        """Let files follow the app that it has added since the comparison, if it can't stop."""
+        if self._is_late():
+            name, app, data = self._name, self._app, self._deps.data
+            dropped = await data.dropped(name, app, following, release, is_built=True)
+            if keys := FileDecisions(name, dropped, is_late=True).carried:
+                await data.carry_once(name, app, following, keys)
+
     def checking_start(self, release: str | None) -> AbstractContextManager[None]:
         """Check the app's files once more when a worker of ``release`` is up, but has no visitors.
 
         Only then is it known which files a start writes again, and others may be new by then.
+        The switch fails with :class:`LateFilesError` if it is to be repeated, which happens once.
         """
         deps, name, app, caller = self._deps, self._name, self._app, copy_context()
         is_checked = False
@@ -177,7 +200,13 @@ class SwitchGate:
             if is_checked or following.release != release or release == app.release:
                 return
             dropped = await deps.data.dropped_after_start(name, self._app, following)
-            caller.run(lambda: self._require_consent(FileDecisions(name, dropped), ()))
+            is_late = self._is_late() and not self._is_repeated
+            decisions = caller.run(FileDecisions, name, dropped, is_late=is_late)
+            caller.run(self._require_consent, decisions, ())
+            if keys := decisions.carried:
+                await deps.data.carry_once(name, self._app, following, keys)
+                self._is_repeated = True
+                raise LateFilesError(f"the new worker of {name} lacks {abbreviate_names(keys)}")
             is_checked = True
 
         return deps.checking(name, check)

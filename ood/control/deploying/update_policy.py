@@ -54,6 +54,7 @@ class UpdateSnapshotPolicy:
     :ivar has_losses: whether a stage has lost data.
     :ivar is_applied: whether a pending migration has run to its end.
     :ivar may_have_migrated: whether a stage with a pending migration has begun.
+    :ivar may_have_changed_data: whether that has, or a start that adapts tables.
     :ivar watches: each app's first check for lost data, which knows the old release's tables.
     """
 
@@ -84,6 +85,7 @@ class UpdateSnapshotPolicy:
         self._has_migrated = self._has_started = False
         self._ahead, self._is_ahead = AsyncExitStack(), False
         self.has_losses = self.is_applied = self.may_have_migrated = False
+        self.may_have_changed_data = False
         self.watches: dict[str, LossWatch] = {}
         self.digests: dict[str, str] = {}
         self.migration_seconds: list[float] = []

@@ -55,6 +55,7 @@ class DroppedFiles:
     :ivar keys: their paths as in the setting ``shared``, if a decision on them is to be remembered.
     :ivar can_keep: whether adding those to the setting would keep them.
     :ivar is_certain: false if the next release may write them again when it starts.
+    :ivar can_carry: whether the next release can get them as they are, without that setting.
     """
 
     names: str
@@ -63,6 +64,7 @@ class DroppedFiles:
     keys: tuple[str, ...] = ()
     can_keep: bool = False
     is_certain: bool = True
+    can_carry: bool = False
 
     def __str__(self) -> str:
         return f"{self.names} in {self.directory} ({self.reason})"

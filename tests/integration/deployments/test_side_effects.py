@@ -12,6 +12,7 @@ from urllib.request import ProxyHandler, Request, build_opener
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.model.deployment.release import SWITCHING
 from tests.support.http import get
 from tests.support.ood import wait_until
 from tests.support.sharedservice import shared_service
@@ -260,6 +261,36 @@ class LockFileTests(SideEffectCase):
         self.commit(self.locked("3", "one", "two"))
         self.ood("update", HOST)
         self.assertEqual(self.served()[0], "3")
+
+
+class ComponentTests(SideEffectCase):
+    locked = LockFileTests.locked
+
+    def setUp(self):
+        super().setUp()
+        self.api = f"api-{HOST}"
+        self.start(self.locked("1"))
+        self.ood("init", self.api, self.url, "-s", "installCommand", "true")
+        self.ood("config", "-a", self.api, "-s", "partOf", HOST)
+
+    def test_app_stops_before_its_component_migrates(self):
+        migrated = self.service.home / "apps" / self.api / "data/migrated"
+        self.ood("config", "-a", self.api, "-s", "releaseCommand", COUNTED)
+        self.commit(self.locked("2", "one"))
+        error, option = self.refused("update", HOST)
+        self.assertIn("package-lock.json doesn't match", error)
+        self.assertFalse(migrated.exists())
+        self.ood("update", HOST, *option)
+        self.assertEqual((self.served()[0], migrated.read_text()), ("2", "\n"))
+
+    def test_app_stops_before_its_component_switches(self):
+        release = self.service.json("status", HOST)["release"]
+        (self.service.home / "apps" / HOST / "releases" / release / "server.js").unlink()
+        write_sources(self.service.home / "apps" / HOST / "releases" / release, version("edited"))
+        self.commit(self.locked("2"))
+        done = self.service.run("update", HOST)
+        self.assertIn("--accept-loss", done.stderr)
+        self.assertNotIn(f"{self.api}: {SWITCHING}", done.stdout + done.stderr)
 
 
 class ColumnTests(SideEffectCase):

@@ -7,7 +7,7 @@ import re
 import shlex
 import subprocess
 
-from tests.integration.deployments.test_side_effects import HOST, SideEffectCase
+from tests.integration.deployments.test_side_effects import COUNTED, HOST, SideEffectCase
 from tests.support.http import get
 from tests.support.ood import wait_until
 from tests.support.terminal import Terminal
@@ -22,6 +22,7 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT)"""
 GENERATED = "fs.writeFileSync('config/started.js', `module.exports = { at: ${Date.now()} };`);"
 RESAVED = "if (fs.existsSync(file)) fs.writeFileSync(file, fs.readFileSync(file));"
+ONCE = "if (!fs.existsSync(file)) fs.writeFileSync(file, `secret = '${Math.random()}'`);"
 OWNED = "module.exports = { owner: 'ann' };"
 
 
@@ -33,13 +34,15 @@ def version(name, at_start=GENERATED):
     }
 
 
-class InstallerTests(SideEffectCase):
+class InstallerCase(SideEffectCase):
     if os.geteuid() != 0:
         skip = "only root can sandbox an app"
 
     def page(self, path="/"):
         return get(self.service.http_port, HOST, path).body.decode()
 
+
+class InstallerTests(InstallerCase):
     def set_up_app(self, at_start=GENERATED):
         self.start(version("1", at_start), "--user", "new")
         self.page("/setup/ann")
@@ -79,6 +82,18 @@ class InstallerTests(SideEffectCase):
             self.assertEqual(terminal.ended(), 0, terminal.seen)
         self.assertEqual(self.page(), f"2 {OWNED}")
 
+    def test_stop_leaves_a_path_in_shared_that_ood_has_put_there(self):
+        self.start(version("1"), "-s", "confine", "false")
+        self.page("/setup/ann")
+        self.update(version("2"))
+        shared = self.service.json("config", "-a", HOST)["shared"]
+        self.assertIn("config/local.js", shared)
+        self.commit(version("3") | {"config/local.js": "shipped"})
+        _, keep = self.refused("update", HOST)
+        self.assertEqual(self.service.json("config", "-a", HOST)["shared"], shared)
+        self.ood("update", HOST, *keep)
+        self.assertEqual(self.page(), f"3 {OWNED}")
+
     def test_app_that_is_added_again_is_asked_too(self):
         self.set_up_app()
         self.ood("delete", HOST, "--yes")
@@ -87,6 +102,31 @@ class InstallerTests(SideEffectCase):
         self.ood(*init, *shlex.split(re.search(r"-s shared \S+", error)[0]))
         self.ood("start", HOST)
         self.assertEqual(self.page(), f"1 {OWNED}")
+
+
+class LateFileTests(InstallerCase):
+    """It is too late to stop once the release command has run."""
+
+    def test_settings_written_during_the_migration_follow_until_the_next_update_asks(self):
+        self.start(version("1"), "--user", "new")
+        install = f"curl -s --noproxy '*' -H 'Host: {HOST}' 127.0.0.1:{self.service.http_port}"
+        migrating = {"ood.json": {"releaseCommand": f"{install}/setup/ann && {COUNTED}"}}
+        self.update(version("2") | migrating)
+        self.assertEqual(self.page(), f"2 {OWNED}")
+        self.commit(version("3") | migrating)
+        self.refused("update", HOST)
+        self.assertEqual((self.page(), self.migrations()), (f"2 {OWNED}", 1))
+
+    def test_secret_that_the_first_new_worker_generates_anew_is_kept(self):
+        self.start(version("1", ONCE), "--user", "new")
+        secret = self.page().split(" ", 1)[1]
+        migrating = {"ood.json": {"releaseCommand": COUNTED}}
+        self.update(version("2", ONCE) | migrating)
+        self.assertEqual(self.page(), f"2 {secret}")
+        self.assertEqual(self.service.json("problems")["problems"], [])
+        self.commit(version("3", ONCE) | migrating)
+        self.refused("update", HOST)
+        self.assertEqual(self.migrations(), 1)
 
 
 class OldSessionTests(SideEffectCase):
