@@ -84,6 +84,8 @@ class HandoverRecord(msgspec.Struct):
     :ivar edited: the edits that it has inherited.
     :ivar sealed: files that the app had changed before ood made them root's.
     :ivar unwanted: paths in the data directory that the administrator has chosen not to keep.
+    :ivar missing_code: the code that it lacks since it was replaced, with the place in
+        ``.set-aside`` of the current release's copy, if that was removed; None if unknown.
     """
 
     carried: dict[str, FileVersion] = {}
@@ -104,6 +106,7 @@ class HandoverRecord(msgspec.Struct):
     sealed: dict[str, FileVersion] = {}
     unwanted: list[str] = []
     empty: list[str] = []
+    missing_code: dict[str, str] | None = None
 
 
 class AttachmentRecord(msgspec.Struct):

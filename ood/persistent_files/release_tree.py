@@ -540,7 +540,13 @@ class ReleaseTree:
         """Return the mtimes of the outermost directories with files that the app may delete."""
         handover = self.handover
         committed = (posixpath.join(self.directory, key) for key in handover.committed)
-        known = (*handover.carried, *handover.linked, *handover.empty, *committed)
+        known = (
+            *handover.carried,
+            *handover.linked,
+            *handover.empty,
+            *committed,
+            *handover.originals,
+        )
         directories = {".", *(above for path in known for above in parents(path))}
         outermost = sorted(directories, key=lambda path: (path.count("/"), path))[:WATCHED_MAX]
         return [status and status.st_mtime_ns for status in map(self.tree.status, outermost)]

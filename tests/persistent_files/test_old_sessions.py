@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from pathlib import Path
 
 from twisted.internet import reactor
@@ -14,6 +15,7 @@ from tests.persistent_files.test_handover import HandoverCase, put, save
 from tests.support.app_data import make_app_data
 
 SHIPPED = ("docs/manual.pdf",)
+CODE = ("install.js", "admin/debug.js", "dist/main.js")
 
 
 class OldSessionTests(HandoverCase):
@@ -109,6 +111,33 @@ class OldSessionTests(HandoverCase):
         (session / "inbox").rmdir()
         self.wait()
         self.assert_lacks(*SHIPPED, "inbox")
+
+    def begin_with_code(self) -> Path:
+        """Return the release of a session that is two updates old."""
+        session = self.update(*CODE)
+        self.sessions.append(session.name)
+        (session / "install.js").unlink()
+        self.update(*CODE)
+        self.update(*CODE)
+        return session
+
+    def test_code_is_deleted_unless_an_update_has_restored_it_or_a_tool_makes_it(self) -> None:
+        session = self.begin_with_code()
+        shutil.rmtree(session / "admin")
+        shutil.rmtree(session / "dist")
+        self.wait()
+        self.assert_lacks("admin")
+        self.assert_has("install.js", "dist/main.js", text="version 3")
+
+    def test_code_that_a_session_moves_away_and_back_returns(self) -> None:
+        session = self.begin_with_code()
+        away = session.parent / "away"
+        (session / "admin/debug.js").rename(away)
+        self.wait()
+        self.assert_lacks("admin/debug.js")
+        away.rename(session / "admin/debug.js")
+        self.wait()
+        self.assert_has("admin/debug.js", text="version 3")
 
     def test_deletion_in_a_session_that_was_idle_for_hours_is_prompt(self) -> None:
         session = self.begin("uploads/a.png", "uploads/b.png")

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from ood.model.data.persistent_files import FileVersion
+from contextlib import suppress
+
+from ood.detect.core.framework_caches import cache_predicate
+from ood.model.data.persistent_files import ASIDE, FileVersion
 from ood.persistent_files.core.file_changes import (
     belongs_to_release,
+    is_build_output,
+    is_code,
     is_link,
     is_same_version,
+    is_within,
     parents,
 )
+from ood.persistent_files.records import is_installed_file
 from ood.persistent_files.release_tree import ReleaseTree
 
 DELETED = "because the app deleted them"
@@ -86,10 +93,48 @@ def repeat_late_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
                 _set_aside(target, place, source)
         handover.carried.pop(path, None)
     delete_shipped(source, target)
+    if is_commanded and not source.app_files.sandboxed:
+        _repeat_code_deletions(source, target)
     for path in sorted(handover.empty, reverse=True):
         if source.tree.status(path) is None:
             handover.empty.remove(path)
             _remove_parents(target, f"{target.counterpart(path, source)}/", source)
+
+
+def missing_code(release: ReleaseTree) -> set[str]:
+    """Return the source files that were deleted from a release; a tool may replace the others."""
+    gone = [*filter(is_code, release.shipped.keys() - release.files.keys())]
+    if not gone:
+        return set()
+    is_cache = cache_predicate(release.shipped)
+    hidden = {*release.links, *release.handover.displaced, *release.caches}
+    return {
+        path
+        for path in gone
+        if not (is_installed_file(path) or is_build_output(path) or is_cache(path))
+        if not is_within(path, hidden) and release.tree.status(path) is None
+    }
+
+
+def _repeat_code_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
+    """Set aside the code of ``target`` that a command has deleted in ``source`` since the handover.
+
+    It returns if the command creates the file again, as an upload or an editor may.
+    """
+    known, app_files = source.handover.missing_code, source.app_files
+    if known is None:
+        return
+    for path in sorted(missing_code(source) - known.keys()):
+        place, kept = target.counterpart(path, source), None
+        if target.tree.version(place) is not None:
+            kept = app_files.set_aside(target.tree, place, DELETED, move=True)
+            _remove_parents(target, place, source)
+        known[path] = kept or ""
+    for path in [*filter(source.tree.status, known)]:
+        kept, place = known.pop(path), target.counterpart(path, source)
+        if is_within(kept, [f"{ASIDE}/{target.name}"]) and target.tree.status(place) is None:
+            with suppress(FileNotFoundError):  # somebody has tidied up
+                target.tree.move_from(app_files.data, kept, place)
 
 
 def _set_aside(target: ReleaseTree, place: str, source: ReleaseTree) -> None:

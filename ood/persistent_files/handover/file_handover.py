@@ -262,6 +262,7 @@ class FileHandover:
             self.take_from(old, parked)
             old.handover.carried, old.handover.placed, old.handover.aside = {}, {}, {}
             old.handover.inodes, old.handover.deleted, old.handover.empty = {}, [], []
+            old.handover.missing_code = dict.fromkeys(deletions.missing_code(old), "")
             new.handover.unwanted = old.handover.unwanted
             old.save()
         paths = [path for path in self._paths if path.rstrip("/") in parked]
