@@ -28,7 +28,8 @@ def _outage(risk: responses.LossRisk) -> str:
     if risk["outage"] == FAILOVER:
         return f"fails over to {risk['standby']}"
     if risk["outage"] == DOWN:
-        return f"is down ({risk['standby']} can't take over)" if risk["standby"] else "is down"
+        why = f": {risk['gap']}" if risk["gap"] else ""
+        return f"is down ({risk['standby']} can't take over{why})" if risk["standby"] else "is down"
     return "stays up"
 
 

@@ -225,7 +225,7 @@ class Standbys(BackgroundService):
             if app in self._deps.store.document.apps:
                 yield self._choice(standby)
             return
-        if not status.in_sync:
+        if not status.in_sync and status.reason != status.gap:  # a gap has its own trouble
             yield Trouble(
                 kind="standby",
                 subject=app,
@@ -245,6 +245,8 @@ class Standbys(BackgroundService):
             f"{app} is down: {status.reason}. It last ran on {status.leader}, and the copy on "
             f"{status.standby} may lack rows."
         )
+        if status.gap:
+            cause += f" That copy is incomplete: {status.gap}."
         if time := current_at(self._deps.home.path, standby):
             cause += f" The copy on {me} {describe_age(time, wall_time())}."
         command = f"ood standby remove {quote(app)} --force"

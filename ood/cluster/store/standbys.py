@@ -34,6 +34,7 @@ class LagReport(msgspec.Struct, frozen=True):
     :ivar term: the revision of the reporter's leader key.
     :ivar machine: the reporter; empty if its version reports none of the following.
     :ivar gap: a requirement that is no longer met.
+    :ivar omitted: why the other member lacks a part of the data altogether; empty if it doesn't.
     :ivar off_site: the time up to which the app's data is in an off-site backup.
     """
 
@@ -43,6 +44,11 @@ class LagReport(msgspec.Struct, frozen=True):
     gap: str = ""
     deployment: UnfinishedDeployment | None = None
     off_site: datetime | None = None
+    omitted: str = ""
+
+    def bars(self, member: str) -> bool:
+        """Whether a member must not take over, because it would serve without some of the data."""
+        return bool(self.omitted) and member != self.machine
 
 
 class _SyncKey(msgspec.Struct):
@@ -104,6 +110,14 @@ class StandbyRecords:
             return True
         return not (shared.pinned or self.patroni_key(standby, "sync").value)
 
+    def may_lead(self, standby: Standby, member: str, report: LagReport | None) -> bool:
+        """Whether a member may hold the leader key, given the latest record and report."""
+        if self.is_forgotten(standby):
+            return False
+        if standby.pinned:
+            return standby.pinned == member
+        return report is None or not report.bars(member) or self.leader(standby) == member
+
     def status(self, app: str) -> StandbyStatus | None:
         """Return the state of an app's standby; None if it has none."""
         return self.describe(self.by_app[app]) if app in self.by_app else None
@@ -115,14 +129,16 @@ class StandbyRecords:
         other = standby.other(leader)
         reason = self._reason(standby, leader, other)
         answering = self._members.answering
-        is_stranded = leader not in answering and self.synchronous(standby) != other
+        report = self.lags.get(standby.id, LagReport(0, ""))
+        can_take_over = self.synchronous(standby) == other and not report.bars(other)
+        is_stranded = leader not in answering and not can_take_over
         return StandbyStatus(
             app=standby.app,
             leader=leader,
             standby=other,
             in_sync=not reason,
             reason=reason,
-            gap=self.lags[standby.id].gap if standby.id in self.lags else "",
+            gap=report.gap,
             needs_choice=bool(answering) and (is_stranded or self.is_forgotten(standby)),
         )
 
@@ -138,5 +154,6 @@ class StandbyRecords:
             (not term, "PostgreSQL has no leader"),
             (report.term != term, f"{leader} is taking over"),
             (self.synchronous(standby) != other, f"PostgreSQL on {other} hasn't caught up"),
+            (report.omitted, report.omitted),
         )
         return next((reason for is_so, reason in faults if is_so), report.reason)

@@ -71,7 +71,7 @@ class StandbyStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar in_sync: whether the standby could take over now, with every committed row.
     :ivar reason: why it isn't in sync.
     :ivar needs_choice: whether the app is down until its leader returns or a copy is chosen.
-    :ivar gap: a requirement that is no longer met, so that a failover may lose data even in sync.
+    :ivar gap: a requirement that is no longer met.
     """
 
     app: str

@@ -133,6 +133,27 @@ class LeaderTests(TestCase):
         await ask("lease/keepalive", ID=lease)
         self.assertEqual(member.expires, 0)
 
+    async def test_standby_that_lacks_some_data_leaves_the_choice_to_the_administrator(
+        self,
+    ) -> None:
+        members = SimpleNamespace(me="two", answering={"one", "two"})
+        records = StandbyRecords(self.values, members, SimpleNamespace(document=DOCUMENT))
+        ReplicatedStore(self.values).watch(STANDBYS, records.apply)
+        await self.write(m.put(LEADER, b"one"), m.put(SYNC, b'{"sync_standby": "two"}'))
+        standby = replace(STANDBY, etcd=self.values.mirror.cluster)
+        await publish(records, standby, "one")
+        term = records.patroni_key(standby, "leader").mod_revision
+        for omitted in ("", "it has an SQLite file"):
+            report = LagReport(term, "", machine="one", gap="any", omitted=omitted)
+            records.lags[standby.id], members.answering = report, {"one", "two"}
+            self.assertEqual(records.describe(standby).reason, omitted)
+            members.answering = {"two"}
+            self.assertEqual(records.describe(standby).needs_choice, bool(omitted))
+            self.assertEqual(records.may_lead(standby, "two", report), not omitted)
+        await self.write(m.delete(LEADER))
+        self.assertTrue(records.may_lead(standby, "one", report))
+        self.assertFalse(records.may_lead(standby, "two", report))
+
     async def test_patronis_keys_decide_which_copy_may_be_used(self) -> None:
         members = SimpleNamespace(me="two", answering={"one", "two"})
         records = StandbyRecords(self.values, members, SimpleNamespace(document=DOCUMENT))

@@ -52,6 +52,11 @@ FLUSH_PAUSE_SECONDS = 0.2
 """Pause after a failed copy, doubled each time: the peer may still be setting up its side."""
 
 
+def _consequence(gap: requirements.RequirementError) -> str:
+    effect = "can't fail over" if gap.omits_data else "may not work after a failover"
+    return f"{effect}: {gap.reason}"
+
+
 class StandbyCommands:
     """Carries out ``ood standby`` on the app's member."""
 
@@ -186,12 +191,12 @@ class StandbyCommands:
             return ""
         await copy.inspect()
         if copy.gap:
-            return f"a failover may lose data: {copy.gap.reason}"
+            return f"{name} {_consequence(copy.gap)}"
         new = await self._deps.facts(name, self._deps.store.document.app(name))
         if new.databases.imports_sqlite:
             old = await self._deps.facts(name, before)
             if not old.databases.imports_sqlite:
-                return "this release uses SQLite, whose rows a failover may lose"
+                return "this release uses SQLite, with which the app can't fail over"
         return ""
 
     def unmet_requirements(self, app: str) -> Iterator[Trouble]:
@@ -209,7 +214,7 @@ class StandbyCommands:
             )
 
         if (copy := self.copies.by_app.get(app)) and (gap := copy.gap):
-            yield trouble("gap", f"A failover of {app} may lose data: {gap.reason}.", gap)
+            yield trouble("gap", f"{app} {_consequence(gap)}.", gap)
         try:
             requirements.check_voters(self._cluster, app)
         except requirements.RequirementError as error:

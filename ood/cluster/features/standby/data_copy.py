@@ -6,8 +6,10 @@ import shutil
 from collections.abc import Callable
 from contextlib import suppress
 from enum import Enum, auto
+from typing import TypeVar
 
 import msgspec
+from msgspec.structs import replace
 from twisted.internet.defer import CancelledError, TimeoutError
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
@@ -32,6 +34,8 @@ from ood.common.clock import Condition
 from ood.control.dependencies import with_app_values
 from ood.errors import OodError
 from ood.model.cluster.standbys import STANDBYS_DIRECTORY, Standby
+
+T = TypeVar("T")
 
 MARGIN_SECONDS = 3.0
 """A leader is killed this long before its lease can expire, to allow for a busy server."""
@@ -155,11 +159,16 @@ class DataCopy:
     # -- for the gateway
 
     async def may_lead(self) -> bool:
-        key = APPS + self.app
-        found = (await self._cluster.shared.read(key)).get(key)
-        if found is None or self._records.is_forgotten(self.standby):
+        found = await self._read(APPS + self.app, Standby)
+        if found is None or found.id != self.standby.id:
             return False
-        return msgspec.json.decode(found, type=Standby).pinned in {"", self.me}  # noqa: TID251 - ood's own
+        report = await self._read(LAGS + found.id, LagReport)
+        return self._records.may_lead(replace(self.standby, pinned=found.pinned), self.me, report)
+
+    async def _read(self, key: str, kind: type[T]) -> T | None:
+        """Read a shared value from etcd itself, which is never out of date."""
+        found = (await self._cluster.shared.read(key)).get(key)
+        return None if found is None else msgspec.json.decode(found, type=kind)  # noqa: TID251 - ood's own
 
     def extend(self, expires: float) -> None:
         if self._is_only_copy and self.app not in self._records.by_app:
@@ -283,6 +292,9 @@ class DataCopy:
             deps.interruptions.adopt(self.app, report.deployment)
             if report.off_site:
                 deps.backups.inherit(self.app, report.off_site)
+        elif report and report.gap and self.gap is None and self._role is Role.NONE:
+            # Its own report, from before a restart of ood, holds until the next inspection.
+            self.gap = RequirementError(self.app, report.gap, omits_data=bool(report.omitted))
 
     def _save(self, standby: Standby) -> None:
         path = self._directory / RECORD_FILE
@@ -310,20 +322,21 @@ class DataCopy:
         term = self._records.patroni_key(self.standby, "leader").mod_revision
         report = LagReport(
             term,
-            self._lag(),
+            next(filter(None, (replica.lag() for replica in self.replicas)), ""),
             machine=self.me,
             gap=self.gap.reason if self.gap else "",
             deployment=self._deps.interruptions.unfinished(self.app),
             off_site=self._deps.backups.off_site(self.app),
+            omitted=self._omitted(),
         )
         if self.leads and report != self._records.lags.get(self.standby.id):
             await self._cluster.shared.put({LAGS + self.standby.id: msgspec.json.encode(report)})
 
-    def _lag(self) -> str:
+    def _omitted(self) -> str:
         for login in self._databases.stored(self.app):
             if not login.external and login.engine not in self.standby.engines:
                 return f"its {login.engine} database is newer than the standby, and isn't copied"
-        return next(filter(None, (replica.lag() for replica in self.replicas)), "")
+        return self.gap.reason if self.gap and self.gap.omits_data else ""
 
     async def _announce(self) -> None:
         assert self._databases.others is not None
@@ -365,9 +378,7 @@ class DataCopy:
 
     async def _await_removal(self) -> None:
         """Keep Patroni stopped until it is decided which copy stays; then carry that out."""
-        key = REMOVALS + self.standby.id
-        found = (await self._cluster.shared.read(key)).get(key)
-        removal = None if found is None else msgspec.json.decode(found, type=Removal)  # noqa: TID251 - ood's own
+        removal = await self._read(REMOVALS + self.standby.id, Removal)
         if removal is None and self._is_superseded():
             removal = Removal(keeper="", forced=True)
         is_kept = removal is not None and removal.keeper == self.me

@@ -74,11 +74,13 @@ class RequirementError(ConflictError):
     """An app or its servers don't meet a requirement.
 
     :ivar reason: a clause that says which.
+    :ivar omits_data: whether the app has data that a standby doesn't get.
     """
 
-    def __init__(self, app: str, reason: str, hint: Hint = "") -> None:
+    def __init__(self, app: str, reason: str, hint: Hint = "", *, omits_data: bool = False) -> None:
         super().__init__(f"{app} can't have a standby: {reason}", (*remedies_of(hint), MANUAL))
         self.reason = reason.encode(errors="replace").decode()  # it may name the app's files
+        self.omits_data = omits_data
 
 
 def check_voters(cluster: ClusterContext, app: str) -> None:
@@ -148,13 +150,15 @@ async def check_app(deps: FeatureDependencies, name: str, me: str) -> None:
     trees, account = app_trees(deps.home.apps, name, app), find_account(app.user, app.group)
     for path in await deferToThread(find_databases, [*trees.values()], account):
         hint = "have the developer move that data to PostgreSQL, and then delete the file"
-        raise RequirementError(name, f"SQLite can't be copied while it is in use ({path})", hint)
+        reason = f"SQLite can't be copied while it is in use ({path})"
+        raise RequirementError(name, reason, hint, omits_data=True)
     _check_databases(deps, name)
     if app.machines != (me,):
         pin = setting_remedy("run it beside its database", name, "machines", me, then="")
         raise RequirementError(name, "it runs on several servers", pin)
     for path in deps.archives.mounts(name):
-        raise RequirementError(name, f"{path} is a mount point, which isn't copied")
+        reason = f"{path} is a mount point, which isn't copied"
+        raise RequirementError(name, reason, omits_data=True)
     for other, shared in (await deps.archives.apps_sharing_data(name)).items():
         raise RequirementError(name, f"it shares {shared} with {other}")
 
@@ -168,9 +172,10 @@ def _check_databases(deps: FeatureDependencies, app: str) -> None:
     for login in local:
         title = databases.engine(login.engine).title
         if login.engine not in ENGINES:
-            raise RequirementError(app, f"{title} isn't covered, only PostgreSQL and Redis")
+            reason = f"{title} isn't covered, only PostgreSQL and Redis"
+            raise RequirementError(app, reason, omits_data=True)
         if login.external:
-            raise RequirementError(app, f"ood doesn't manage its {title} database")
+            raise RequirementError(app, f"ood doesn't manage its {title} database", omits_data=True)
     if all(login.engine != "postgres" for login in local):
         reason = "it has no PostgreSQL database on its server, whose leader it would follow"
         raise RequirementError(
