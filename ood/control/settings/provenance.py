@@ -94,9 +94,12 @@ def with_release(
     """
     base = without_release(app)
     plain, origins = to_plain(base), dict(base.origins)
+    # A release of a deleted app in its own directory has detected no script: that app had one.
+    own_script = {SCRIPT: release.script} if release.script and base.script is None else {}
+    found = {**own_script, **release.found}
     supplied = {
         stored_key(APP_KEYS, plain, key): (value, origin)
-        for values, origin in ((release.found, FOUND), (release.config, release.config_file))
+        for values, origin in ((found, FOUND), (release.config, release.config_file))
         for key, value in _entries(values, origin)
         if not base.clone_of or clone_takes_from_release(key)
         if not base.is_removed(key)

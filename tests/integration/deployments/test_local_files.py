@@ -145,6 +145,18 @@ class OwnDirectoryTests(LocalFilesCase):
         self.write("second")
         self.switch("v2", "deploy")
 
+    def test_app_that_is_added_again_returns_to_a_release_of_the_imported_one(self) -> None:
+        self.check_out()
+        self.start()
+        self.switch("v1", "update")
+        self.output("delete", "--yes")
+        self.commit("v2")
+        self.output("init", self.url)
+        self.output("start")
+        del self.expected["home"]
+        self.switch("v1", "rollback")
+        self.switch("v2", "deploy")
+
     def test_directory_without_git_keeps_its_data_and_its_new_source(self) -> None:
         self.check_out(with_git=False)
         self.start()

@@ -74,6 +74,6 @@ class HazardActions(SourceActions):
         options = ("--env", f"SITE_APP={name}", "--database", "none", "--yes")
         self._terminal.require(self._run("init", name, site.address(Kind.GIT), *options))
         outcome = self._run("start", name)
+        site.releases.pop("cwd", None)  # the new app never ran there
         site.export()
         yield from self._expect_new(outcome, version)
-        site.releases = {site.live: self._live}  # the others need the deleted app's settings
