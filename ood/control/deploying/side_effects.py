@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import AbstractContextManager
 from contextvars import copy_context
+from functools import partial
 from shlex import join
 
 from msgspec.structs import replace
@@ -13,6 +14,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.file_decisions import FileDecisions
 from ood.control.records.columns import MissingColumns, columns_in
 from ood.control.settings.provenance import configure_for_release, with_persistent_paths
+from ood.deploy.releases.dropped_patches import Version, dropped_patches
 from ood.detect.schema.facts import ADAPTS, MIGRATES
 from ood.errors import OodError
 from ood.events.action_log import on_own_initiative
@@ -141,15 +143,24 @@ class SwitchGate:
     async def check_rollback(self, release: Release | None) -> None:
         """Ask for consent to what another release, or the app's own directory, would lose."""
         earlier, _ = configure_for_release(self._name, self._app, release)
+        patches = await self._dropped_patches(release, earlier)
         if self._app.stays_in_checkout:  # its settings and data stay as they are
             has, gets = await self._with_columns(Holdings(), Holdings(), release)
-            await self._decide(has, gets, (), ())
+            await self._decide(has, gets, (), (), patches)
             return
         app = self._app
         dropped = await self._deps.data.dropped(self._name, app, earlier, release, is_built=True)
         has, gets = await self._with_columns(holdings_of(app), holdings_of(earlier), release)
         asked = asked_by_rollback(is_undo=self.is_later_version(release))
-        await self._decide(has, gets, asked, dropped)
+        await self._decide(has, gets, asked, dropped, patches)
+
+    async def _dropped_patches(self, release: Release | None, earlier: App) -> list[Loss]:
+        name, app, placed = self._name, self._app, self._deps.releases.placed
+        now = Version(self._current, placed(name, app).cwd)
+        then = Version(release, placed(name, earlier).cwd)
+        find = partial(dropped_patches, name, self._releases, now, then, app.acknowledged)
+        losses: list[Loss] = await self._deps.in_thread(find)
+        return losses
 
     def is_later_version(self, release: Release | None) -> bool:
         if release is None or self._current is None:
@@ -162,12 +173,13 @@ class SwitchGate:
         gets: Holdings,
         asked: Collection[Subject],
         dropped: Sequence[DroppedFiles],
+        others: Sequence[Loss] = (),
     ) -> None:
         decisions = FileDecisions(self._name, dropped, is_late=self._is_late())
         has = replace(has, files=frozenset(str(files) for files in dropped if not files.keys))
         # Otherwise the remedy, which adds them to the setting, would have no effect.
         await self._unlist([key for key in decisions.in_question if key not in self._app.shared])
-        self._require_consent(decisions, find_losses(self._name, has, gets, asked))
+        self._require_consent(decisions, [*find_losses(self._name, has, gets, asked), *others])
         await self._unlist(decisions.in_question)
         self._missing_columns = has.columns - gets.columns
         await decisions.remember_unwanted(self._deps.data, self._app)

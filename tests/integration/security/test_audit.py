@@ -322,13 +322,25 @@ class UpdateTests(AuditTestCase):
         self.secure()
         self.assertEqual(self.served(), FIXED)
 
+    def loss_of_patch(self, *arguments: str) -> list[str]:
+        """Return the option that a rollback asks for, once the app is unlocked."""
+        errors = []
+
+        def is_refused() -> bool:
+            errors.append(self.service.run("rollback", self.name, *arguments).stderr)
+            return "vulnerable again" in errors[-1]
+
+        wait_until(is_refused, "the rollback stops")
+        self.assertEqual(self.served(), FIXED)
+        return re.findall(r"--accept-loss \S+", errors[-1])[0].split()
+
     def test_app_in_its_own_directory_gets_a_release_and_can_return(self) -> None:
         self.run_in_source("npm", "install", "--no-audit")
         self.service.add(self.name, self.source)
         holes.publish_holes(self.registry)
         self.secure()
         self.assertEqual(self.served(), FIXED)
-        self.service.ood("rollback", self.name, "cwd")
+        self.service.ood("rollback", self.name, "cwd", *self.loss_of_patch("cwd"))
         self.assertEqual(self.served(), BEFORE)
         wait_until(self.findings, "the holes are back")
 
@@ -382,7 +394,7 @@ class UpdateTests(AuditTestCase):
         holes.publish_holes(self.registry)
         self.service.ood("deploy", self.name)
         wait_until(lambda: self.served() == FIXED, "the holes are closed")
-        wait_until(lambda: not self.service.run("rollback", self.name).returncode, "it is unlocked")
+        self.service.ood("rollback", self.name, *self.loss_of_patch())
         wait_until(self.findings, "the holes are back")
         self.service.ood("deploy", self.name)  # would be refused during another update
         self.assertEqual(self.served(), BEFORE)
