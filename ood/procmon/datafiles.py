@@ -16,7 +16,7 @@ import msgspec
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.model.data.persistent_files import Storage, WorkerFiles
 from ood.model.document import App
-from ood.procmon.core.fileuse import PATHS_MAX, FileUse
+from ood.procmon.core.fileuse import PATHS_MAX, FileUse, looks_like_data_file
 from ood.procmon.crashes.evidence import read_worker_file
 from ood.procmon.rewrites import RewriteHistory
 from ood.system.open_files import writable_files
@@ -222,8 +222,11 @@ class DataFileDetector:
         )
 
     def expects_first_save(self, report: FileUseReport, settings: App) -> bool:
-        """Whether such a worker also handles its stop signal, so that its exit is worth a wait."""
-        return self._may_create_data(report, settings) and bool(report.use.suspects())
+        """Whether a worker may well save data as it stops, so that its exit is worth a wait."""
+        suspects = report.use.suspects()
+        if any(map(looks_like_data_file, suspects - {*self._kept.record.cleared})):
+            return self._is_enforced()
+        return self._may_create_data(report, settings) and bool(suspects)
 
     def _has_unwatched(self) -> bool:
         return any(report.has_served and not report.use.is_watched for report in self._reports)

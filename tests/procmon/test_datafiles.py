@@ -127,11 +127,20 @@ class DataFileTests(RollTestCase):
         self.assertEqual(self.serving(), new.pid)
         self.assertEqual(self.candidate().pid, self.serving())
 
-    def test_new_worker_is_replaced_if_a_slow_old_one_saves_after_the_switch(self) -> None:
+    def test_requests_wait_for_a_slow_exit_of_a_worker_that_has_loaded_a_data_file(self) -> None:
         old, new = self.running(*MAY_SAVE), self.candidate(*MAY_SAVE)
         self.clock.advance(HOLD_SECONDS)
-        self.assertEqual(self.serving(), new.pid)
+        self.assertIsNone(self.serving())
         old.report(STORE)
+        self.leave(old)
+        self.assert_third_worker_follows(new)
+
+    def test_new_worker_is_replaced_if_a_slow_old_one_saves_after_the_switch(self) -> None:
+        uses = ("loaded config.json", "traps")
+        old, new = self.running(*uses), self.candidate(*uses)
+        self.clock.advance(HOLD_SECONDS)
+        self.assertEqual(self.serving(), new.pid)
+        old.report("store config.json")
         self.leave(old)
         self.assert_third_worker_follows(new)
 

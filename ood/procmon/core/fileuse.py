@@ -6,6 +6,7 @@ The app can write anything there, so these paths are only ever opened as the app
 from __future__ import annotations
 
 import posixpath
+import re
 
 from ood.detect.core.file_roles import is_cache, is_list_of_logs, may_be_data
 from ood.model.data.persistent_files import MANIFESTS
@@ -36,6 +37,14 @@ PATHS_MAX = 1_000
 """Paths to keep of each kind: twice what one process reports."""
 PATH_LENGTH_MAX = 200
 """Characters to keep of a path's end."""
+DATA_SUFFIXES = (".json", ".yaml", ".yml", ".csv", ".txt", ".db", ".dat")
+_OF_TOOLS = re.compile(r"config|node_modules/|^\.")
+
+
+def looks_like_data_file(path: str) -> bool:
+    """Whether a file is named like those in which apps save their state."""
+    is_of_tool = posixpath.basename(path) in MANIFESTS or _OF_TOOLS.search(path) is not None
+    return path.endswith(DATA_SUFFIXES) and may_be_data(path) and not is_of_tool
 
 
 class FileUse:
@@ -115,14 +124,8 @@ class FileUse:
     @property
     def lacks_data_file(self) -> bool:
         """Whether it started without a JSON file of its own, which it may create at any time."""
-        return any(
-            path.endswith(".json")
-            and not path.startswith(("/", "."))
-            and not any(word in path for word in ("config", "node_modules/"))
-            and posixpath.basename(path) not in MANIFESTS
-            and may_be_data(path)
-            for path in self._paths[MISSED]
-        )
+        own = (path for path in self._paths[MISSED] if not path.startswith("/"))
+        return any(path.endswith(".json") and looks_like_data_file(path) for path in own)
 
     def suspects(self) -> set[str]:
         """Return the files that the worker may save on exit."""
