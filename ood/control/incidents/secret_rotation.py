@@ -9,14 +9,16 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
-from shlex import quote
+from shlex import join, quote
 
 from ood.control.controller import Controller
 from ood.control.settings.generated_secrets import generated_variables
 from ood.databases.service import Databases
-from ood.errors import Fault, InvalidError, OodError
+from ood.errors import Fault, InvalidError, OodError, Remedy
+from ood.events.consent import require_consent
 from ood.interfaces import IStore
 from ood.model.apps.variables import ACTIONS_KEY
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import Document
 from ood.model.logins import Login
 from ood.model.secret_values import new_secret_value, with_own_variables
@@ -96,10 +98,11 @@ class SecretRotation:
             problem = f"{variable} is not an environment variable that ood generated for {name}"
             raise InvalidError([Fault("keep", problem, ", ".join(known))])
         async with self._controller.locked(*names):
+            rotated = {app: [each for each in generated[app] if each not in keep] for app in names}
+            await self._check_data_keys(name, rotated, keep)
             self._files.begin_rotation(name)
             for app in names:
-                variables = [variable for variable in generated[app] if variable not in keep]
-                await self._rotate(app, variables, progress)
+                await self._rotate(app, rotated[app], progress)
             for app in dict.fromkeys(progress.stale):
                 await self._restart(app, progress)
             self._files.end_rotation(name)
@@ -112,6 +115,28 @@ class SecretRotation:
             failed=tuple(progress.failed),
             notes=tuple(progress.notes),
         )
+
+    async def _data_keys(self, name: str) -> set[str]:
+        facts = await self._controller.deps.facts(name, self._store.document.app(name))
+        return {*facts.variables.protecting_data}
+
+    async def _check_data_keys(
+        self, name: str, rotated: Mapping[str, Collection[str]], keep: Collection[str]
+    ) -> None:
+        """Ask for consent before replacing keys with which the apps' code encrypts data."""
+        losses, kept = [], {*keep}
+        for app, variables in rotated.items():
+            if variables and (keys := (await self._data_keys(app)).intersection(variables)):
+                text = (
+                    f"it can't read the data that it has protected with {', '.join(sorted(keys))}"
+                )
+                losses.append(Loss(app, "keys", text))
+                kept |= keys
+        options = (word for variable in sorted(kept) for word in ("--keep", variable))
+        others = Remedy(
+            "to rotate the other secrets", join(("ood", "rotate-secrets", name, *options))
+        )
+        require_consent(losses, instead=[others])
 
     async def _rotate(self, name: str, variables: Collection[str], progress: _Progress) -> None:
         with progress.step(f"can't rotate the webhook secret of {name}"):
@@ -140,7 +165,7 @@ class SecretRotation:
         previous = {variable: app.env[variable] for variable in variables}
         file = self._files.keep_previous(name, previous)
         # A backup can't be read without the keys that have encrypted its data or its build.
-        needed = {*(await self._controller.deps.facts(name, app)).variables.protecting_data}
+        needed = await self._data_keys(name)
         self._files.retire(previous[each] for each in previous.keys() - needed - {ACTIONS_KEY})
         values = {variable: new_secret_value(variable) for variable in variables}
         await self._store.update(lambda document: _with_variables(document, name, values))

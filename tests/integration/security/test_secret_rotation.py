@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 from typing import Any
 
@@ -115,7 +116,11 @@ class VariableTests(RenewalCase):
         first = self.ask()["env"]
         (key := service.directory / "key").write_text("correct horse battery staple")
         service.ood("backup", "--to", str(service.directory / "backups"), "--key-file", str(key))
-        service.ood("rotate-secrets", "wiki", "--yes")
+        error = service.run("rotate-secrets", "wiki", "--yes").stderr
+        self.assertIn("ood rotate-secrets wiki --keep APP_KEY", error)
+        self.assertEqual(self.ask()["env"], first)
+        accept = re.findall(r"(--accept-loss) (\S+)", error)[0]
+        service.ood("rotate-secrets", "wiki", "--yes", *accept)
         rotated = self.ask()["env"]
         self.assertNotEqual(rotated["APP_KEY"], first["APP_KEY"])
 
