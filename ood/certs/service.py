@@ -71,6 +71,7 @@ class CertificateService(Service):
         self._manager: CertificateManager | None = None
         self._plan = EMPTY_PLAN
         self._disabled = False
+        self._other_tokens: Mapping[str, bytes] = {}
         self._bound: tuple[str, int] | None = None
         self._settings = Settings()
         self._subscribers: list[tuple[Callable[[], None], Callable[[], None]]] = []
@@ -182,8 +183,17 @@ class CertificateService(Service):
     def validations(self) -> tuple[Mapping[str, bytes], Mapping[str, Certificate]]:
         """Return the answers to a CA's challenges: by token, and certificates by name."""
         if self._manager is None:
-            return {}, {}
-        return self._manager.http.answers, self._manager.tls.certificates()
+            return self._other_tokens, {}
+        return {
+            **self._other_tokens,
+            **self._manager.http.answers,
+        }, self._manager.tls.certificates()
+
+    def serve_tokens(self, answers: Mapping[str, bytes]) -> None:
+        """Set the answers that are served beside those to a CA's challenges, by token."""
+        if answers != self._other_tokens:
+            self._other_tokens = answers
+            self._validating()
 
     def subscribe(self, changed: Callable[[], None], validating: Callable[[], None]) -> None:
         """Call ``changed`` when :meth:`served` changes, ``validating`` when :meth:`validations`

@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 
 from ood.api.publiclistener import PublicListener
 from ood.api.site import Api
+from ood.backups.moves.service import Moves
 from ood.common.home import StateDirectory
 from ood.common.paths import MEMBER_FILE, NOTIFY_DIRECTORY, PASSIVE_FILE
 from ood.composition.app_state import AppStateSubsystem
@@ -28,7 +29,6 @@ from ood.control.controller import Controller
 from ood.control.renames.files import FileRenamer
 from ood.control.renames.service import RenameService
 from ood.control.settings.recording import RecordingStore
-from ood.interfaces import IStore
 from ood.model.deployment.public_url import USUAL_PORTS, public_url
 from ood.model.document import App
 from ood.net.systemd import SystemdNotifier
@@ -66,6 +66,7 @@ class Subsystems:
     controller: Controller
     state: AppStateSubsystem
     cloning: CloneSubsystem
+    moves: Moves
     in_place: InPlaceUpgrade
     api: Api
     public: PublicListener
@@ -96,7 +97,7 @@ class Subsystems:
             self.machine_name,
             LastGoodDocument(home.path).read(),
         )
-        self.store: IStore = GuardedStore(recording, lambda: self.controller.deps)
+        self.store = GuardedStore(recording, lambda: self.controller.deps)
         self.records = RecordsSubsystem(
             base,
             self.store,
@@ -150,6 +151,7 @@ class Subsystems:
             state=self.state,
             notifier=self.notifier,
             upgrade=self.upgrade,
+            moves=lambda: self.moves,
         )
         self.controller = controller = self.control.controller
         self.backups = make_backups(
@@ -166,8 +168,15 @@ class Subsystems:
             base.home, Runner(self.reactor, self.clock), self.backups.status
         )
         self.moves = make_moves(
-            base, store, archives, controller, is_member=self.cluster is not None
+            base,
+            store,
+            archives,
+            controller,
+            apps=self.state.apps,
+            network=self.network,
+            is_member=self.cluster is not None,
         )
+        store.checks.append(self.moves.check_change)
         self._make_renames()
         self.cloning = CloneSubsystem(
             base,

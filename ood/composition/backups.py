@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from twisted.internet.threads import deferToThread
 
 from ood.api.site import Api
+from ood.backups.moves.bulletin import read_bulletin
 from ood.backups.moves.service import Moves
 from ood.backups.moves.side import MoveContext
 from ood.backups.service import Backups
 from ood.common.paths import MOVES_DIRECTORY, SNAPSHOTS_DIRECTORY
 from ood.composition.foundation import SharedResources
+from ood.composition.network import NetworkSubsystem
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.control.controller import Controller
-from ood.interfaces import IStore
+from ood.interfaces import IApps, IStore
 from ood.snapshots.service.app_archives import AppArchives
 from ood.traffic import histogram
 
@@ -74,6 +77,8 @@ def make_moves(
     archives: AppArchives,
     controller: Controller,
     *,
+    apps: IApps,
+    network: NetworkSubsystem,
     is_member: bool,
 ) -> Moves:
     """Create the service that moves apps to and from other servers."""
@@ -86,6 +91,9 @@ def make_moves(
         snapshots=archives,
         ports=lambda: base.ports,
         start=controller.start,
+        settled=lambda name: apps.find(name).settled(),
+        publish=network.certificates.serve_tokens,
+        ask=partial(read_bulletin, base.reactor, base.clock),
         locked=controller.locked,
         in_thread=deferToThread,
     )

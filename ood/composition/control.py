@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from ood.audit.service import VulnerabilityScanner
+from ood.backups.moves.service import Moves
 from ood.common.paths import AUDITS_DIRECTORY, DEPLOYMENTS_FILE, PAGE_FILES_FILE, UPDATES_DIRECTORY
 from ood.common.speed import monitoring_clock
 from ood.composition.app_state import AppStateSubsystem
@@ -54,6 +55,7 @@ class ControlSubsystem:
         state: AppStateSubsystem,
         notifier: Notifier,
         upgrade: Callable[[], Deferred[None]],
+        moves: Callable[[], Moves],
     ) -> None:
         home = base.home.path
         self.audits = VulnerabilityScanner(
@@ -91,6 +93,8 @@ class ControlSubsystem:
                 overrides=base.overrides,
                 port_is_free=port_is_free,
                 trouble=network.proxies.trouble,
+                check_not_moving=lambda name: moves().check_not_paused(name),
+                claim_moved=lambda name, is_rollback: moves().claim(name, is_rollback),
                 obstacle=network.proxies.obstacle,
                 ask_auth_server=network.proxies.ask_auth_server,
                 caches=network.proxies.caches,

@@ -68,6 +68,10 @@ def _add_known(subsystems: Subsystems) -> None:
         lambda: state_sources.data_troubles(store.document.apps, subsystems.state.archives.trouble),
     )
     problems.add("the interrupted restores", subsystems.state.archives.unreported.troubles)
+    moves = subsystems.moves
+    problems.add(
+        "the moves", lambda: state_sources.data_troubles(moves.unfinished(), moves.trouble)
+    )
     problems.add(
         "the apps' settings", lambda: state_sources.time_zone_troubles(store.document.apps, is_mine)
     )

@@ -63,6 +63,9 @@ class Dependencies:
     :ivar overrides: the service's options, which replace stored settings.
     :ivar port_is_free: whether a port of this server is free.
     :ivar trouble: returns why the proxy can't reach an app.
+    :ivar check_not_moving: raises an error while a move has paused an app.
+    :ivar claim_moved: ``claim_moved(name, is_rollback)`` asks before an app that another server may
+        run is put to work here.
     :ivar obstacle: returns why no visitor can be served now.
     :ivar events: receives the results of deployments.
     :ivar first_start: watches apps that were started.
@@ -109,6 +112,8 @@ class Dependencies:
     overrides: Mapping[str, int]
     port_is_free: Callable[[int], bool]
     trouble: Callable[[str], tuple[Finding, ...]]
+    check_not_moving: Callable[[str], None]
+    claim_moved: Callable[[str, bool], Awaitable[None]]
     obstacle: Callable[[], str]
     events: EventBus
     notifier: INotifier

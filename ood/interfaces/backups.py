@@ -96,7 +96,7 @@ class IMoves(Interface):
     def begin(app: str, order: MoveOrder, report: OnStep) -> Deferred[MoveState]:
         """Begin a move; fires at its end.
 
-        If the Deferred is cancelled before the last step, the move is undone.
+        If the Deferred is cancelled before the commit point, the move is undone.
         """
 
     def take(app: str, step: MoveStep) -> Deferred[MoveState]:

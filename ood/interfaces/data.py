@@ -529,6 +529,9 @@ class IAppArchives(ISnapshotBase):
     def load_files(app: str, directory: Path, *, overwrite: bool) -> Awaitable[ReplacementResult]:
         """Like :meth:`load`, but keep the live databases, also SQLite's; ``directory`` is spent."""
 
+    def change_saved_settings(directory: Path, change: Callable[[App], App]) -> App:
+        """Change the settings of a saved app that is about to be loaded; return the old ones."""
+
     def unload(app: str, occasion: str) -> Awaitable[None]:
         """Undo the load made on the named occasion, if any, without taking a snapshot."""
 
@@ -618,21 +621,25 @@ class IAppSnapshots(ISnapshotBase):
         :param directory: contains the dump, as the engine names it.
         """
 
-    def hold(app: str, occasion: SnapshotOccasion) -> Awaitable[Snapshot]:
-        """Stop an app, let its visitors wait, and return a snapshot of its present data.
+    def pause(app: str) -> Awaitable[None]:
+        """Stop an app and let its visitors wait.
 
         If ood ends before :meth:`release`, the next one resumes the app.
         """
 
-    def pause(app: str) -> Awaitable[None]:
-        """Stop an app and let its visitors wait, without taking a snapshot."""
+    def suspend(app: str) -> Awaitable[None]:
+        """Stop an app and let its visitors wait; the caller resumes it, also after a crash."""
 
-    def release(app: str, after: App | None) -> Awaitable[None]:
-        """Resume an app after :meth:`hold` or :meth:`pause`.
+    def last_snapshot(
+        app: str, occasion: SnapshotOccasion, settings: App
+    ) -> AbstractAsyncContextManager[Snapshot]:
+        """Take a snapshot of a suspended app, and exclude other work on its data in the block.
 
-        :param after: its new settings; None keeps the previous ones.
-        :raises OodError: that failed, and the app keeps running as before.
+        :param settings: those from before it was suspended.
         """
+
+    def release(app: str) -> Awaitable[None]:
+        """Resume an app after :meth:`pause`."""
 
     def resumed(app: str) -> Awaitable[None]:
         """Wait until no replacement keeps an app paused; try again one that has failed.

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import os
+import secrets
 import shutil
 import subprocess
 import tempfile
@@ -15,10 +18,14 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from ood.backups.core.move_protocol import Phase
 from ood.backups.moves.arrival import SILENT_SECONDS
-from ood.backups.moves.service import Moves
+from ood.backups.moves.bulletin import bulletin
+from ood.backups.moves.holding import is_live
+from ood.backups.moves.service import RETRY_SECONDS_MAX, Moves
 from ood.backups.moves.side import MoveContext
-from ood.errors import ConflictError, InvalidError, OodError
+from ood.errors import ConflictError, InvalidError, LossError, OodError
+from ood.events.consent import on_request
 from ood.interfaces.backups import IMoves
 from ood.model.data import moves
 from ood.model.data.moves import MoveOrder, MoveState, MoveStep
@@ -35,16 +42,23 @@ from tests.snapshots.test_killed_restore import (
 from tests.support.forks import fork_helpers
 
 UPSTREAM = "http://192.0.2.1:80"
-STEPS, EXPECTED = 8, 6
+STEPS, EXPECTED = 9, 6
 """Number of steps in a move, and number of steps before the commit point."""
+ID = "secret"
 
 
 class Mover(Machine):
-    """A machine whose sites can move."""
+    """A machine whose sites can move.
+
+    :ivar peer: the machine whose web port it reaches, if any.
+    :ivar published: what its own web port serves.
+    """
 
     def __init__(self, home: Path) -> None:
         super().__init__(home)
         self.deployments = Deployments()
+        self.peer: Mover | None = None
+        self.published: Mapping[str, bytes] = {}
         tools = MoveContext(
             clock=self.clock,
             directory=home / "moves",
@@ -54,11 +68,28 @@ class Mover(Machine):
             snapshots=self.sites,
             ports=lambda: (80, 443),
             start=lambda name: self.monitor.find(name).settled(),
+            settled=lambda name: self.monitor.find(name).settled(),
+            publish=partial(setattr, self, "published"),
+            ask=self._ask,
             in_thread=maybeDeferred,
             locked=self.deployments.locked,
         )
         self.moves = Moves(tools, lambda: False)
         self.moves.startService()
+
+    async def _ask(self, _: str, move: str) -> Phase | None:
+        served = self.peer.published.items() if self.peer else ()
+        return next((phase for phase in Phase if bulletin(move, phase) in served), None)
+
+    def meet(self, other: Mover) -> None:
+        """Let two machines reach each other, and give them time to ask."""
+        self.peer, other.peer = other, self
+        for machine in (self, other, self):
+            machine.clock.advance(RETRY_SECONDS_MAX)
+
+    @property
+    def is_live(self) -> bool:
+        return is_live(self.store.document.apps.get("shop"))
 
     def left(self) -> list[str]:
         """Return the names of the directories that still hold data of the site."""
@@ -78,15 +109,16 @@ async def move(
 
     :param between: called after the first copy.
     """
+    secret = secrets.token_hex()
     both = tuple(
-        machine.moves.begin("shop", MoveOrder(arriving=machine is new), lambda _: None)
+        machine.moves.begin("shop", MoveOrder(arriving=machine is new, id=secret), lambda _: None)
         for machine in (old, new)
     )
     results: dict[str, Mapping[str, Any]] = {}
 
-    async def step(machine: Mover, name: str) -> None:
-        upstream = UPSTREAM if name == moves.LEAVE else ""
-        state = await machine.moves.take("shop", MoveStep(step=name, upstream=upstream))
+    async def step(machine: Mover, name: str, phase: str = "") -> None:
+        order = MoveStep(step=name, upstream=UPSTREAM, peer="other:80", id=secret, phase=phase)
+        state = await machine.moves.take("shop", order)
         results[name] = msgspec.to_builtins(state)
 
     async def first() -> None:
@@ -114,11 +146,18 @@ async def move(
         partial(step, new, moves.LOAD),
         partial(step, new, moves.EXPECT),
         partial(step, old, moves.LEAVE),
-        partial(step, new, moves.KEEP),
+        partial(step, new, moves.LEARN, Phase.LEFT.value),
+        partial(step, old, moves.LEARN, Phase.ARRIVED.value),
     )
     for one in steps[:last]:
         await one()
     return both[0], both[1]
+
+
+def disconnect(*endings: Deferred[MoveState]) -> None:
+    for ending in endings:
+        ending.addErrback(lambda _: None)
+        ending.cancel()
 
 
 class MoveCase(SynchronousTestCase):
@@ -158,7 +197,8 @@ class MoveTests(MoveCase):
         self.assertEqual((state["database"], state["running"]), ([OLD], (True, None)))
         left = self.old.store.document.apps["shop"]
         self.assertEqual((left.type, left.upstreams[0].address), ("proxy", "192.0.2.1:80"))
-        self.assertEqual(self.new.left(), ["apps", "databases", "keys"])
+        self.assertEqual(self.new.left(), ["apps", "databases", "keys", "moves"])
+        self.assertEqual(os.listdir(self.new.home / "moves"), ["shop.json"])
 
     def test_site_cannot_be_deployed_while_it_leaves(self) -> None:
         busy = self.old.deployments.busy
@@ -171,7 +211,7 @@ class MoveTests(MoveCase):
         self.moved(self.old, self.new)
         self.new.make(release=NEW)
         after = self.new.state()
-        refused = self.old.moves.begin("shop", MoveOrder(), lambda _: None)
+        refused = self.old.moves.begin("shop", MoveOrder(id=ID), lambda _: None)
         self.failureResultOf(refused, ConflictError)
         self.moved(self.new, self.old)
         self.assertEqual(self.old.state(), after)
@@ -186,12 +226,8 @@ class MoveTests(MoveCase):
         before, document = self.old.state(), self.new.store.document
         for last in range(EXPECTED + 1):
             leaving, arriving = self.moved(self.old, self.new, last=last)
-            if last == EXPECTED:  # at this step the target must be told to abandon the move
-                told = self.new.moves.take("shop", MoveStep(step=moves.ABANDON))
-                self.successResultOf(told)
-            for ending in (leaving, arriving):
-                ending.addErrback(lambda _: None)
-                ending.cancel()
+            disconnect(leaving, arriving)
+            self.old.meet(self.new)
             self.assertEqual(self.old.state(), before, last)
             self.assertEqual(self.old.sites.list_snapshots("shop"), [])
             self.assertEqual(self.new.store.document, document, last)
@@ -204,9 +240,7 @@ class MoveTests(MoveCase):
         self.new.sites.record_settings("shop", app)
         self.new.store.update(lambda document: document.without_app("shop"))
         for last in (4, 5):
-            for ending in self.moved(self.old, self.new, last=last):
-                ending.addErrback(lambda _: None)
-                ending.cancel()
+            disconnect(*self.moved(self.old, self.new, last=last))
             self.assertNotIn("shop", self.new.store.document.apps)
         self.new.store.update(lambda document: document.with_app("shop", app))
         self.assertEqual(self.new.state(), before)
@@ -215,82 +249,126 @@ class MoveTests(MoveCase):
         self.moved(self.old, self.new)
         stub = self.old.store.document.apps["shop"]
         leaving, _ = self.moved(self.new, self.old, last=5)
-        leaving.addErrback(lambda _: None)
-        leaving.cancel()
+        disconnect(leaving)
         restarted = Mover(self.top / "old")
         self.assertEqual(restarted.store.document.apps["shop"], stub)
         self.moved(self.new, restarted)
         self.assertEqual(restarted.store.document.apps["shop"].type, "node")
 
-    def test_site_can_move_back_after_a_kill_right_after_the_switch(self) -> None:
-        release = self.old.sites.release
-
-        async def release_and_die(*arguments: Any) -> None:
-            await release(*arguments)
-            raise InterruptedError
-
-        endings = self.moved(self.old, self.new, last=EXPECTED)
-        self.patch(self.old.sites, "release", release_and_die)
-        switch = self.old.moves.take("shop", MoveStep(step=moves.LEAVE, upstream=UPSTREAM))
-        self.failureResultOf(switch, InterruptedError)
-        for ending in endings:
-            ending.addErrback(lambda _: None)
-            ending.cancel()
+    def test_destination_is_closed_until_it_learns_that_the_source_has_left(self) -> None:
+        disconnect(*self.moved(self.old, self.new, last=EXPECTED + 1))
         old, new = Mover(self.top / "old"), Mover(self.top / "new")
-        self.assertEqual(old.store.document.apps["shop"].type, "proxy")
+        self.assertEqual((old.is_live, new.is_live), (False, False))
+        self.assertEqual((old.moves.unfinished(), new.moves.unfinished()), (["shop"], ["shop"]))
+        held = new.store.document
+        for change in ({"maintenance": None}, {"run_tasks": True}):
+            opened = held.with_app("shop", msgspec.structs.replace(held.app("shop"), **change))
+            self.assertRaises(ConflictError, new.moves.check_change, held, opened)
+        old.meet(new)
+        self.assertEqual((old.is_live, new.state()["running"]), (False, (True, None)))
+        self.assertEqual((old.moves.unfinished(), new.moves.unfinished()), ([], []))
         self.moved(new, old)
-        self.assertEqual(old.store.document.apps["shop"].type, "node")
+        self.assertEqual((old.is_live, new.is_live), (True, False))
+
+    def test_worker_starts_on_the_destination_only_after_the_commit(self) -> None:
+        self.old.make(release=NEW, type="worker", port=0)
+        disconnect(*self.moved(self.old, self.new, last=EXPECTED + 1))
+        self.assertFalse(self.new.store.document.app("shop").running)
+        self.old.meet(self.new)
+        self.assertEqual((self.old.is_live, self.new.is_live), (False, True))
+        self.loss_of(self.old, is_rollback=False)
+
+    def loss_of(self, machine: Mover, *, is_rollback: bool) -> str:
+        """Return the ID of the loss for which a machine refuses to run the site."""
+        with on_request():
+            claim = Deferred.fromCoroutine(machine.moves.claim("shop", is_rollback))
+        return self.failureResultOf(claim, LossError).value.choices[0].value
+
+    def test_either_side_runs_the_site_without_the_other_only_with_consent(self) -> None:
+        disconnect(*self.moved(self.old, self.new, last=EXPECTED + 1))
+        for machine, is_rollback in ((self.old, True), (self.new, False)):
+            loss = self.loss_of(machine, is_rollback=is_rollback)
+            self.assertEqual((machine.is_live, machine.moves.unfinished()), (False, ["shop"]))
+            with on_request(loss):
+                done(machine.moves.claim("shop", is_rollback))
+            self.assertEqual(machine.moves.unfinished(), [])
+        self.assertTrue(self.new.is_live)
+
+    def test_source_of_the_last_release_is_refused_before_anything_changes(self) -> None:
+        refused = self.new.moves.begin("shop", MoveOrder(arriving=True), lambda _: None)
+        self.assertIn("too old", self.failureResultOf(refused, ConflictError).value.message)
+        self.assertEqual(self.new.left(), [])
+
+    def rewrite_record(self, machine: str, state: str) -> Mover:
+        """Restart a machine with its record as the last release would have stored it."""
+        path = self.top / machine / "moves/shop.json"
+        stored = json.loads(path.read_text())
+        kept = {key: stored[key] for key in ("occasion", "upstreams") if key in stored}
+        path.write_text(json.dumps({**kept, "state": state}))
+        return Mover(self.top / machine)
+
+    def test_site_that_the_last_release_has_moved_can_move_back(self) -> None:
+        self.moved(self.old, self.new)
+        old, new = self.rewrite_record("old", "leave"), self.rewrite_record("new", "expect")
+        self.assertEqual((old.moves.unfinished(), new.moves.unfinished()), ([], []))
+        self.moved(new, old)
+        self.assertEqual((old.is_live, new.is_live), (True, False))
+
+    def test_copy_that_the_last_release_has_served_is_kept_in_a_snapshot(self) -> None:
+        self.moved(self.old, self.new)
+        self.new.write(self.new.apps / "shop/data/order.txt", "paid")
+        new = self.rewrite_record("new", "receive")
+        self.assertNotIn("shop", new.store.document.apps)
+        self.assertTrue([*new.home.glob("copies/shop/*/**/order.txt")])
 
     def test_site_created_meanwhile_is_left_alone(self) -> None:
         endings = self.moved(self.old, self.new, last=4)
         self.new.make(release=NEW)
         before = self.new.state()
         self.failureResultOf(self.new.moves.take("shop", MoveStep(step=moves.LOAD)), ConflictError)
-        for ending in endings:
-            ending.addErrback(lambda _: None)
-            ending.cancel()
+        disconnect(*endings)
         self.assertEqual(self.new.state(), before)
 
     def test_taken_name_and_steps_out_of_order_are_refused(self) -> None:
         """A move is refused if the name is taken, and steps are refused out of order."""
         self.new.make()
-        refused = self.new.moves.begin("shop", MoveOrder(arriving=True), lambda _: None)
+        refused = self.new.moves.begin("shop", MoveOrder(arriving=True, id=ID), lambda _: None)
         self.assertIn("already", self.failureResultOf(refused, ConflictError).value.message)
-        leaving = self.old.moves.begin("shop", MoveOrder(), lambda _: None)
+        leaving = self.old.moves.begin("shop", MoveOrder(id=ID), lambda _: None)
         for step, error in (("load", InvalidError), ("hold", ConflictError), ("leave", OodError)):
             self.failureResultOf(self.old.moves.take("shop", MoveStep(step=step)), error)
-        leaving.addErrback(lambda _: None)
-        leaving.cancel()
+        disconnect(leaving)
 
     def test_sites_linked_by_a_route_cannot_be_moved_separately(self) -> None:
         self.old.make("stock", port=3002)
         self.old.make(release=NEW, routes={"/stock": Route("stock")})
         for name in ("shop", "stock"):
-            refused = self.old.moves.begin(name, MoveOrder(), lambda _: None)
+            refused = self.old.moves.begin(name, MoveOrder(id=ID), lambda _: None)
             told = self.failureResultOf(refused, ConflictError).value.message
             self.assertIn("shop sends requests to stock", told)
 
     def test_database_does_not_move_away_from_another_running_app(self) -> None:
         self.old.make("stock", port=3002)
         self.patch(self.old.databases, "sharing", lambda *_: ["stock"])
-        refused = self.old.moves.begin("shop", MoveOrder(), lambda _: None)
+        refused = self.old.moves.begin("shop", MoveOrder(id=ID), lambda _: None)
         self.assertIn("ood stop stock", self.failureResultOf(refused, ConflictError).value.hint)
         stopped = msgspec.structs.replace(self.old.store.document.app("stock"), running=False)
         self.old.store.update(lambda document: document.with_app("stock", stopped))
-        left, _ = self.moved(self.old, self.new)
-        (gap,) = self.successResultOf(left).gaps
+        leaving = self.old.moves.begin("shop", MoveOrder(id=ID), lambda _: None)
+        (gap,) = self.successResultOf(self.old.moves.take("shop", MoveStep(step=moves.COPY))).gaps
+        disconnect(leaving)
         self.assertIn("stock, which shared a database", gap.text)
 
     def test_directory_does_not_move_away_from_another_running_program(self) -> None:
         self.old.make("stock", None, port=3002, source=None, cwd=f"{self.old.apps}/shop/data")
         for name in ("shop", "stock"):
-            refused = self.old.moves.begin(name, MoveOrder(), lambda _: None)
+            refused = self.old.moves.begin(name, MoveOrder(id=ID), lambda _: None)
             told = self.failureResultOf(refused, ConflictError).value.message
             self.assertIn(f"shares a directory with {name}", told)
 
     def test_file_does_not_move_away_from_a_program_that_names_it(self) -> None:
         self.old.make("stock", port=3002, env={"NOTES": f"{self.old.apps}/shop/data/notes.db"})
-        refused = self.old.moves.begin("shop", MoveOrder(), lambda _: None)
+        refused = self.old.moves.begin("shop", MoveOrder(id=ID), lambda _: None)
         told = self.failureResultOf(refused, ConflictError).value.message
         self.assertRegex(told, "stock shares .*notes.db with shop")
 
@@ -298,7 +376,7 @@ class MoveTests(MoveCase):
         self.old.make("stock", port=3002, part_of="shop")
         self.old.make(release=NEW, deny=("192.0.2.0/24",))
         for name in ("shop", "stock"):
-            refused = self.old.moves.begin(name, MoveOrder(), lambda _: None)
+            refused = self.old.moves.begin(name, MoveOrder(id=ID), lambda _: None)
             told = self.failureResultOf(refused, ConflictError).value.message
             self.assertIn("the access rules of shop also apply to its component stock", told)
 
@@ -349,12 +427,12 @@ class KilledTests(MoveCase):
             top = copied(change)
             changes(partial(work, top), change)
             old, new = Mover(top / "old"), Mover(top / "new")
-            stayed = old.store.document.apps["shop"].type != "proxy"
-            has_it = old if stayed else new
+            self.assertFalse(old.is_live and new.is_live, f"killed before change {change}")
+            old.meet(new)
+            (has_it,) = (machine for machine in (old, new) if machine.is_live)
             self.assertEqual(has_it.state(), before, f"killed before change {change}")
-            if stayed and "shop" in new.store.document.apps:
-                record = (top / "new/moves/shop.json").read_text()
-                self.assertIn("expect", record, "only in that moment")
+            self.assertEqual("shop" in new.store.document.apps, has_it is new)
+            self.assertEqual([*old.moves.unfinished(), *new.moves.unfinished()], [])
             shutil.rmtree(top)
 
 

@@ -340,7 +340,7 @@ class UndoTests(SiteDataCase):
     def test_lost_journal_does_not_keep_a_site_locked(self) -> None:
         self.done(self.sites.pause("shop"))
         (self.machine.home / "copies/.replacing/shop.json").unlink()
-        self.refused(self.sites.release("shop", None), ConflictError)
+        self.refused(self.sites.release("shop"), ConflictError)
         self.done(self.sites.settled("shop"))
 
     def test_start_waits_until_the_data_is_replaced(self) -> None:

@@ -92,7 +92,7 @@ class UndoSnapshotTests(RollbackCase):
         self.refused(self.sites.roll_back("shop", [("shop", self.earlier)]), ConflictError)
         self.refused(self.sites.snapshot_database("shop", "lines"), ConflictError)
         self.done(self.sites.pause("shop"))
-        self.done(self.sites.release("shop", None))
+        self.done(self.sites.release("shop"))
         self.machine.clock.pump([PENDING_SECONDS] * 6)
         self.full.restore()
         self.machine.clock.advance(PENDING_SECONDS)

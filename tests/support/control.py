@@ -78,6 +78,8 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
         overrides={},
         port_is_free=lambda _: True,
         trouble=lambda _: (),
+        check_not_moving=lambda _: None,
+        claim_moved=lambda *_: succeed(None),
         obstacle=str,
         events=events,
         notifier=Unused(),

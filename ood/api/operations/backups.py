@@ -224,7 +224,7 @@ class MoveHandlers(OperationGroup):
         action=ActionTemplate("Move {app} between servers"),
     )
     async def move_app(self, request: WebRequest, app: str) -> bytes:
-        """Start moving an app from or to this server; undone if the client disconnects."""
+        """Start moving an app from or to this server; ends if the client disconnects."""
         moves, order = self._moves, parse_struct(json_body(request), MoveOrder)
         stream: ProgressStream[MoveState] = ProgressStream(request)
         await stream.run(

@@ -1,20 +1,19 @@
-"""Moves an app between two running machines.
+"""Moves an app between two standalone servers, by :mod:`ood.backups.core.move_protocol`.
 
-The steps are ordered so that the app ends up on one machine, even if either machine or the command
-that drives them dies at any moment:
+The command requests these steps, and transfers the files in between:
 
-===============================  ===============================
+===============================  ==========================================
 source                           destination
-===============================  ===============================
+===============================  ==========================================
 ``copy``, while it runs
 \\                                ``receive``, ``check`` the copy
 ``hold``: visitors wait
-\\                                ``load``: it runs there
+\\                                ``load``: it starts there, but is closed
 \\                                ``expect``
-``leave``: the decision
-\\                                ``keep``
-===============================  ===============================
+``leave``: the commit point
+\\                                ``learn``: it admits visitors
+``learn``
+===============================  ==========================================
 
-If anything fails before the decision, the source resumes the app and the destination removes its
-copy. After ``expect`` the destination can't know the outcome, and keeps the app.
+Without the command, each server learns the other's phase from its web port (:mod:`.bulletin`).
 """

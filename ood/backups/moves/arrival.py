@@ -4,35 +4,34 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Callable
 from pathlib import Path
 from shlex import quote
 
 from msgspec.structs import replace
 
-from ood.backups.context import StepReporter
+from ood.backups.core.move_protocol import Effect, Event, Phase
 from ood.backups.errors import BackupSpaceError
 from ood.backups.moves.differences import link_unchanged_files
-from ood.backups.moves.side import MoveContext, MoveRecord, MoveSide
+from ood.backups.moves.holding import RunSettings, is_live, on_trial
+from ood.backups.moves.side import MoveContext, MoveRecord, MoveSide, Steps
 from ood.common.atomic import unreserved_bytes
 from ood.common.clock import PeriodicCall
-from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, LossyRemedy, UnavailableError
-from ood.model.apps.types import JOB, PROXY
+from ood.events.consent import with_nothing_to_lose
+from ood.model.apps.types import PROXY
 from ood.model.data.moves import (
-    ALIVE,
     ALIVE_SECONDS,
     CHECK,
     EXPECT,
     FIRST,
-    KEEP,
     LAST,
-    LEAVE,
     LOAD,
     RECEIVE,
     MoveState,
     MoveStep,
 )
+from ood.model.data.snapshots import MANUAL
 from ood.model.document import App
 
 SILENT_SECONDS = 6 * ALIVE_SECONDS
@@ -44,22 +43,19 @@ SPACE_FACTOR = 2
 class MoveDestination(MoveSide):
     """The receiving side of an app's move between servers: loads the app and starts it."""
 
-    def __init__(self, name: str, context: MoveContext, progress: StepReporter) -> None:
+    def __init__(
+        self, name: str, context: MoveContext, progress: Callable[[str], None] = lambda _: None
+    ) -> None:
         super().__init__(name, context, progress)
+        self._is_loaded = False
         self._last_contact = context.clock.seconds()
         self._watchdog = PeriodicCall(context.clock, ALIVE_SECONDS, self._check_contact)
 
     @property
-    def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]:
-        return {
-            RECEIVE: self._receive,
-            CHECK: self._check,
-            LOAD: self._load,
-            EXPECT: self._expect,
-            KEEP: self._keep,
-        }
+    def steps(self) -> Steps:
+        return {RECEIVE: self._receive, CHECK: self._check, LOAD: self._load, EXPECT: self._expect}
 
-    async def begin(self) -> None:
+    async def begin(self, move: str) -> None:
         self._check_name_is_free()
         shutil.rmtree(self.directory, ignore_errors=True)
         for directory in (FIRST, LAST):
@@ -67,12 +63,13 @@ class MoveDestination(MoveSide):
         kept = self.context.data.has_traces(self.name) or self.context.snapshots.list_snapshots(
             self.name
         )
-        self._record(state=RECEIVE, kept=bool(kept), occasion="")
+        self.start_record(Phase.RECEIVING, move, kept=bool(kept))
         self._watchdog.start()
+        self.held.callback(self._watchdog.stop)
 
     def _check_name_is_free(self) -> None:
         present = self.context.store.document.apps.get(self.name)
-        if present is not None and not _is_forwarding_stub(present, self.file.record):
+        if present is not None and not is_forwarding_stub(present, self.record):
             raise ConflictError(
                 f"the app {self.name} already exists on the destination server",
                 LossyRemedy(
@@ -81,12 +78,6 @@ class MoveDestination(MoveSide):
                 ),
             )
 
-    def _record(self, **values: object) -> None:
-        """Change the record, on which the next ood relies if this one is killed."""
-        self.file.change(**values)
-        if self.context.record(self.name).record != self.file.record:
-            raise UnavailableError("the destination server can't write to its disk")
-
     def _check_contact(self) -> None:
         if (
             self.context.clock.seconds() - self._last_contact > SILENT_SECONDS
@@ -94,9 +85,8 @@ class MoveDestination(MoveSide):
         ):
             self.ended.errback(UnavailableError("the source server stopped responding"))
 
-    async def take(self, step: MoveStep) -> MoveState:
+    def heard_from_command(self) -> None:
         self._last_contact = self.context.clock.seconds()
-        return MoveState() if step.step == ALIVE else await super().take(step)
 
     async def _receive(self, step: MoveStep) -> MoveState:
         check_space(self.name, step.size, self.directory)
@@ -110,12 +100,14 @@ class MoveDestination(MoveSide):
         return MoveState()
 
     async def _load(self, _: MoveStep) -> MoveState:
+        self.require(Event.LOADED)
         self.progress(f"starting {self.name} on the destination server; visitors wait")
         last = self.directory / LAST
         await self.context.in_thread(link_unchanged_files, self.directory / FIRST, last)
         self._check_name_is_free()
         occasion = self.context.data.occasion("the move", apps=(self.name,))
-        self._record(occasion=occasion.name)
+        app = self.context.data.change_saved_settings(last, on_trial)
+        self.change_record(occasion=occasion.name, before=RunSettings.of(app))
         loaded = await self.context.data.load(
             self.name, last, spent=True, occasion=occasion, moving=True
         )
@@ -124,9 +116,9 @@ class MoveDestination(MoveSide):
             notes += (
                 f"the earlier data of {self.name} was replaced; to restore it: {loaded.undo}",
             )
-        app = self.context.store.document.app(self.name)
-        if app.running and app.type != JOB:  # a job that starts now would run twice
+        if self.app.running:
             await self.context.start(self.name)
+        self._is_loaded = True
         return MoveState(notes=notes, gaps=loaded.gaps)
 
     async def _detach_from_parent(self) -> tuple[str, ...]:
@@ -141,30 +133,39 @@ class MoveDestination(MoveSide):
         await store.update(lambda now: now.with_app(name, replace(now.app(name), part_of=None)))
         return (f"{name} is no longer a component of {app.part_of}, which is not on that server",)
 
-    async def _expect(self, _: MoveStep) -> MoveState:
-        self._record(state=EXPECT)
+    async def _expect(self, step: MoveStep) -> MoveState:
+        if not self._is_loaded:
+            raise ConflictError(f"{self.name} hasn't been loaded yet")
+        self.change_record(peer=step.peer)
+        await self.handle(Event.LOADED)
         return MoveState()
 
-    async def _keep(self, _: MoveStep) -> MoveState:
-        self.file.forget()
-        return self.complete(MoveState())
+    async def perform(self, effect: Effect) -> None:
+        await {Effect.ADMIT: self.run_app, Effect.DISCARD: self._discard}[effect]()
 
-    def abandon(self) -> None:
-        """Start undoing the move, because the app has certainly stayed on the other machine."""
-        self.file.change(state=RECEIVE)
-        super().abandon()
+    async def _discard(self) -> None:
+        """Remove the received data, but keep what an earlier app with this name has left."""
+        name, data, store = self.name, self.context.data, self.context.store
+        await data.settled(name)
+        if occasion := self.record.occasion:
+            # ood 1.1, whose moves have no ID, admitted visitors as soon as it had loaded an app.
+            app = store.document.apps.get(name)
+            if app is not None and app.type != PROXY and (is_live(app) or not self.record.id):
+                await self._keep_served_copy()
+            with with_nothing_to_lose():
+                await data.unload(name, occasion)
+        if not self.record.kept and name not in store.document.apps:
+            await data.discard(name)
 
-    async def undo(self) -> None:
-        if self.file.record.state == EXPECT:
-            self.log.warn(
-                "keeping {name}: the source server may have completed the move", name=self.name
-            )
-            return
-        await undo_arrival(self.name, self.context, self.file)
-
-    async def _end(self) -> None:
-        self._watchdog.stop()
-        await super()._end()
+    async def _keep_served_copy(self) -> None:
+        snapshots, app = self.context.snapshots, self.app
+        self.change_record(kept=True, id="")
+        await snapshots.suspend(self.name)
+        occasion = self.context.data.occasion("undoing the move", kind=MANUAL)
+        await snapshots.take(self.name, occasion, app)
+        self.log.warn(
+            "the snapshot {kept} has the copy of {name}", kept=occasion.name, name=self.name
+        )
 
 
 def check_space(name: str, size: int, directory: Path) -> None:
@@ -178,25 +179,7 @@ def check_space(name: str, size: int, directory: Path) -> None:
         )
 
 
-def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:
+def is_forwarding_stub(present: App, record: MoveRecord) -> bool:
     """Whether an app is just the forwarding stub left by an earlier move of the app."""
     upstreams = tuple(upstream.address for upstream in present.upstreams)
     return present.type == PROXY and bool(upstreams) and upstreams == record.upstreams
-
-
-async def undo_arrival(name: str, context: MoveContext, file: RecordFile[MoveRecord]) -> None:
-    """Roll back an unfinished move of an app to this machine.
-
-    The received data is removed, but data left by an earlier app with this name is kept.
-
-    :param file: the stored state of the move.
-    """
-    await context.data.settled(name)
-    if file.record.occasion:
-        await context.data.unload(name, file.record.occasion)
-    if not file.record.kept and name not in context.store.document.apps:
-        await context.data.discard(name)
-    if file.record.upstreams:
-        file.change(state=LEAVE, occasion="")
-    else:
-        file.forget()

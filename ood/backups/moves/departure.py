@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from shlex import quote
@@ -10,8 +10,10 @@ from types import MappingProxyType
 
 import msgspec
 
+from ood.backups.core.move_protocol import Effect, Event, Phase
 from ood.backups.moves.differences import write_transfer_lists
-from ood.backups.moves.side import MoveSide
+from ood.backups.moves.holding import RunSettings
+from ood.backups.moves.side import MoveSide, Steps
 from ood.common.reporting import log_on_error
 from ood.errors import ConflictError, NotFoundError, Remedy
 from ood.model.apps.types import PROXY
@@ -64,22 +66,22 @@ class MoveSource(MoveSide):
 
     _first: Snapshot | None = None
     _last: Snapshot | None = None
-    _app = App()
-    _held = False
     _shared: Mapping[str, str] = MappingProxyType({})
 
     @property
-    def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]:
+    def steps(self) -> Steps:
         return {COPY: self._copy, HOLD: self._hold, LEAVE: self._leave}
 
-    async def begin(self) -> None:
-        app = self.context.store.document.app(self.name)
+    async def begin(self, move: str) -> None:
+        app = self.app
         if app.type == PROXY:
             where = ", ".join(one.address for one in app.upstreams)
             raise ConflictError(
                 f"{self.name} is not on this server, which only forwards its visitors to {where}",
                 "run the command there",
             )
+        if self.phase is Phase.MOVED:
+            raise ConflictError(f"{self.name} has moved to another server", "run the command there")
         for tie in _ties(self.context.store.document, self.name):
             raise ConflictError(
                 f"{tie}, so they can't be moved separately",
@@ -89,6 +91,7 @@ class MoveSource(MoveSide):
                 ),
             )
         await self._check_data_is_its_own()
+        self.start_record(Phase.SENDING, move)
 
     async def _check_data_is_its_own(self) -> None:
         """Check that no other running app shares this app's data.
@@ -116,34 +119,64 @@ class MoveSource(MoveSide):
     async def _hold(self, _: MoveStep) -> MoveState:
         if self._first is None:
             raise ConflictError(f"{self.name} hasn't been copied yet")
+        self.require(Event.PAUSE)
         await self._check_data_is_its_own()
         self.progress("copying the rest; visitors wait")
-        self._app = self.context.store.document.app(self.name)
-        self._last = await self.context.snapshots.hold(self.name, self._occasion())
-        self._held = True
+        await self.context.snapshots.resumed(self.name)
+        app = self.app
+        await self.handle(Event.PAUSE)
+        taking = self.context.snapshots.last_snapshot(self.name, self._occasion(), app)
+        self._last = await self.held.enter_async_context(taking)
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         first, last = self._path(self._first), self._path(self._last)
         await self.context.in_thread(write_transfer_lists, first, last, self.directory)
         return msgspec.structs.replace(self._state(self._last), lists=str(self.directory))
 
     async def _leave(self, step: MoveStep) -> MoveState:
-        if not self._held or self._last is None or self._first is None:
+        if self._last is None:
             raise ConflictError(f"{self.name} hasn't been paused yet")
-        app = forwarding_settings(self.name, self._app, step.upstream)
-        # Record it first: a move back replaces only the forwarding that is on record.
-        self.file.change(state=LEAVE, upstreams=tuple(one.address for one in app.upstreams))
-        self._held = False
-        await self.context.snapshots.release(self.name, app)
-        # From here on nothing may fail: otherwise the other machine would remove the app.
-        await self._forget(self._first)
-        return self.complete(self._state(self._last))
+        self.require(Event.COMMIT)
+        stub = forwarding_settings(self.name, self.app, step.upstream)
+        self.change_record(
+            peer=step.peer,
+            occasion=self._last.name,
+            upstream=step.upstream,
+            upstreams=tuple(one.address for one in stub.upstreams),
+        )
+        await self.handle(Event.COMMIT)
+        return self._state(self._last)
 
-    async def undo(self) -> None:
-        """Resume the app on this machine."""
-        if self._held:
+    async def perform(self, effect: Effect) -> None:
+        work = {
+            Effect.HOLD: self._pause,
+            Effect.FORWARD: self._forward,
+            Effect.RESUME: self._resume,
+        }
+        await work[effect]()
+
+    async def _pause(self) -> None:
+        self.change_record(before=RunSettings.of(self.app))
+        await self.context.snapshots.suspend(self.name)
+
+    async def _forward(self) -> None:
+        name, record = self.name, self.record
+        assert record.before is not None, "it was paused"
+        if self.app.type == PROXY:
+            return
+        app = record.before.applied(self.app)
+        if app.serves_http:
+            self.context.snapshots.record_settings(name, app)
+        await self.change_app(lambda _: forwarding_settings(name, app, record.upstream))
+
+    async def _resume(self) -> None:
+        if self.record.before is not None:
             self.progress(f"resuming {self.name} on this server")
-            await self.context.snapshots.release(self.name, None)
-        for snapshot in filter(None, (self._first, self._last)):
+        await self.run_app()
+
+    async def tidy(self) -> None:
+        """Remove the move's snapshots, except for the last one of an app that has left."""
+        unneeded = (self._first, self._last if self.phase is Phase.STAYED else None)
+        for snapshot in filter(None, unneeded):
             await self._forget(snapshot)
 
     async def _forget(self, snapshot: Snapshot) -> None:

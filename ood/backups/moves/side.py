@@ -1,41 +1,71 @@
-"""Common steps of a move on both machines."""
+"""What the source and the destination of a move have in common."""
 
 from __future__ import annotations
 
-import shutil
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import nullcontext
+from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
-from twisted.internet.defer import Deferred, DeferredLock
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from ood.backups.context import AppLock, StepReporter
-from ood.common.background import InThread, run_shielded
+from ood.backups.context import AppLock
+from ood.backups.core.move_protocol import Event, MoveParty, Phase
+from ood.backups.moves.holding import RunSettings
+from ood.common.background import InThread
 from ood.common.recordfile import RecordFile
-from ood.errors import ConflictError, Fault, InvalidError, OodError, UnavailableError
+from ood.errors import ConflictError, UnavailableError, WorkerError
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppArchives, IAppSnapshots
-from ood.model.data.moves import ABANDON, MoveState, MoveStep
+from ood.model.data.moves import MoveState, MoveStep
+from ood.model.document import App
+
+_PHASES = {
+    **{phase.value: phase for phase in Phase},
+    # As ood 1.1 stored them.
+    "receive": Phase.RECEIVING,
+    "expect": Phase.ARRIVED,
+    "leave": Phase.MOVED,
+}
+
+Steps = Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]
 
 
 class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state of an app's move between servers, stored for recovery after a crash.
+    """This server's side of an app's latest move.
 
-    :ivar state: the last step that matters for recovery: ``receive``, ``expect`` or ``leave``.
-    :ivar occasion: the name by which loading the app here can be undone; empty before the load.
-    :ivar kept: whether a deleted app with this name has left data, which must be kept.
-    :ivar upstreams: where requests are forwarded after the move.
+    :ivar state: the value of its phase.
+    :ivar id: the secret that both servers know the move by.
+    :ivar peer: the other server's web port, as ``HOST:PORT``; empty if it has none for HTTP.
+    :ivar before: the settings to run the app with; None until it is paused or loaded.
+    :ivar occasion: the name of the source's last snapshot, or that by which the destination's load
+        can be undone.
+    :ivar kept: whether the destination has other data of the app, which must be kept.
+    :ivar upstream: where the source is to forward requests, in the notation of ``upstreams``.
+    :ivar upstreams: the addresses to which this server has forwarded the app's requests.
     """
 
     state: str = ""
+    id: str = ""
+    peer: str = ""
+    before: RunSettings | None = None
     occasion: str = ""
     kept: bool = False
+    upstream: str = ""
     upstreams: tuple[str, ...] = ()
+
+    @property
+    def phase(self) -> Phase | None:
+        return phase_named(self.state)
+
+
+def phase_named(name: str) -> Phase | None:
+    return _PHASES.get(name)
 
 
 @dataclass(frozen=True)
@@ -47,7 +77,10 @@ class MoveContext:
     :ivar store: holds ood's configuration.
     :ivar data: saves and loads apps' files and databases.
     :ivar ports: returns the ports for HTTP and HTTPS.
-    :ivar start: starts an app, and waits until it is online.
+    :ivar start: starts an app, and checks that it works.
+    :ivar settled: waits until an app's workers match its settings.
+    :ivar publish: sets the bulletins that this server's web port serves, by token.
+    :ivar ask: ``ask(peer, id)`` returns the phase in the other server's bulletin.
     :ivar locked: returns a context manager that excludes deployments of an app.
     """
 
@@ -59,96 +92,99 @@ class MoveContext:
     snapshots: IAppSnapshots
     ports: Callable[[], tuple[int, int]]
     start: Callable[[str], Awaitable[object]]
+    settled: Callable[[str], Awaitable[object]]
+    publish: Callable[[Mapping[str, bytes]], None]
+    ask: Callable[[str, str], Awaitable[Phase | None]]
     in_thread: InThread
     locked: AppLock = nullcontext
 
-    def record(self, name: str) -> RecordFile[MoveRecord]:
+    def file(self, name: str) -> RecordFile[MoveRecord]:
         return RecordFile(self.directory / f"{name}.json", MoveRecord)
 
 
-class MoveSide(ABC):
+class MoveSide(MoveParty):
     """Base class for the source and the destination of an app's move between servers.
 
-    The move is undone unless it is completed.
-
-    :ivar directory: data in transit, removed at the end.
+    :ivar directory: data in transit.
+    :ivar ended: fires when the command's part in the move ends.
+    :ivar held: what is released then.
+    :ivar notes: what the user has to know about the app's start.
     """
 
     log = Logger()
 
-    def __init__(self, name: str, context: MoveContext, progress: StepReporter) -> None:
+    def __init__(
+        self, name: str, context: MoveContext, progress: Callable[[str], None] = lambda _: None
+    ) -> None:
         self.name = name
         self.context = context
         self.progress = progress
-        self.file = context.record(name)
         self.directory = context.directory / name
-        self.ended: Deferred[MoveState] = Deferred()
-        self._completed = self._over = False
-        self._undone: Deferred[None] = Deferred()
-        self._undo_error = ""
-        self._lock = DeferredLock()
+        self.ended: Deferred[None] = Deferred()
+        self.held = AsyncExitStack()
+        self.notes: list[str] = []
 
     @property
     @abstractmethod
-    def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]: ...
+    def steps(self) -> Steps: ...
 
     @abstractmethod
-    async def begin(self) -> None:
-        """Check whether the app can be moved; a failure needs no undoing."""
+    async def begin(self, move: str) -> None:
+        """Check that the app can be moved, and record the move with its ID."""
 
-    @abstractmethod
-    async def undo(self) -> None:
-        """Restore the state before the move."""
+    async def tidy(self) -> None:
+        """Remove what only the command needed."""
 
-    async def run(self) -> MoveState:
-        async with self.context.locked(self.name):
-            await self.begin()
-            self.progress(f"moving {self.name}")
-            try:
-                return await self.ended
-            finally:
-                await run_shielded(self._end())
+    def heard_from_command(self) -> None:
+        """Note that the command is still running."""
 
-    async def _end(self) -> None:
-        await self._lock.acquire()
+    @property
+    def record(self) -> MoveRecord:
+        return self.context.file(self.name).record
+
+    @property
+    def phase(self) -> Phase | None:
+        return self.record.phase
+
+    @property
+    def app(self) -> App:
+        return self.context.store.document.app(self.name)
+
+    def change_record(self, **values: object) -> None:
+        file = self.context.file(self.name)
+        file.change(**values)
+        if self.record != file.record:
+            raise UnavailableError(
+                f"can't record the move of {self.name} in {self.directory.parent}"
+            )
+
+    def start_record(self, phase: Phase, move: str, *, kept: bool = False) -> None:
+        record = MoveRecord(state=phase.value, id=move, kept=kept, upstreams=self.record.upstreams)
+        self.change_record(**msgspec.structs.asdict(record))
+
+    async def store(self, phase: Phase) -> None:
+        self.change_record(state=phase.value)
+
+    async def ask(self) -> Phase | None:
+        record = self.record
+        return await self.context.ask(record.peer, record.id) if record.peer else None
+
+    def require(self, event: Event) -> None:
+        if not self.accepts(event):
+            raise ConflictError(f"the move of {self.name} isn't at this step")
+
+    async def change_app(self, change: Callable[[App], App]) -> None:
+        name = self.name
+        await self.context.store.update(lambda now: now.with_app(name, change(now.app(name))))
+
+    async def run_app(self) -> None:
+        """Give the app its settings back. Visitors wait until it has started."""
+        before = self.record.before
+        if before is None:
+            return
+        await self.change_app(lambda app: replace(app, running=before.running))
         try:
-            self._over = True
-            if not self._completed:
-                await self.undo()
-        except (OodError, OSError) as error:
-            self._undo_error = f"the move of {self.name} can't be undone: {error}"
-            self.log.error("{error}", error=self._undo_error)
-        finally:
-            await self.context.in_thread(shutil.rmtree, self.directory, True)
-            self._lock.release()
-            self._undone.callback(None)
-
-    async def take(self, step: MoveStep) -> MoveState:
-        """Execute the next step.
-
-        :raises OodError: it failed; other steps may follow.
-        """
-        if step.step == ABANDON:
-            self.abandon()
-            await self._undone
-            if self._undo_error:
-                raise UnavailableError(self._undo_error, retry_seconds=0)
-            return MoveState()
-        work = self.steps.get(step.step)
-        if work is None:
-            raise InvalidError([Fault("step", "is unknown here", ", ".join(self.steps))])
-        async with self._lock:
-            if self._over:
-                raise ConflictError(f"the move of {self.name} has ended")
-            return await work(step)
-
-    def abandon(self) -> None:
-        """Start undoing the move, unless it has ended."""
-        if not self.ended.called:
-            self.ended.errback(ConflictError(f"the move of {self.name} was abandoned"))
-
-    def complete(self, state: MoveState) -> MoveState:
-        """End the move; it can't be undone afterwards."""
-        self._completed = True
-        self.ended.callback(state)
-        return state
+            await self.context.settled(self.name)
+        except WorkerError as error:  # its state shows the error, too
+            self.notes.append(f"{self.name} failed to start: {error.message}")
+        await self.change_app(before.applied)

@@ -1605,6 +1605,8 @@ if TYPE_CHECKING:
         notes: list[str]
         httpPort: int
         httpsPort: int
+        id: NotRequired[str]
+        phase: NotRequired[str]
 
     class MemberMoveResult(TypedDict):
         machine: str

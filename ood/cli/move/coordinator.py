@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 import socket
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -25,7 +26,14 @@ from ood.cli.packages import install_over_ssh
 from ood.cli.session import CommandContext
 from ood.common.clock import PeriodicCall
 from ood.common.tls_client import client_context
-from ood.errors import DataLossRiskError, NotFoundError, OodError, Remedy, UnavailableError
+from ood.errors import (
+    ConflictError,
+    DataLossRiskError,
+    NotFoundError,
+    OodError,
+    Remedy,
+    UnavailableError,
+)
 from ood.model.data.moves import (
     ABANDON,
     ALIVE,
@@ -35,11 +43,12 @@ from ood.model.data.moves import (
     EXPECT,
     FIRST,
     HOLD,
-    KEEP,
     LAST,
+    LEARN,
     LEAVE,
     LOAD,
     RECEIVE,
+    STATUS,
     full_copy_arguments,
     incremental_copy_arguments,
 )
@@ -48,9 +57,10 @@ from ood.model.values.networks import is_in_networks
 CONNECT_SECONDS = 10.0
 """Timeout for connecting to the other machine's public port."""
 
-
-INTERNAL = "internal"
-"""Code of an error that may occur after the cutover."""
+ID_BYTES = 16
+"""Size of a move's ID, which must not be guessable."""
+LEFT, MOVED, STAYED, ARRIVED = "left", "moved", "stayed", "arrived"
+"""The phases of a move at which a server can come to rest, as the API names them."""
 PASSTHROUGH = "passthrough"
 """Value of ``tls`` for an app that terminates TLS itself."""
 SETTINGS: Final = ("acmeAgreeTos", "acmeEmail")
@@ -63,8 +73,8 @@ class UnreachableError(OodError):
     code = "unreachable"
 
 
-class UncertainCutoverError(OodError):
-    """ood failed at the final switch of a move, so it is unknown which server has the app."""
+class UnfinishedMoveError(OodError):
+    """A move was interrupted near its commit point, and a server has yet to learn the outcome."""
 
     code = "uncertain"
 
@@ -86,7 +96,7 @@ async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> 
     """Move an app with its data to another server, showing the progress and the result.
 
     :raises OodError: the move failed, and the app stays where it was.
-    :raises UncertainCutoverError: the final switch failed, and either server may have the app.
+    :raises UnfinishedMoveError: the app may be closed until the servers reach each other.
     """
     from twisted.internet import reactor
 
@@ -117,15 +127,16 @@ class MoveParticipant:
         self._begun: Deferred[None] = Deferred()
         self._stream: Deferred[None] | None = None
         self._left = False
+        self.has_begun = False
         self.result: responses.MoveState | None = None
 
-    async def begin(self, ended: Callable[[OodError], None]) -> None:
-        """Begin the move.
+    async def begin(self, move: str, ended: Callable[[OodError], None]) -> None:
+        """Begin the move with an ID.
 
         :param ended: called if the machine ends the move.
         :raises OodError: the machine refused the move.
         """
-        order = {"arriving": bool(self._host)}
+        order = {"arriving": bool(self._host), "id": move}
         stream = self._client.follow(routes.move_app(self._app), order, self)
 
         def over(result: object) -> None:
@@ -142,6 +153,7 @@ class MoveParticipant:
         self._stream = Deferred.fromCoroutine(stream)
         _ = self._stream.addBoth(over)
         await self._begun
+        self.has_begun = True
 
     def on_step(self, step: responses.Step) -> None:
         if not self._begun.called:
@@ -165,12 +177,33 @@ class MoveParticipant:
         except OodError as error:
             raise self._labelled(error) from None
 
+    async def status(self) -> responses.MoveState:
+        """Return the state of the app's latest move on the machine.
+
+        :raises OodError: its ood doesn't know this protocol.
+        """
+        try:
+            return await self.step(STATUS)
+        except ApiError as error:
+            if error.code != NotFoundError.code:
+                raise
+            raise ConflictError(
+                f"ood on {self._host or 'this server'} is too old for a move with this version",
+                Remedy("upgrade it first; see", "ood help upgrading"),
+            ) from None
+
+    async def learn(self, other: responses.MoveState) -> responses.MoveState:
+        """Tell the machine the other one's state; return its own afterwards."""
+        return await self.step(LEARN, id=other.get("id", ""), phase=other.get("phase", ""))
+
     def _labelled(self, error: OodError) -> OodError:
         """Return ``error`` labelled with the machine that it came from."""
+        if not isinstance(error, ApiError):
+            return UnavailableError(
+                f"the connection to ood on {self._host or 'this server'} was lost"
+            )
         if not self._host or error.message.startswith(f"{self._host}: "):
             return error
-        if not isinstance(error, ApiError):
-            return UnavailableError(f"the connection to {self._host} was lost", "try again")
         packages = error.error.get("packages")
         error.message = f"{self._host}: {error.message}"
         if error.code == DataLossRiskError.code:
@@ -191,7 +224,7 @@ class MoveParticipant:
 
 
 class _MoveCoordinator:
-    """Runs the steps of a move on both servers, and rolls back if one fails before cutover."""
+    """Runs the steps of a move on both servers, and has them end it if one fails."""
 
     def __init__(
         self,
@@ -208,56 +241,92 @@ class _MoveCoordinator:
         self._client = there
         self._here = MoveParticipant(session.client, steps, app)
         self._there = MoveParticipant(there, steps, app, peer.ssh.host)
-        self._has_cut_over = False
+        self._id = secrets.token_hex(ID_BYTES)
+        self._is_committing = False
         self._gaps: Sequence[responses.DataGap] = ()
+        self._result: responses.MoveState | None = None
         self._heartbeat = PeriodicCall(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
     async def run(self) -> responses.MoveState:
-        """Run all steps, unless either machine drops out; return the final state, with notes."""
+        """Finish an interrupted move, or else run a new one; return the final state, with notes."""
+        here, there = await self._here.status(), await self._there.status()
+        if here.get("id") and here.get("id") == there.get("id"):
+            there = await self._there.learn(here)
+            here = await self._here.learn(there)
+            if here.get("phase") == MOVED:
+                return there
+        return await self._move(here["httpPort"])
+
+    async def _move(self, http_port: int) -> responses.MoveState:
+        """Run all steps, unless either machine drops out."""
         errors: list[OodError] = []
         work: list[Deferred[responses.MoveState]] = []
 
         def ended(error: OodError) -> None:
             errors.append(error)
-            for one in () if self._has_cut_over else work:
+            for one in () if self._is_committing else work:
                 one.cancel()
 
         try:
-            await self._here.begin(ended)
-            await self._there.begin(ended)
+            await self._here.begin(self._id, ended)
+            await self._there.begin(self._id, ended)
             self._heartbeat.start()
-            work.append(Deferred.fromCoroutine(self._steps()))
+            work.append(Deferred.fromCoroutine(self._steps(http_port)))
             return await work[0]
         except (OodError, CancelledError) as error:
-            if not self._has_cut_over:
-                await self._abandon()
-            if errors and isinstance(error, CancelledError):
-                raise errors[0] from None
-            raise
+            # A cancelled request to one machine fails because the other has dropped out.
+            is_own = isinstance(error, ApiError) or not errors
+            cause = error if is_own else errors[0]
+            if result := await self._conclude(cause):
+                return result
+            raise cause from None
         finally:
             self._heartbeat.stop()
             for side in (self._here, self._there):
                 side.leave()
 
-    async def _abandon(self) -> None:
-        """Roll back the move on both machines."""
-        for side in (self._here, self._there):
-            try:
-                await side.step(ABANDON)
-            except OodError as error:
-                if error.code != NotFoundError.code:  # else it has ended there, or never began
-                    self._session.output.error(error)
-            else:
-                if side is self._here:
-                    self._session.output.remark(f"{self._app} stays on this server.")
-        for line in gap_lines(self._gaps, "A move leaves out"):  # this may be why it has failed
-            self._session.output.remark(line)
+    async def _conclude(self, cause: BaseException) -> responses.MoveState | None:
+        """Have the machines end a failed move; return its result if the app has moved after all.
+
+        :raises UnfinishedMoveError: one of them has yet to learn the outcome.
+        """
+        app, host, output = self._app, self._peer.ssh.host, self._session.output
+        here = await self._tell(self._here, ABANDON)
+        there = await self._tell(self._there, LEARN if here else ABANDON, here)
+        if there == ARRIVED and self._result:
+            await self._tell(self._here, LEARN, there)
+            return self._result
+        if here in {LEFT, MOVED}:
+            state = f"{app} has left this server, but {host} hasn't confirmed that it runs it"
+        elif here != STAYED and self._is_committing:
+            state = f"{app} stays closed on {host} until this server says whether it has left"
+        else:
+            if self._here.has_begun:
+                output.remark(f"{app} stays on this server.")
+            for line in gap_lines(self._gaps, "A move leaves out"):  # this may be the cause
+                output.remark(line)
+            return None
+        reason = cause.message if isinstance(cause, OodError) else "the move was interrupted"
+        raise UnfinishedMoveError(
+            f"{reason}; {state}",
+            Remedy("once both servers are up, finish it", f"ood move {quote(app)} {quote(host)}"),
+        )
+
+    async def _tell(self, side: MoveParticipant, step: str, phase: str = "") -> str:
+        """Take a last step; return the machine's phase afterwards, or "" if that is unknown."""
+        try:
+            state = await side.step(step, id=self._id, phase=phase)
+        except OodError as error:
+            if isinstance(error, ApiError):
+                self._session.output.error(error)
+            return ""
+        return state.get("phase", "") if state.get("id") == self._id else ""
 
     def _send_heartbeat(self) -> None:
         heartbeat = Deferred.fromCoroutine(self._there.step(ALIVE))
         _ = heartbeat.addErrback(lambda _: None)  # the first request fails as well
 
-    async def _steps(self) -> responses.MoveState:
+    async def _steps(self, http_port: int) -> responses.MoveState:
         here, there, ssh = self._here, self._there, self._peer.ssh
         status = await self._session.client.ask(routes.get_app(self._app))
         config = await self._session.client.ask(routes.get_app_config(self._app))
@@ -265,15 +334,16 @@ class _MoveCoordinator:
         self._gaps = first.get("gaps", ())
         target = await there.step(RECEIVE, size=first["size"])
         await deferToThread(ssh.check_owner, target["directory"])
-        seen = source = ""
+        seen, source = await deferToThread(ssh.client_address), ""
         if status["urls"]:
             source = await deferToThread(check_reachable, self._peer.address, target)
-            seen = await deferToThread(ssh.client_address)
         self._progress.set_text(f"sending {decimal_size(first['size'])} to {ssh.host}")
         await send_files(
             ssh, full_copy_arguments(first["directory"]), f"{target['directory']}/{FIRST}"
         )
         await self._check()
+        if status["urls"]:
+            await self._configure()
         last = await here.step(HOLD)
         changes = incremental_copy_arguments(last["directory"], last["lists"])
         await send_files(ssh, changes, f"{target['directory']}/{LAST}")
@@ -281,19 +351,20 @@ class _MoveCoordinator:
         name = PASSTHROUGH if config["tls"] == PASSTHROUGH else _name(status)
         upstream = await deferToThread(forwarding_upstream, self._peer.address, target, name)
         trusted = await self._gain_trust(seen) if source else []
-        await there.step(EXPECT)
-        await self._cut_over(upstream)
-        try:
-            await there.step(KEEP)
-            if status["urls"]:
-                await self._configure()
-        except OodError as error:  # the app has moved, even if some settings are missing
-            self._session.output.error(error, "some settings may not have been copied: ")
-            self._session.invocation.is_incomplete = True
         untrusted = "" if not source or is_in_networks(source, trusted) else source
         notes = [*loaded["notes"], *_access_rule_notes(config, untrusted)]
         unloaded = [gap for gap in loaded.get("gaps", ()) if gap not in last["gaps"]]
-        return {**last, "notes": notes, "gaps": [*last["gaps"], *unloaded]}
+        self._result = {**last, "notes": notes, "gaps": [*last["gaps"], *unloaded]}
+        await there.step(EXPECT, peer=_authority(seen, http_port))
+        self._is_committing = True
+        peer = _authority(self._peer.address, target["httpPort"])
+        await here.step(LEAVE, upstream=upstream, peer=peer)
+        arrived = await there.step(LEARN, id=self._id, phase=LEFT)
+        await self._tell(here, LEARN, arrived.get("phase", ""))
+        if arrived.get("phase") != ARRIVED:
+            raise UnavailableError(f"{ssh.host} hasn't admitted the visitors of {self._app}")
+        self._session.invocation.is_incomplete |= bool(arrived["notes"])
+        return {**self._result, "notes": [*notes, *arrived["notes"]]}
 
     async def _check(self) -> None:
         """Test the first copy on the other machine, and install the servers that it lacks."""
@@ -308,26 +379,6 @@ class _MoveCoordinator:
                 installed.append(error.error["packages"])
             else:
                 return
-
-    async def _cut_over(self, upstream: str) -> None:
-        """Cut over: make this machine forward its visitors to the other one.
-
-        :raises UncertainCutoverError: it is unknown whether the cutover happened.
-        """
-        self._has_cut_over = True
-        try:
-            await self._here.step(LEAVE, upstream=upstream)
-        except OodError as error:
-            if isinstance(error, ApiError) and error.code != INTERNAL:
-                self._has_cut_over = False
-                raise
-            raise UncertainCutoverError(
-                f"{error.message} while {self._app} was switching servers",
-                (
-                    Remedy("check where the app runs", f"ood status {quote(self._app)}"),
-                    "if it still runs here, delete it there",
-                ),
-            ) from None
 
     async def _gain_trust(self, address: str) -> list[str]:
         """Make the other machine trust ``address`` as a proxy; return all that it trusts."""
@@ -346,8 +397,12 @@ class _MoveCoordinator:
         here = await self._session.client.ask(routes.get_settings())
         there = await self._client.ask(routes.get_settings())
         changes = {key: here[key] for key in SETTINGS if there[key] is None and here[key]}
-        if changes:
-            await self._client.ask(routes.change_settings(), changes)
+        try:
+            if changes:
+                await self._client.ask(routes.change_settings(), changes)
+        except ApiError as error:  # the app can move without them
+            self._session.output.error(error, "some settings were not copied: ")
+            self._session.invocation.is_incomplete = True
 
 
 def _access_rule_notes(config: responses.App, untrusted: str) -> Iterator[str]:
@@ -390,6 +445,15 @@ def check_reachable(address: str, target: responses.MoveState) -> str:
         ) from None
 
 
+def _url_host(address: str) -> str:
+    return f"[{address}]" if ":" in address else address
+
+
+def _authority(address: str, port: int) -> str:
+    """Return ``HOST:PORT``; empty if either is missing."""
+    return f"{_url_host(address)}:{port}" if address and port else ""
+
+
 def forwarding_upstream(address: str, target: responses.MoveState, name: str) -> str:
     """Return the upstream address through which a moved app's visitors reach its new server.
 
@@ -399,7 +463,7 @@ def forwarding_upstream(address: str, target: responses.MoveState, name: str) ->
     :param name: a host name in the app's certificate; empty without one, or :data:`PASSTHROUGH` if
         the app terminates TLS itself.
     """
-    host = f"[{address}]" if ":" in address else address
+    host = _url_host(address)
     if name == PASSTHROUGH:
         return f"{host}:{target['httpsPort']}"
     if name and target["httpsPort"]:
@@ -438,9 +502,7 @@ async def _show_result(
             f"{peer.address}, and once no more visitors arrive here, delete the old copy",
             f"ood delete {quote(app)} --purge",
         )
-    output.advise(
-        f"To run the app here again, losing data written on the new server: {result['undo']}"
-    )
+        output.advise(f"To move it back, run on {host}", f"ood move {quote(app)} USER@SERVER")
 
 
 def _depends_on_addresses(config: responses.App) -> bool:

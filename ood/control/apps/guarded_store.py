@@ -37,10 +37,12 @@ class GuardedStore:
     """Wraps the store, and checks each change before it is committed.
 
     :param deps: returns the commands' dependencies, which are created after the store.
+    :ivar checks: further checks, each called with the present and the wanted document.
     """
 
     def __init__(self, store: IStore, deps: Callable[[], Dependencies]) -> None:
         self._store, self._deps = store, deps
+        self.checks: list[Callable[[Document, Document], None]] = []
 
     @property
     def document(self) -> Document:
@@ -61,6 +63,8 @@ class GuardedStore:
 
         def guarded(before: Document) -> Document:
             after = change(before)
+            for check in self.checks:
+                check(before, after)
             if not force:
                 check_stays_protected(before, after)
             for opening in openings(before, after):

@@ -50,6 +50,7 @@ class AppLifecycle:
     @deferred
     async def start(self, name: str) -> AppStatus:
         warnings: list[Finding] = []
+        await self._deps.claim_moved(name, False)
         if not self._store.document.app(name).running:
             self._readiness.note_version(name)
         try:
@@ -99,6 +100,7 @@ class AppLifecycle:
 
     @deferred
     async def stop(self, name: str) -> AppStatus:
+        self._deps.check_not_moving(name)
         return await self._with_components(name, "stop", self.stop_single, parent_first=True)
 
     async def stop_single(self, name: str) -> None:

@@ -123,7 +123,7 @@ class DatabaseMover(BackgroundService):
                     await self._archives.copy_database(old, new, directory)
                 await self._databases.switch(name, new)
             finally:
-                await run_shielded(self._archives.release(name, None))
+                await run_shielded(self._archives.release(name))
         text = f"its database {old.database} has moved from port {old.port} to {new.port}"
         self._notice(name, text)
 

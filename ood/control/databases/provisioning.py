@@ -262,7 +262,7 @@ class DatabaseAdmin:
         try:
             for name in dict.fromkeys((app, *others)):
                 await self._snapshots.pause(name)
-                paused.push_async_callback(self._snapshots.release, name, None)
+                paused.push_async_callback(self._snapshots.release, name)
             return await self._snapshots.snapshot_database(app, login.engine)
         except OodError as error:
             if not overwrite:

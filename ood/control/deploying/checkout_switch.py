@@ -103,7 +103,7 @@ class CheckoutSwitcher:
         async with AsyncExitStack() as paused:
             for each in running:
                 await deps.snapshots.pause(each)
-                paused.push_async_callback(deps.snapshots.release, each, None)
+                paused.push_async_callback(deps.snapshots.release, each)
             try:
                 await self.run(change.apply)
                 await deps.change_app(name, env={**self.app.env, **keys})

@@ -416,6 +416,8 @@ class Deployments:
             raise DataLossRiskError(f"this snapshot of {gaps[0].app} lacks {gaps[0].text}")
         whole = {kept.name for kept in list_snapshots(self._deps, name) if not kept.partial}
         contents = apps_in_snapshot(self._deps, name, snapshot)
+        for app in apps:
+            await self._deps.claim_moved(app, True)
         replaced = await self._deps.snapshots.roll_back(name, contents, overwrite=overwrite)
         if name in apps and snapshot in whole:
             self._interruptions.forget(name)

@@ -102,7 +102,7 @@ class ReleaseSwitcher:
 
     async def resume(self, name: str) -> None:
         if self._stopped.pop(name, None) is not None:
-            await self._snapshots.release(name, None)
+            await self._snapshots.release(name)
 
     async def activate_earlier(self, name: str, record: Release | None) -> list[str]:
         remarks: list[str] = []

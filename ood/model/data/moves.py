@@ -1,7 +1,6 @@
 """The steps of moving an app to another machine.
 
-Standalone machines don't communicate: the command line requests each step from both, and transfers
-the files. If it is interrupted, the app stays on the old machine.
+Between standalone machines, the command line requests each step and transfers the files.
 """
 
 from __future__ import annotations
@@ -14,12 +13,14 @@ COPY, HOLD, LEAVE = "copy", "hold", "leave"
 """Steps of the old machine: copy the running app, stop it and copy the changes since then, and
 forward its visitors to the new machine.
 """
-RECEIVE, CHECK, LOAD, EXPECT, KEEP = "receive", "check", "load", "expect", "keep"
-"""Steps of the new machine: receive files, test the first copy, run the app, expect its transfer
-at any moment, and complete the move.
+RECEIVE, CHECK, LOAD, EXPECT = "receive", "check", "load", "expect"
+"""Steps of the new machine: receive files, test the first copy, start the app without visitors, and
+promise to keep it until the old machine has decided.
 """
-ABANDON = "abandon"
-"""Aborts a move on either machine, and waits until it is undone."""
+STATUS, LEARN, ABANDON = "status", "learn", "abandon"
+"""Steps of either machine, also after an interruption: report its phase, act on the other's, and
+end the move as far as it can alone.
+"""
 ALIVE = "alive"
 """Tells the new machine that the command line is still running."""
 ALIVE_SECONDS = 10.0
@@ -91,9 +92,11 @@ class MoveOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A request to begin moving an app to or from this machine.
 
     :ivar arriving: whether this is the new machine.
+    :ivar id: a secret that identifies the move on both machines.
     """
 
     arriving: bool = False
+    id: str = ""
 
 
 class MoveStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -102,11 +105,17 @@ class MoveStep(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar step: the next step.
     :ivar size: number of bytes to receive.
     :ivar upstream: for ``leave``: the new machine, in the notation of ``upstreams``.
+    :ivar peer: for ``expect`` and ``leave``: the other machine's HTTP port, as ``HOST:PORT``.
+    :ivar id: for ``learn`` and ``abandon``: the move's ID.
+    :ivar phase: for ``learn``: the other machine's phase.
     """
 
     step: str
     size: int = 0
     upstream: str = ""
+    peer: str = ""
+    id: str = ""
+    phase: str = ""
 
 
 class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -122,6 +131,8 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar notes: what the user has to know or do about the app on the new machine.
     :ivar http_port: this machine's port for HTTP; 0 if disabled.
     :ivar https_port: the same for HTTPS.
+    :ivar id: the ID of the app's latest move on this machine.
+    :ivar phase: how far that move has come here.
     """
 
     directory: str = ""
@@ -134,3 +145,5 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     notes: tuple[str, ...] = ()
     http_port: int = 0
     https_port: int = 0
+    id: str = ""
+    phase: str = ""

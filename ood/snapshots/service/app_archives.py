@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from shlex import join
@@ -27,6 +27,7 @@ from ood.model.data.snapshots import (
     ReplacementResult,
     SnapshotOccasion,
 )
+from ood.model.document import App
 from ood.model.logins import Login
 from ood.snapshots import referenced_files
 from ood.snapshots.inventory import app_trees, service_files
@@ -237,6 +238,13 @@ class AppArchives(PathRestorer):
             for path in selective.sqlite_paths(replaced)
         )
         return replace(result, gaps=(*result.gaps, *gaps))
+
+    def change_saved_settings(self, directory: Path, change: Callable[[App], App]) -> App:
+        saved = SavedAppDirectory(directory)
+        info = saved.read_info()
+        app = saved.read_settings(info.name)
+        saved.write(info, change(app))
+        return app
 
     @shielded
     async def unload(self, name: str, occasion: str) -> None:

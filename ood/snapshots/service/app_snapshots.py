@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from msgspec.structs import replace
 from zope.interface import implementer
 
 from ood.common.atomic import write_error_remedy
@@ -19,7 +18,6 @@ from ood.model.document import App, to_plain
 from ood.model.logins import Login
 from ood.snapshots.inventory import Inventory
 from ood.snapshots.restore_journal import COMMITTED, PREPARING, RestoreJournal
-from ood.snapshots.restoring.data_replacer import parse_app_settings
 from ood.snapshots.restoring.database_loads import DatabaseLoad, DatabaseLoads
 from ood.snapshots.restoring.targets import RestoreTarget
 from ood.snapshots.saved_app import SavedAppDirectory
@@ -72,20 +70,11 @@ class AppSnapshots(SnapshotTaker):
         return await self._replace(targets, occasion, overwrite=overwrite)
 
     @shielded
-    async def hold(self, name: str, occasion: SnapshotOccasion) -> Snapshot:
-        app = await self._pause(name)
-        try:
-            return await self._take(name, app, await self._saver.inventory(name, app), occasion)
-        except BaseException:
-            await run_shielded(self._release(name, None))
-            raise
-
-    @shielded
     async def pause(self, name: str) -> None:
         await self._pause(name)
 
-    async def _pause(self, name: str) -> App:
-        """Lock and stop an app until :meth:`release`; return its previous settings."""
+    async def _pause(self, name: str) -> None:
+        """Lock and stop an app until :meth:`release`."""
         self._interrupt_backup(name)
         await self._locks[name].acquire()
         try:
@@ -100,31 +89,23 @@ class AppSnapshots(SnapshotTaker):
         try:
             await self._replacer.pause(name)
         except BaseException:
-            await run_shielded(self._release(name, None))
+            await run_shielded(self._release(name))
             raise
-        return app
 
     @shielded
-    async def release(self, name: str, after: App | None) -> None:
-        await self._release(name, after)
+    async def release(self, name: str) -> None:
+        await self._release(name)
 
-    async def _release(self, name: str, after: App | None) -> None:
+    async def _release(self, name: str) -> None:
         work = self._replacer.journals.read(name)
         if work is None or work.before is None:
             self._locks[name].release()
             raise ConflictError(f"can't read the record of why {name} is paused")
         try:
-            if after is not None:
-                if after.type == PROXY:
-                    self._snapshots.record_settings(name, parse_app_settings(name, work.before))
-                committed = replace(work, state=COMMITTED, after=to_plain(after))
-                self._replacer.journals.write(name, committed)
-                work = committed
             await self._replacer.resume(name, work)
         except (OodError, OSError) as error:
             self._recovery.retry_later(name, error)
-            if work.state == PREPARING:
-                raise
+            raise
         finally:
             self._locks[name].release()
 
@@ -140,8 +121,19 @@ class AppSnapshots(SnapshotTaker):
             yield
 
     async def suspend(self, name: str) -> None:
-        """Stop an app and hold its requests; unlike after :meth:`pause`, the caller resumes it."""
         await self._replacer.pause(name)
+
+    @asynccontextmanager
+    async def last_snapshot(
+        self, name: str, occasion: SnapshotOccasion, settings: App
+    ) -> AsyncIterator[Snapshot]:
+        self._interrupt_backup(name)
+        async with self._locked(name):
+            yield await self._take_whole(name, occasion, settings)
+
+    @shielded
+    async def _take_whole(self, name: str, occasion: SnapshotOccasion, app: App) -> Snapshot:
+        return await self._take(name, app, await self._saver.inventory(name, app), occasion)
 
     async def resumed(self, app: str) -> None:
         if self._recovery.is_pending(app):

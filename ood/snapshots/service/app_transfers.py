@@ -28,7 +28,7 @@ from ood.snapshots.service.base import shielded
 from ood.system.accounts import find_account
 
 EXPORT = "the move to another member"
-"""The reason of the snapshots that a move takes, and removes when it ends."""
+"""The reason of the snapshots that a move takes."""
 
 
 class AppTransfers(AppArchives):
@@ -58,11 +58,11 @@ class AppTransfers(AppArchives):
             return await self._take(name, app, inventory, self.occasion(EXPORT, apps=(name,)))
 
     @shielded
-    async def forget_exports(self, name: str) -> None:
+    async def forget_exports(self, name: str, *, keep_last: bool) -> None:
         await self.settled(name)
-        for snapshot in self.list_snapshots(name):
-            if snapshot.reason == EXPORT:
-                await self.forget(name, snapshot.name)
+        exports = [snapshot for snapshot in self.list_snapshots(name) if snapshot.reason == EXPORT]
+        for snapshot in exports[1:] if keep_last else exports:
+            await self.forget(name, snapshot.name)
 
     def check_directory_is_free(self, name: str) -> None:
         """Check that the directory of an app without releases can be filled on this machine."""

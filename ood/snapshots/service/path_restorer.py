@@ -142,7 +142,7 @@ class PathRestorer(BackupSaver):
         async with AsyncExitStack() as stack:
             for program in await self._programs(name) if pause else ():
                 await self._pause(program)
-                stack.push_async_callback(self._release, program, None)
+                stack.push_async_callback(self._release, program)
             if not pause:
                 await stack.enter_async_context(self._locked(name))
             check_locks_held()

@@ -5,8 +5,8 @@ from unittest.mock import Mock
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.backups.moves.holding import MOVING
 from ood.cluster.features.expected_workers import ANNOUNCE_SECONDS, ExpectedWorkers
-from ood.cluster.features.moves.switch import MOVING
 from ood.model.document import App, Document
 from ood.model.http.rules import Maintenance
 from ood.snapshots.restoring.data_replacer import HELD

@@ -46,6 +46,7 @@ class MoveTests(SynchronousTestCase):
             [(left.has_files, left.logins) for left in moved],
             [(True, ()), (False, (OLD,)), (False, ())],
         )
+        self.assertEqual([left.has_served for left in moved], [True, True, False])
         *sources, destination = (leftover_on(name, "", move, has_moved=False) for name in "abc")
         self.assertEqual(sources, [Leftover(joined="")] * 2)
         self.assertEqual((destination.logins, destination.keepers), ((NEW,), ("a", "b")))

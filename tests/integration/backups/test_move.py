@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 import os
 import random
+import re
 import shutil
-import signal
 import subprocess
 import threading
 import time
@@ -14,7 +14,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.data.moves import EXPECT
+from ood.backups.core.move_protocol import UNFINISHED
 from ood.plugins.ood_databases import SYSTEMD
 from tests.integration.deployments.test_releases import HOST, Load
 from tests.integration.proxy.test_access_bypass import ANN, HASH, outer_address
@@ -59,10 +59,12 @@ class MoveCase(SynchronousTestCase):
     """Two machines, the first of which has a site.
 
     :cvar database: whether the site has a database.
+    :cvar server: its code.
     :cvar user: the options that choose its user.
     """
 
     database = False
+    server = SERVER
     user: tuple[str, ...] = AS
     if sshd.is_missing() or not nodes():
         skip = "there is no SSH server, or no Node"
@@ -74,7 +76,7 @@ class MoveCase(SynchronousTestCase):
         self.old, self.new = self.machine(), self.machine()
         source = self.old.directory / "source"
         source.mkdir()
-        (source / "server.js").write_text(SERVER)
+        (source / "server.js").write_text(self.server)
         database = ("--database", "postgres" if self.database else "none")
         self.old.ood("init", HOST, str(source), *self.user, *database)
         self.old.ood("start", HOST)
@@ -93,9 +95,8 @@ class MoveCase(SynchronousTestCase):
 
     def types(self) -> list[str]:
         """Return the site's app type on each machine, or "" where it is absent."""
-        documents = [
-            json.loads((one.home / "config.json").read_text()) for one in (self.old, self.new)
-        ]
+        files = [machine.home / "config.json" for machine in (self.old, self.new)]
+        documents = [json.loads(file.read_text()) if file.exists() else {} for file in files]
         apps = [document.get("apps", {}).get(HOST) for document in documents]
         return [app.get("type", "node") if app else "" for app in apps]
 
@@ -117,7 +118,7 @@ class MoveTests(MoveCase):
         writer.start()
         try:
             with Load(self.old.http_port) as load:
-                told = self.old.ood("move", HOST, f"other:{self.new.home}")
+                self.old.ood("move", HOST, f"other:{self.new.home}")
                 answers, count = load.answers, len(written)
                 wait_until(
                     lambda: load.failures or (load.answers > answers and len(written) > count),
@@ -129,10 +130,17 @@ class MoveTests(MoveCase):
         self.assertEqual((load.failures, {*written}), ([], {200}))
         self.assertEqual(self.types(), ["proxy", "node"])
         self.assertEqual(self.ask(self.new), f"{len(written)} 0")
-        typed = told.splitlines()[-1].partition("ood ")[2].split()
-        self.old.ood(*typed, "--yes")
+        self.assertIn(
+            f"{HOST} is on other now", self.old.ood("move", HOST, f"other:{self.new.home}")
+        )
+        (snapshot,) = self.old.json("snapshots", HOST)["copies"]
+        command = ("rollback", HOST, "--snapshot", snapshot["name"], "--yes")
+        rollback = self.old.run(*command)
+        self.assertEqual(self.types(), ["proxy", "node"])
+        loss = re.search(r"--accept-loss (\w+)", rollback.stderr)
+        assert loss is not None, rollback
+        self.old.ood(*command, "--accept-loss", loss[1])
         self.assertEqual(self.types(), ["node", "node"])
-        self.assertLess(int(self.ask(self.old).split()[0]), len(written))
 
     def test_part_that_stays_behind_is_named_and_not_purged_with_its_site(self) -> None:
         self.old.ood("init", "pages", "--static", str(self.old.directory / "source"))
@@ -245,11 +253,11 @@ class DirectoryTests(MoveCase):
         self.assertEqual((os.listdir(there), new.json("status")["apps"]), ([], []))
         self.assertEqual(get(old.http_port, "shop.localhost").body, b"ok")
         (there / "needed").touch()
-        self.assertRegex(old.ood(*move), r"ood rollback shop --snapshot \d")
+        self.assertRegex(old.json(*move)["undo"], r"ood rollback shop --snapshot \d")
         self.assertEqual(os.listdir(there / "app"), ["server.js"])
 
 
-def move_record(machine: RunningOod) -> dict[str, object]:
+def move_record(machine: RunningOod) -> dict[str, str]:
     """Return what a machine has stored about the site's latest move."""
     try:
         return json.loads((machine.home / "moves" / f"{HOST}.json").read_text())
@@ -257,97 +265,67 @@ def move_record(machine: RunningOod) -> dict[str, object]:
         return {}
 
 
-def has_unread_request(machine: RunningOod) -> bool:
-    """Return whether a connection to a machine's API has data that it hasn't read."""
-    sockets = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines())
-    return any(
-        local.endswith(f":{machine.api_port:04X}") and state == "01" and int(queues[-8:], 16)
-        for _, local, _, state, queues, *_ in sockets
+def start_move(here: RunningOod, there: RunningOod) -> subprocess.Popen[str]:
+    return subprocess.Popen(
+        [*OOD, "move", HOST, f"other:{there.home}"],
+        env=here.environment,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+        stderr=subprocess.PIPE,
+        text=True,
     )
+
+
+def restart(killed: RunningOod) -> None:
+    (killed.home / "run/api.json").unlink()
+    killed.start()
+
+
+def wait_until_settled(*machines: RunningOod) -> None:
+    """Wait until the machines have ended their move, without the help of a command."""
+    unfinished = {phase.value for phase in UNFINISHED}
+
+    def has_ended(machine: RunningOod) -> bool:
+        in_transit = [*machine.home.glob("moves/*/")]
+        return not in_transit and move_record(machine).get("state") not in unfinished
+
+    wait_until(lambda: all(map(has_ended, machines)), "the machines end the move")
 
 
 class KilledTests(MoveCase):
     database = HAS_DATABASE
 
-    def test_site_is_intact_after_any_kill(self) -> None:
-        """It is on exactly one machine, unless the kill came during the switch."""
+    def test_site_is_intact_on_exactly_one_machine_after_any_kill(self) -> None:
         chance, here, there = random.Random(SEED), self.old, self.new
         whole = self.ask(here)
         seconds = 0.0
         for number in range(-2, KILLS):  # the first two measure the duration
             victim = chance.choice(("command", "here", "there"))
             moment = chance.uniform(0, seconds)
+            told = f"{number}: {victim} killed after {moment:.3f} s of {seconds:.3f} s"
             began = time.monotonic()
             if number < 0:
                 here.ood("move", HOST, f"other:{there.home}")
                 seconds = time.monotonic() - began
             else:
-                self.kill_during(here, there, victim, moment)
-            told = f"{number}: {victim} killed after {moment:.3f} s of {seconds:.3f} s"
-            self.settle(here, there, whole, told)
-            moved = json.loads((here.home / "config.json").read_text())["apps"][HOST].get("type")
-            if moved:
+                said = self.kill_during(here, there, victim, moment)
+                self.assertNotRegex(said, "already|interrupted;|not on this server", told)
+            wait_until_settled(here, there)
+            self.assertEqual(self.types().count("node"), 1, told)
+            self.assertEqual(self.ask(here), whole, told)
+            if json.loads((here.home / "config.json").read_text())["apps"][HOST].get("type"):
                 self.assertEqual(self.ask(there), whole, told)
                 here, there = there, here
+        here.ood("move", HOST, f"other:{there.home}")
 
-    def test_kill_during_the_switch_keeps_both_copies_and_says_which_to_delete(self) -> None:
-        old, new = self.old, self.new
-        whole = self.ask(old)
-        with self.start_move(old, new) as process:
-            try:
-                wait_until(lambda: move_record(new).get("occasion"), "the site is being loaded")
-                os.kill(old.pid, signal.SIGSTOP)
-                wait_until(lambda: has_unread_request(old), "the command asks for the switch")
-            finally:
-                old.kill()
-            _, said = process.communicate()
-        self.restart(old)
-        self.assertEqual((process.returncode, self.types()), (1, ["node", "node"]))
-        self.assertIn("if it still runs here, delete it there", said.lower())
-        self.settle(old, new, whole, "killed during the switch")
-        self.assertEqual(self.types(), ["node", ""])
-        old.ood("move", HOST, f"other:{new.home}")
-        self.assertEqual((self.types(), self.ask(new)), (["proxy", "node"], whole))
-
-    def settle(self, here: RunningOod, there: RunningOod, whole: str, told: str) -> None:
-        """Wait for a move to end, check the data, and delete a second copy as the manual says.
-
-        Once the destination expects the switch, it keeps the site: it may have the only copy.
-        """
-
-        def has_ended() -> bool:
-            under_way = [path for one in (here, there) for path in one.home.glob("moves/*/")]
-            is_expected = move_record(there).get("state") == EXPECT
-            return not under_way and (self.types().count("node") == 1 or is_expected)
-
-        wait_until(has_ended, f"{told}: {self.types()}, {move_record(there)}")
-        self.assertEqual(self.ask(here), whole, told)
-        if self.types() == ["node", "node"]:
-            self.assertEqual(self.ask(there), whole, told)
-            there.ood("delete", HOST, "--purge", "--yes")
-
-    def start_move(self, here: RunningOod, there: RunningOod) -> subprocess.Popen[str]:
-        return subprocess.Popen(
-            [*OOD, "move", HOST, f"other:{there.home}"],
-            env=here.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.DEVNULL,
-            stderr=subprocess.PIPE,
-            text=True,
-        )
-
-    def kill_during(self, here: RunningOod, there: RunningOod, victim: str, seconds: float) -> None:
-        """Kill one party to a move, and restart it if it is a service."""
-        with self.start_move(here, there) as process:
+    def kill_during(self, here: RunningOod, there: RunningOod, victim: str, seconds: float) -> str:
+        """Kill one party to a move, and restart it if it is a service; return the errors."""
+        service = {"here": here, "there": there}.get(victim)
+        with start_move(here, there) as process:
             threading.Event().wait(seconds)
-            if victim == "command":
-                process.kill()
-                return
-            service = {"here": here, "there": there}[victim]
-            service.kill()
-            process.communicate()
-        self.restart(service)
-
-    def restart(self, killed: RunningOod) -> None:
-        (killed.home / "run/api.json").unlink()
-        killed.start()
+            self.assertIn(process.poll(), {None, 0}, "the move was refused")
+            (service or process).kill()
+            _, said = process.communicate()
+        if service is not None:
+            restart(service)
+        return said

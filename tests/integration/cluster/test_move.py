@@ -71,7 +71,7 @@ class MoveTests(ClusterCase):
 
     def is_clean(self, machine: Machine) -> bool:
         has_databases = "password" in (machine.home / "databases.json").read_text()
-        return not has_databases and not [*machine.home.rglob("*.order")]
+        return not has_databases and not [*machine.home.glob("apps/**/*.order")]
 
     def test_move_loses_no_data(self) -> None:
         orders = self.every_acknowledged_write_arrives_and_no_request_fails()
@@ -91,6 +91,7 @@ class MoveTests(ClusterCase):
         visitors = [self.visit(machine.address, "write.example") for machine in (one, three)]
         three.ood("move", "shop", "server2")
         self.assertTrue(self.is_clean(one))
+        self.assertEqual(len([*one.home.rglob("1.order")]), 1, "its last snapshot stays")
         self.assertIn("shop stays on server2", self.refused(one, "move", "shop", "server3"))
         self.assertTrue(self.is_clean(three))
         for visitor in visitors:

@@ -82,12 +82,16 @@ class Arrival:
             if self._move.sources or self._app.machines != (self._me,):
                 await self._transfer()
         except BaseException as error:
-            await run_shielded(self._end())
+            has_moved = await run_shielded(self._end())
             machines = self._operations.relocation.machines_of(self._app)
-            if isinstance(error, OodError) and {*machines} <= {*self._runners}:
-                error.with_details(f"{self._name} stays on {', '.join(machines)}")
-            raise
-        await run_shielded(self._end())
+            if not isinstance(error, OodError):
+                raise
+            if not has_moved:
+                if {*machines} <= {*self._runners}:
+                    error.with_details(f"{self._name} stays on {', '.join(machines)}")
+                raise
+        else:
+            await run_shielded(self._end())
         self._deps.backups.save_soon(self._name)
         return MemberMoveResult(
             machine=self._me,
@@ -111,7 +115,7 @@ class Arrival:
         await self._switch.start_trial(self._journal)
         if has_worked:
             await self._deps.controller.readiness.require_home_page(name)
-        await self._switch.admit(self._journal)
+        await self._switch.commit(self._journal)
         self._progress("removing the old copy")
 
     async def _plan(self) -> None:
@@ -243,11 +247,11 @@ class Arrival:
         if self._app.release is None:
             self._notes.append(f"{self._app.cwd} on {self._move.files_from} is no longer used")
 
-    async def _end(self) -> None:
-        """Decide the move and clean up. The members repeat whatever fails here."""
+    async def _end(self) -> bool:
+        """End the move, and return whether it has moved the app. The members repeat what fails."""
         name = self._name
         try:
-            await self._switch.finish(name)
+            has_moved = await self._switch.finish(name)
         except OodError as error:
             error.set_remedies(Remedy("to see where it runs", f"ood status {quote(name)}"))
             raise error.with_details("the cluster finishes or undoes the move by itself") from None
@@ -256,6 +260,7 @@ class Arrival:
                 await self._clean(machine)
             except OodError as error:
                 self._notes.append(f"{machine} removes its old copy later: {error.message}")
+        return has_moved
 
     async def _clean(self, machine: str) -> None:
         if machine == self._me:

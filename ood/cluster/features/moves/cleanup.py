@@ -53,7 +53,7 @@ class LeftoverCleaner:
             )
         else:
             await self._remove(name, leftover)
-        await deps.archives.forget_exports(name)
+        await deps.archives.forget_exports(name, keep_last=leftover.has_served)
         await deferToThread(shutil.rmtree, deps.home.path / MOVES_DIRECTORY / name, True)
         await self._cluster.shared.put({key: None})
 

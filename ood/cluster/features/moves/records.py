@@ -10,25 +10,16 @@ from collections.abc import Mapping
 
 import msgspec
 
+from ood.backups.core.move_protocol import Phase
+from ood.backups.moves.holding import RunSettings
 from ood.cluster.features.databases import KEYS as DATABASES
 from ood.cluster.features.databases import MOVES, SharedDatabase
 from ood.cluster.store.replicated import ISwappingStore
 from ood.errors import ConflictError
-from ood.model.http.rules import Maintenance
 from ood.model.logins import Login
 
 TOPIC = "moves"
 LEFTOVERS = "leftovers/"
-
-
-class RunSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """The settings of an app that a move changes temporarily."""
-
-    running: bool
-    run_tasks: bool
-    maintenance: Maintenance | None
-    maintenance_allow: tuple[str, ...]
-    machines: tuple[str, ...]
 
 
 class Move(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,6 +44,8 @@ class Move(msgspec.Struct, frozen=True, kw_only=True):
     has_files: bool = False
     copies: tuple[Login, ...] = ()
     is_switched: bool = False
+    source_phase: Phase = Phase.SENDING
+    destination_phase: Phase = Phase.RECEIVING
 
     @property
     def sources(self) -> list[str]:
@@ -64,6 +57,7 @@ class Leftover(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar joined: when the machine joined; if it has left and joined again, the data is its own.
     :ivar keepers: the machines with the copy that the app uses.
+    :ivar has_served: whether the app has run on this data, so that its last snapshot stays.
     """
 
     joined: str
@@ -71,6 +65,7 @@ class Leftover(msgspec.Struct, frozen=True, kw_only=True):
     has_files: bool = False
     release: str | None = None
     logins: tuple[Login, ...] = ()
+    has_served: bool = False
 
 
 def leftover_on(machine: str, joined: str, move: Move, *, has_moved: bool) -> Leftover:
@@ -84,6 +79,7 @@ def leftover_on(machine: str, joined: str, move: Move, *, has_moved: bool) -> Le
         has_files=machine == move.files_from if has_moved else move.has_files,
         release=move.release,
         logins=originals if has_moved else move.copies,
+        has_served=has_moved,
     )
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextvars import Context
 
 from twisted.internet.defer import Deferred
@@ -12,6 +12,7 @@ from zope.interface import implementer
 
 from ood.api.router import Router
 from ood.backups.context import StepReporter
+from ood.backups.moves.troubles import interrupted_move
 from ood.cluster.features.databases import MOVES
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.cluster.features.moves.arrival import Arrival
@@ -25,6 +26,9 @@ from ood.errors import ConflictError, OodError
 from ood.interfaces.cluster import IMemberMoves
 from ood.model.data.moves import MemberMoveOrder, MemberMoveResult
 from ood.model.deployment.release import OnStep
+from ood.model.monitoring.findings import Finding
+from ood.model.monitoring.problems import Trouble
+from ood.problems.state_sources import data_troubles
 
 CHECK_SECONDS = 2.0
 """Interval between checks of unfinished moves, whose visitors may be waiting."""
@@ -44,6 +48,7 @@ class MemberMoves(BackgroundService):
         self._switch, self._cleaner = AppSwitch(cluster, deps), LeftoverCleaner(cluster, deps)
         self._records: dict[str, bytes] = {}
         self._followed: set[str] = set()
+        self._arriving: set[str] = set()
         cluster.routes.mount(TOPIC, Router(MoveSource(cluster, deps, self._cleaner).routes()))
 
     def startService(self) -> None:
@@ -61,7 +66,22 @@ class MemberMoves(BackgroundService):
         assert order.machine == self._members.me, "the request was passed to the destination"
         async with deps.controller.locked(name):
             progress = StepReporter(deps.clock, report)
-            return await Arrival(cluster, deps, name, progress, overwrite=order.overwrite).run()
+            self._arriving.add(name)
+            try:
+                return await Arrival(cluster, deps, name, progress, overwrite=order.overwrite).run()
+            finally:
+                self._arriving.discard(name)
+
+    def troubles(self) -> Iterator[Trouble]:
+        """Report the apps that an interrupted move to this member keeps paused."""
+
+        def faults(name: str) -> list[Finding]:
+            stored = self._records.get(MOVES + name)
+            move = None if stored is None or name in self._arriving else decode_move(stored)
+            is_paused = move and move.before and move.destination == self._members.me
+            return [interrupted_move()] if is_paused else []
+
+        return data_troubles(self._deps.store.document.apps, faults)
 
     def check_not_paused(self, name: str) -> None:
         """Refuse a command that could make an app write to data that is being moved."""
@@ -98,7 +118,7 @@ class MemberMoves(BackgroundService):
         finally:
             self._followed.discard(key)
 
-    def _due_work(self, key: str, name: str) -> Callable[[str], Awaitable[None]] | None:
+    def _due_work(self, key: str, name: str) -> Callable[[str], Awaitable[object]] | None:
         stored, answering = self._records.get(key), self._members.answering
         if stored is None or self._members.me not in answering:
             return None
@@ -113,5 +133,6 @@ class MemberMoves(BackgroundService):
 def connect(cluster: ClusterContext, deps: FeatureDependencies) -> None:
     """Let ``ood move`` move apps between the members."""
     moves = deps.api.move_handlers.member_moves = MemberMoves(cluster, deps)
+    deps.problems.add("the moves between members", moves.troubles)
     cluster.app_guards.append(moves.check_not_paused)
     moves.setServiceParent(deps.service)  # type: ignore[no-untyped-call]

@@ -7,14 +7,40 @@ from contextlib import suppress
 
 from msgspec.structs import asdict, replace
 
+from ood.backups.core.move_protocol import NEWS, Effect, Event, MoveParty, Phase
+from ood.backups.moves.holding import MOVING, RunSettings
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
-from ood.cluster.features.moves.records import TOPIC, MoveJournal, RunSettings, leftover_on
+from ood.cluster.features.moves.records import TOPIC, MoveJournal, leftover_on
 from ood.errors import ConflictError, OodError
 from ood.model.document import App, Document
-from ood.model.http.rules import HOLD_MS_MAX, Maintenance
 
-MOVING = Maintenance("This site is moving to another server.", HOLD_MS_MAX)
-"""Holds an app's requests. While the app has it, its move can be undone without a loss."""
+SOURCE, DESTINATION = "source_phase", "destination_phase"
+"""The fields of a move's record that have its sides' phases."""
+
+
+class _Side(MoveParty):
+    """One side of a move, as the member with the app's lock plays it.
+
+    :param field: :data:`SOURCE` or :data:`DESTINATION`.
+    """
+
+    def __init__(self, switch: AppSwitch, journal: MoveJournal, field: str) -> None:
+        self._switch, self._journal, self._field = switch, journal, field
+
+    @property
+    def phase(self) -> Phase:
+        phase: Phase = getattr(self._journal.move, self._field)
+        return phase
+
+    async def store(self, phase: Phase) -> None:
+        await self._journal.change(**{self._field: phase})
+
+    async def perform(self, effect: Effect) -> None:
+        await self._switch.perform(effect, self._journal)
+
+    async def ask(self) -> Phase:
+        move = self._journal.move
+        return move.destination_phase if self._field == SOURCE else move.source_phase
 
 
 class AppSwitch:
@@ -26,12 +52,53 @@ class AppSwitch:
         self._machines = deps.controller.machines
 
     async def pause(self, journal: MoveJournal) -> None:
+        await _Side(self, journal, SOURCE).handle(Event.PAUSE)
+
+    async def commit(self, journal: MoveJournal) -> None:
+        """Give up the app's old data, and admit its visitors on the destination."""
+        source, destination = _Side(self, journal, SOURCE), _Side(self, journal, DESTINATION)
+        await destination.handle(Event.LOADED)
+        await source.handle(Event.COMMIT)
+        await destination.handle(NEWS.get(source.phase))
+
+    async def finish(self, name: str) -> bool:
+        """End an app's move, if it has one; return whether that has moved the app."""
+        journal = await MoveJournal.read(self._shared, name)
+        if journal is None:
+            return False
+        if journal.move.is_switched and not await self._change_held(name):
+            # The new copy is live, even if the record doesn't say so: ood 1.1 stored no phases.
+            await journal.change(source_phase=Phase.MOVED, destination_phase=Phase.ARRIVED)
+        for side in (SOURCE, DESTINATION):
+            await _Side(self, journal, side).handle(Event.FAILURE)
+        move = journal.move
+        has_moved = move.destination_phase is Phase.ARRIVED
+        await journal.end(
+            {
+                member.name: leftover_on(member.name, member.joined, move, has_moved=has_moved)
+                for member in self._members.machines.values()
+                if member.name in {move.destination, *move.sources}
+            }
+        )
+        return has_moved
+
+    async def perform(self, effect: Effect, journal: MoveJournal) -> None:
+        """Carry out an effect. ``DISCARD`` is left to the destination, which may be down now."""
+        if effect is Effect.HOLD:
+            await self._hold(journal)
+        elif effect is Effect.FORWARD:
+            await self._inform_others(journal.name)  # so that they expect the new workers
+        elif effect is Effect.ADMIT:
+            await self._admit(journal)
+        elif effect is Effect.RESUME:
+            await self._resume(journal)
+
+    async def _hold(self, journal: MoveJournal) -> None:
         """Hold an app's requests on all machines, then have it stop."""
         name, app = journal.name, self._store.document.app(journal.name)
         if app.maintenance == MOVING:  # from a move in a cluster that was dissolved
             app = replace(app, maintenance=None)
-        before = RunSettings(**{key: getattr(app, key) for key in RunSettings.__struct_fields__})
-        await journal.change(before=before)
+        await journal.change(before=RunSettings.of(app))
         await self._store.update(
             lambda now: now.with_app(
                 name, replace(now.app(name), maintenance=MOVING, maintenance_allow=())
@@ -51,37 +118,24 @@ class AppSwitch:
             raise ConflictError(f"{name} was started while it was being moved", "try again")
         await self._machines.settled(name, again=True)
 
-    async def admit(self, journal: MoveJournal) -> None:
+    async def _admit(self, journal: MoveJournal) -> None:
         """Give a held app its previous settings, on the machines that it has now."""
-        name, before = journal.name, journal.move.before
-        assert before is not None, "it was paused"
-        await self._inform_others(name)  # so that they expect its workers
-        app = self._store.document.app(name)
-        if not await self._change_held(name, **asdict(replace(before, machines=app.machines))):
-            raise ConflictError(f"another server has ended the move of {name}", "try again")
+        assert journal.move.before is not None, "it was paused"
+        values = asdict(journal.move.before)
+        del values["machines"]
+        await self._change_held(journal.name, **values)
 
-    async def finish(self, name: str) -> None:
-        """End an app's move, if it has one; undo it unless visitors were admitted."""
-        journal = await MoveJournal.read(self._shared, name)
-        if journal is None:
-            return
-        if journal.move.is_switched and await self._change_held(name, running=False):
+    async def _resume(self, journal: MoveJournal) -> None:
+        name, before = journal.name, journal.move.before
+        if journal.move.is_switched:
+            await self._change_held(name, running=False)
             await journal.change(*journal.move.databases, is_switched=False)
-        move, before = journal.move, journal.move.before
         if before and await self._change_held(
             name, machines=before.machines, running=before.running
         ):
             await self._machines.wait_for_peers(name)
-            await self.admit(journal)
-        await journal.end(
-            {
-                member.name: leftover_on(
-                    member.name, member.joined, move, has_moved=move.is_switched
-                )
-                for member in self._members.machines.values()
-                if member.name in {move.destination, *move.sources}
-            }
-        )
+            await self._inform_others(name)  # so that they expect its workers
+            await self._admit(journal)
 
     async def _change_held(
         self, name: str, condition: Callable[[App], bool] = lambda _: True, **values: object
