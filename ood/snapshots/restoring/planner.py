@@ -18,10 +18,12 @@ from ood.common import userfiles
 from ood.common.background import InThread
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.userfiles import remove_tree
+from ood.deploy.releases.dropped_patches import Version, dropped_patches
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.tarball import digest_of, platform
 from ood.detect.variables.running import read_app_variables
 from ood.errors import OodError, Remedy
+from ood.events.consent import require_consent
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change
@@ -155,6 +157,7 @@ class RestorePlanner:
                 notes.append(
                     f"it is private again: this data may be from before its setup; {remedy}"
                 )
+            await self._check_patches(name, present, app, saved)
             app = self._over(name, present, app, saved)
             if kept := [key for key, origin in app.origins.items() if origin == KEPT]:
                 notes.append(f"it keeps the access rules of {KEPT}: {', '.join(kept)}")
@@ -179,6 +182,22 @@ class RestorePlanner:
             notes.append(f"its packages were built for {saved_app.platform}; {remedy}")
         planned: AppRestorePlan = await self.in_thread(self._copied, name, app, saved, directory)
         return planned
+
+    async def _check_patches(
+        self, name: str, present: App, app: App, saved: SavedAppDirectory
+    ) -> None:
+        """Ask for consent if the saved version lacks a security patch that the app has."""
+        releases = self.releases.listed(name, present.deployed)
+        current = next((release for release in releases if release.current), None)
+        if current is None or present.clone_of:
+            return
+        now = Version(current, self.releases.placed(name, present).cwd)
+        then = Version(None, str(saved.tree(CWD)))
+        if app.release:
+            then = Version(self._release(saved), str(saved.tree(RELEASE) / app.directory))
+        require_consent(
+            await self.in_thread(dropped_patches, name, releases, now, then, present.acknowledged)
+        )
 
     def _over(self, name: str, present: App, app: App, saved: SavedAppDirectory) -> App:
         """Return the settings of an existing app once it has the saved files."""

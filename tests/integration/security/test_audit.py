@@ -340,6 +340,7 @@ class UpdateTests(AuditTestCase):
         holes.publish_holes(self.registry)
         self.secure()
         self.assertEqual(self.served(), FIXED)
+        self.loss_of_patch("--data", "--yes")
         self.service.ood("rollback", self.name, "cwd", *self.loss_of_patch("cwd"))
         self.assertEqual(self.served(), BEFORE)
         wait_until(self.findings, "the holes are back")
