@@ -12,6 +12,9 @@ from ood.control.dependencies import Dependencies
 from ood.control.verification.admin_probe import AdminProbe, public_probe
 from ood.control.verification.auth_probe import AuthProbe, auth_probes, without_entries
 from ood.errors import ConflictError, LossyRemedy, Remedy
+from ood.events.consent import require_consent
+from ood.model.access.privacy import is_open_to_strangers
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import Document
 from ood.model.monitoring.findings import Finding
 from ood.recipes.exposure import admin_paths, guarded_apps, has_login, is_reachable
@@ -69,6 +72,32 @@ def _probes_around(document: Document, name: str) -> list[AuthProbe]:
         if app.forward_auth and (app in family or name in (to.app for to in app.routes.values()))
         for probe in auth_probes(document, other)
     ]
+
+
+def new_sole_guards(before: Document, after: Document) -> Iterator[AuthProbe]:
+    """Yield the entries of ``forwardAuth`` that replace the other protection of their paths."""
+    if before.apps.keys() - after.apps.keys():  # as for openings
+        return
+    for name, app in after.apps.items():
+        if not app.forward_auth or before.apps.get(name, app) == app:
+            continue
+        old = auth_probes(before, name)
+        for probe in auth_probes(after, name):
+            same = (
+                each for each in old if (each.prefix, each.server) == (probe.prefix, probe.server)
+            )
+            was_open = is_open_to_strangers(without_entries(before, same), name, probe.prefix)
+            if not was_open and is_open_to_strangers(
+                without_entries(after, [probe]), name, probe.prefix
+            ):
+                yield probe
+
+
+async def check_sole_guard(deps: Dependencies, probe: AuthProbe) -> None:
+    """Raise LossError if the server admits everyone, unless the caller accepts that."""
+    if await probe.succeeds(deps.ask_auth_server):
+        found = probe.finding(is_private=True)
+        require_consent([Loss(probe.app, "access", found.cause)], instead=found.remedies)
 
 
 async def check_opening(deps: Dependencies, opening: Opening, *, force: bool) -> None:

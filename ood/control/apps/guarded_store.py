@@ -1,4 +1,4 @@
-"""Refuses every change that would let strangers administer an app, whichever command makes it."""
+"""Refuses every change that would expose an app to strangers, whichever command makes it."""
 
 from __future__ import annotations
 
@@ -8,8 +8,15 @@ from dataclasses import dataclass
 from zope.interface import implementer
 
 from ood.common.background import deferred
-from ood.control.apps.exposure import Opening, check_opening, openings
+from ood.control.apps.exposure import (
+    Opening,
+    check_opening,
+    check_sole_guard,
+    new_sole_guards,
+    openings,
+)
 from ood.control.dependencies import Dependencies
+from ood.control.verification.auth_probe import AuthProbe
 from ood.interfaces import IStore
 from ood.model.document import Document
 from ood.recipes.exposure import check_stays_protected
@@ -28,7 +35,7 @@ class Forced:
 class _UncheckedError(Exception):
     """Abandons a commit, so that the store isn't locked while an app or a server is asked."""
 
-    def __init__(self, opening: Opening) -> None:
+    def __init__(self, opening: Opening | AuthProbe) -> None:
         self.opening = opening
 
 
@@ -59,7 +66,7 @@ class GuardedStore:
     async def update(
         self, change: Callable[[Document], Document], *, must_last: bool = True
     ) -> Document:
-        force, checked = isinstance(change, Forced), list[Opening]()
+        force, checked = isinstance(change, Forced), list[Opening | AuthProbe]()
 
         def guarded(before: Document) -> Document:
             after = change(before)
@@ -70,6 +77,9 @@ class GuardedStore:
             for opening in openings(before, after):
                 if opening not in checked and (opening.published or not force):
                     raise _UncheckedError(opening)
+            for guard in new_sole_guards(before, after):
+                if guard not in checked and not force:
+                    raise _UncheckedError(guard)
             return after
 
         while True:
@@ -77,5 +87,8 @@ class GuardedStore:
                 return await self._store.update(guarded, must_last=must_last)
             except _UncheckedError as unchecked:
                 opening = unchecked.opening
-            await check_opening(self._deps(), opening, force=force)
+            if isinstance(opening, Opening):
+                await check_opening(self._deps(), opening, force=force)
+            else:
+                await check_sole_guard(self._deps(), opening)
             checked.append(opening)

@@ -7,6 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.speed import SPEED
+from tests.integration.proxy.test_access_bypass import HASH
 from tests.integration.proxy.test_forward_auth import SHOP
 from tests.support.http import get
 from tests.support.ood import wait_until
@@ -66,6 +67,14 @@ class AuthServerCheckTests(SynchronousTestCase):
         self.ood(*self.problems()[0]["command"].split()[1:])
         self.assertEqual(self.visit(), 403)
         self.assertIn("admits anyone", self.ood("publish", "wiki", "--force"))
+
+    def test_login_page_replaces_neither_a_password_nor_a_working_server(self) -> None:
+        self.ood("config", "-a", "wiki", "-s", "basicAuth.ann", HASH)
+        for more in (("--unset", "basicAuth"), ()):
+            refused = self.service.run("config", "-a", "wiki", "-s", "forwardAuth./", "sso", *more)
+            self.assertIn("--accept-loss", refused.stderr)
+            self.assertEqual(self.visit(), 401)
+            self.protect("sso/verify", *more)
 
     def test_server_that_refuses_only_browsers_is_a_problem(self) -> None:
         self.assertIn("admits anyone", self.protect("sso/browsers"))
