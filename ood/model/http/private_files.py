@@ -21,13 +21,13 @@ _CONFIGURATION = (
 _SERVER_CODE = r".*\.(?:php\d?|phtml|inc|pyc?|rb|pl|f?cgi|as[hmp]x|asp|cshtml|jsp|cfm)"
 _DUMP = r".*\.(?:sql|dump|bak|bson|rdb|mdb|(?:db|sqlite)3?(?:-wal|-shm|-journal)?)"
 _ENV_FILE = r"(?:.*\.)?env(?:\.(?:local|prod|production|dev|development|staging|test))*"
+_PRIVATE_KEY = r"id_(?:rsa|dsa|ecdsa|ed25519)|(?:server|priv(?:ate|key)?|tls|ssl)\.(?:key|pem)"
 _CREDENTIALS = (
-    r"id_(?:rsa|dsa|ecdsa|ed25519)|(?:server|priv(?:ate|key)?|tls|ssl)\.(?:key|pem)"
-    r"|.*\.(?:p12|pfx|jks|keystore)|(?:secrets?|credentials)\.(?:json|ya?ml|toml)"
+    rf"{_PRIVATE_KEY}|.*\.(?:p12|pfx|jks|keystore)|(?:secrets?|credentials)\.(?:json|ya?ml|toml)"
     r"|.*service.?account.*\.json|(?:error|access)[._]log"
 )
 
-_IN_ANY_SITE = re.compile(f"(?:{_PUBLISHED_CONFIGURATION}){_COPY}", re.IGNORECASE)
+_IN_ANY_SITE = re.compile(f"(?:{_PUBLISHED_CONFIGURATION}|{_PRIVATE_KEY}){_COPY}", re.IGNORECASE)
 _IN_PROJECT = re.compile(
     f"(?:{_PUBLISHED_CONFIGURATION}|{_CONFIGURATION}|{_SERVER_CODE}|{_DUMP}|{_ENV_FILE}"
     f"|{_CREDENTIALS}){_COPY}",
@@ -53,7 +53,7 @@ class Withheld(msgspec.Struct, frozen=True):
 
 
 def is_private_file(path: str, *, is_project: bool) -> bool:
-    """Whether a file is a host's configuration or, in a project, server code, data or secrets.
+    """Whether a file is a host's configuration, a key or, in a project, server code or data.
 
     :param is_project: whether the site is a project's own directory, not one made for publishing.
     """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable
 from contextlib import suppress
@@ -173,20 +174,26 @@ def directory_sites(
 ) -> dict[tuple[str, str], StaticSite]:
     """Return the file-serving settings of running apps' ``directories``, by app and URL path."""
     return {
-        (name, prefix): _directory_site(root, app.directories[prefix], opener)
+        (name, prefix): _directory_site(app, prefix, root, opener)
         for name, app in document.apps.items()
         if app.running
         for prefix, root in app.served_directories.items()
     }
 
 
-def _directory_site(root: str, served: ServedDirectory, opener: OpenerClient | None) -> StaticSite:
+def _directory_site(app: App, prefix: str, root: str, opener: OpenerClient | None) -> StaticSite:
+    served, base = app.directories[prefix], prefix.rstrip("/")
+    public = tuple(
+        path.removeprefix(base) for path in app.public_files if path.startswith(f"{base}/")
+    )
+    is_project = root == os.path.normpath(app.cwd) and not (app.root or app.frontend)
     return StaticSite(
         root,
         tuple(name.encode() for name in index_names(served.index) if name),
         served.fallback.encode() or None,
         ask=None if opener is None else partial(opener.open_in_directory, root),
         served=served,
+        private=PrivateFiles(True, (), _file_paths(public)) if is_project else None,
     )
 
 

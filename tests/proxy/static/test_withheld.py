@@ -8,6 +8,7 @@ from shutil import rmtree
 from typing import Any
 
 from ood.model.document import App, Document
+from ood.model.http.directories import ServedDirectory
 from ood.model.http.passwords import make_hash
 from ood.model.http.rules import PathRule, Route
 from tests.proxy.support import ProxyTestCase
@@ -50,10 +51,16 @@ class WithheldTests(ProxyTestCase):
         await self.assert_status(404, *PRIVATE, "config%2Ephp", "link.txt", "members/list")
         await self.assert_status(200, *DOWNLOADS)
 
-    async def test_directory_for_publishing_hides_only_configuration(self) -> None:
+    async def test_directory_for_publishing_hides_only_configuration_and_keys(self) -> None:
         self.serve(root="public")
         await self.assert_status(200, "backup.sql", "app.py")
-        await self.assert_status(404, "_headers", "vercel.json")
+        await self.assert_status(404, "_headers", "vercel.json", "id_rsa", "server.key")
+
+    async def test_project_directory_is_filtered_under_any_path(self) -> None:
+        served = {"/all": ServedDirectory("."), "/files": ServedDirectory("lib")}
+        self.serve(directories=served, public_files=("/all/backup.sql",))
+        await self.assert_status(404, "all/config.php", "all/prod.env")
+        await self.assert_status(200, "all/a.zip", "all/backup.sql", "files/db.PHP")
 
     async def test_administrator_can_publish_private_files(self) -> None:
         self.serve(public_files=("/backup.sql", "/lib"))
