@@ -25,6 +25,7 @@ from ood.backups.core.selection import RestoreSelection
 from ood.backups.errors import BackupError, RepositoryTimeoutError
 from ood.backups.failures import SETTINGS, FailureCollector, translate_disk_errors
 from ood.backups.fetcher import BackupFetcher
+from ood.backups.former_fronts import note_former_front
 from ood.backups.restic import Restic
 from ood.backups.selective_restore import check_selection, restore_selection
 from ood.common import userfiles
@@ -34,6 +35,7 @@ from ood.common.paths import USERS_FILE
 from ood.errors import DataLossRiskError, Fault, InvalidError, LossError, LossyRemedy, OodError
 from ood.model.access.restored_users import RESUME, suspend_users
 from ood.model.data.backups import (
+    PORTS_STAY_OPEN,
     AppToRestore,
     RestoreOrder,
     RestorePlan,
@@ -319,6 +321,8 @@ class _Restore:
             await context.check_files(name, saved.member or saved.origin.name)
         async with context.locked(name), context.temporary_directory("restore") as directory:
             await BackupFetcher(context, self._restic, saved, directory).fetch_all()
+            others = self._found.machine.snapshots
+            await note_former_front(context, self._restic, saved, directory, others)
             missing = context.missing_databases(name, directory)
             if missing and not overwrite:
                 error = DataLossRiskError(f"this backup of {name} lacks {missing[0].text}")
@@ -375,10 +379,7 @@ class _Restore:
                 None, {key: settings[key] for key in settings if key not in kept}
             )
             if closes:
-                self._notes.append(
-                    "Restored the setting listen loopback, so visitors need your tunnel or web "
-                    "server. The public ports stay open until you run: sudo systemctl restart ood"
-                )
+                self._notes.append(PORTS_STAY_OPEN)
             if document.services and not context.store.document.services:
                 await context.store.update(
                     lambda present: msgspec.structs.replace(present, services=document.services)

@@ -42,7 +42,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "chown": ("data.chown", "Give an app the files that were copied in with another owner"),
         "snapshots": ("data.snapshots", "List, take or remove snapshots of an app's data"),
         "backup": ("data.backup", "Create and manage backups"),
-        "restore": ("data.backup", "Restore from a backup, on this server or a new one"),
+        "restore": ("restore.command", "Restore from a backup, on this server or a new one"),
         "move": ("move.command", "Move an app to another server"),
     },
     "Monitoring": {

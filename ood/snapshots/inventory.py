@@ -9,7 +9,7 @@ import os
 import re
 import stat
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
@@ -30,7 +30,7 @@ from ood.detect.variables.running import (
     project_of,
     read_app_variables,
 )
-from ood.errors import ConflictError, Remedy
+from ood.errors import Remedy
 from ood.model.data.engines import MONGODB, SQL, TITLES
 from ood.model.data.env_references import (
     database_references,
@@ -83,6 +83,8 @@ class Inventory:
     :ivar sharers: the other apps that use a database which is being removed.
     :ivar excluded: the relative paths to leave out, by tree.
     :ivar exclusions: the entries of ``backupExclude`` that those paths come from.
+    :ivar served: for a backup, further directories that are served for the app, by tree.
+    :ivar save_surroundings: writes the rest of them into a saved app, and yields what is missing.
     """
 
     trees: Mapping[str, str]
@@ -94,6 +96,12 @@ class Inventory:
     sharers: tuple[str, ...] = ()
     excluded: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     exclusions: tuple[str, ...] = ()
+    served: Mapping[str, str] = field(default_factory=dict)
+    save_surroundings: Callable[[Path], Iterable[DataGap]] | None = None
+
+    @property
+    def all_trees(self) -> dict[str, str]:
+        return {**self.trees, **self.served}
 
 
 def app_trees(apps: Path, name: str, app: App) -> dict[str, str]:
@@ -132,7 +140,7 @@ def take_inventory(
     *,
     facts: DatabaseFacts,
     others: Sequence[tuple[str, Login]] = (),
-    saved_elsewhere: Collection[str] = (),
+    served: Collection[str] = (),
 ) -> Inventory:
     """List an app's directories, databases and files, and data that can't be saved; blocks.
 
@@ -142,14 +150,14 @@ def take_inventory(
         parent or its components, or on another machine.
     :param facts: the database usage found in the app's source code.
     :param others: the databases of all other apps, each with its app.
-    :param saved_elsewhere: the directories that are saved with other apps.
+    :param served: further directories that are saved with it.
     """
     trees, running = app_trees(apps, name, app), resolve_app(str(apps), name, app)
     inside = [os.path.realpath(path) for path in trees.values()]
 
     def is_outside(path: str) -> bool:
         real = os.path.realpath(path)
-        return not any(is_within(real, tree) for tree in inside)
+        return not any(is_within(real, tree) for tree in (*inside, *map(os.path.realpath, served)))
 
     named = (os.path.normpath(os.path.join(running.cwd or "/", path)) for path in _named(app))
     files = [path for path in named if is_outside(path)]
@@ -170,10 +178,8 @@ def take_inventory(
     gaps += [
         outside_path_gap(name, "it serves", path, trees[DATA])
         for path in dict.fromkeys(running.served_directories.values())
-        if is_outside(path) and _has_entries(path)
+        if is_outside(path) and has_own_entries(path)
     ]
-    if app.stays_in_checkout and not app.direct_port:
-        gaps += _nginx_gaps(name, app, [*inside, *map(os.path.realpath, saved_elsewhere)])
     if app.is_program:
         loaded = loaded_env_files(project_of(running), facts)
         env = merged_variables(running, loaded)
@@ -200,22 +206,6 @@ def take_inventory(
         borrowed=borrowed,
         lenders=tuple(lenders),
     )
-
-
-def _nginx_gaps(name: str, app: App, saved: Collection[str]) -> list[DataGap]:
-    """Name the directories that nginx serves for an app that was taken over, unless ``saved``."""
-    from ood.cli.takeover.nginx.config import read_forwarding  # noqa: PLC0415 - few servers need it
-
-    try:
-        front = read_forwarding().get(app.port)
-    except ConflictError as error:  # its message may quote a password
-        text = "any files that nginx serves from elsewhere, because its configuration is unreadable"
-        return [DataGap(app=name, text=text, remedies=tuple(error.remedies))]
-    return [
-        outside_path_gap(name, "nginx serves", path, app.own_directory)
-        for path in (front.directories if front else ())
-        if not any(is_within(os.path.realpath(path), tree) for tree in saved) and _has_entries(path)
-    ]
 
 
 def _named_paths(
@@ -340,10 +330,13 @@ def _named(app: App) -> Iterator[str]:
         yield from filter(None, (upstream.ca_file, upstream.cert_file, upstream.key_file))
 
 
-def _has_entries(directory: str) -> bool:
+def has_own_entries(served: str) -> bool:
+    """Whether a served file or directory is more than a package would bring back."""
     try:
-        with os.scandir(directory) as entries:
+        with os.scandir(served) as entries:
             return any(not _STOCK_FILE.search(entry.path) for entry in entries)
+    except NotADirectoryError:
+        return not _STOCK_FILE.search(served)
     except OSError:
         return False
 

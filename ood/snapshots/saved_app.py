@@ -10,6 +10,8 @@
 ``certificates/``           its certificates, with their keys
 ``databases/NUMBER/``       dumps
 ``files/``                  files elsewhere that its settings name
+``surroundings/``           its user with its crontab, and nginx's sites
+``served-ID/``              in a backup, further trees that are served for it
 ``secrets/``                its deploy key, and the secrets of its webhook
 ==========================  =============================================================
 

@@ -12,7 +12,7 @@ from ood.api.site import Api
 from ood.cli import packages
 from ood.cli.connection.access import ApiError
 from ood.cli.console.output import Output
-from ood.cli.data import restore
+from ood.cli.restore import runner
 from ood.model.data.backups import AppToRestore, RestoreOrder, RestorePlan, RestoreResult
 from tests.cli.support import TOKEN, PackageCase
 from tests.support.apt import APT_INSTALL
@@ -73,8 +73,8 @@ class RestoreTests(PackageCase):
 
     def test_user_is_asked_before_overwriting(self) -> None:
         self.unsafe = True
-        self.patch(restore, "is_interactive", lambda _: True)
-        self.patch(restore, "confirm", lambda *_, **__: True)
+        self.patch(runner, "is_interactive", lambda _: True)
+        self.patch(runner, "confirm", lambda *_, **__: True)
         done = self.ood("restore")
         self.assertEqual([order.overwrite for order, _ in self.orders], [(), ("shop",)])
         self.assertRegex(done.out, "Restored as of .*: blog, shop")

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.takeover.nginx import config
 from ood.deploy.releases.deploykeys import key_path
 from ood.detect.core.project import Project
 from ood.detect.databases.analysis import analyse_databases
@@ -73,17 +71,6 @@ class GapTests(SiteDataCase):
         served = {"/a": ServedDirectory("public"), "/b": ServedDirectory(str(outside))}
         (gap,) = self.gaps(directories=served)
         self.assertIn(f"it serves {outside}, which is outside", gap)
-
-    def test_directory_that_nginx_serves_beside_the_checkout_is_a_gap(self) -> None:
-        top = self.machine.apps.parent
-        for path in ("shop/a", "media/a", "html/index.nginx-debian.html"):
-            self.machine.write(top / path, "a")
-        site = "".join(f"location /{name} {{ root {top}; }}" for name in ("shop", "media", "html"))
-        site += "location / { proxy_pass http://localhost:3000; }"
-        self.machine.write(top / "nginx.conf", f"http {{ server {{ {site} }} }}")
-        self.patch(config, "read_forwarding", partial(config.read_forwarding, f"{top}/nginx.conf"))
-        (gap,) = self.gaps(release=None, cwd=f"{top}/shop", checkout=f"{top}/shop", port=3000)
-        self.assertIn(f"nginx serves {top}/media, which is outside", gap)
 
     def test_site_with_only_oods_own_database_has_no_gap(self) -> None:
         self.write("package.json", '{"dependencies": {"pg": "8"}}')

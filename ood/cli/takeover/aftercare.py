@@ -39,7 +39,7 @@ def describe(found: FoundApp) -> None:
         found.facts["New sudo rule"] = rule
     found.app.notes += databases.gaps
     found.app.notes += (
-        f"not in the backup, and not updated: {path}, which nginx serves"
+        f"backed up, but not updated: {path}, which nginx serves"
         for path in found.served
         if not is_within(os.path.realpath(path), os.path.realpath(top))
     )

@@ -22,6 +22,7 @@ from ood.model.deployment.release import Release
 from ood.snapshots import app_secrets, referenced_files
 from ood.snapshots.inventory import DATA, RELEASE
 from ood.snapshots.saved_app import CERTIFICATES, RECORDS, SavedAppDirectory
+from ood.store import surroundings
 from ood.system.programs import offloading
 from ood.system.redaction import (
     edit_text,
@@ -56,7 +57,12 @@ def convert_to_clone(
     :param blueprint: provides the clone's name and settings.
     :param record: the record of the saved release.
     """
-    for name in (CERTIFICATES, app_secrets.DIRECTORY, referenced_files.DIRECTORY):
+    for name in (
+        CERTIFICATES,
+        app_secrets.DIRECTORY,
+        referenced_files.DIRECTORY,
+        surroundings.DIRECTORY,
+    ):
         with suppress(FileNotFoundError):
             shutil.rmtree(saved.path / name)
     record = _cloned_record(blueprint, record)

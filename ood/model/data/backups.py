@@ -17,6 +17,11 @@ REPOSITORY_ALLOWED = (
     "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET, rest:https://HOST/PATH (with "
     "credentials in ~/.netrc) or rclone:REMOTE:PATH; off disables backups"
 )
+PORTS_STAY_OPEN = (
+    "Restored the setting listen loopback, so visitors need your tunnel or web server. The public "
+    "ports stay open until you run: sudo systemctl restart ood"
+)
+"""A note of a restore, which no longer holds once ``ood restore`` has set nginx up."""
 COUNT_MAX = 1000
 """Maximum number of backups to keep of one kind: almost three years of daily ones."""
 

@@ -51,6 +51,7 @@ from ood.snapshots.restoring.planner import (
     with_database_variables,
 )
 from ood.snapshots.restoring.previous_data import PreviousData, former_settings
+from ood.snapshots.restoring.surroundings import RestoredSurroundings
 from ood.snapshots.restoring.targets import RestoreDependencies, RestoreTarget
 from ood.snapshots.saved_app import OwnerMap, SavedAppDirectory
 from ood.system.accounts import find_account
@@ -189,6 +190,8 @@ class RestoreTransaction:
         for target in self._targets:
             own = filter(None, (target.directory, str(self._saver.apps / target.name)))
             self._deps.recovery.require_complete(target.name, own)
+            if target.loads.moving and (around := self._surroundings(target)):
+                await self._saver.in_thread(around.check_move)
         await self.find_neighbours()
         for target in self._targets:
             if target.saved is not None:
@@ -291,8 +294,7 @@ class RestoreTransaction:
         if saved is None or saved.read_info().partial:
             plan = AppRestorePlan(app=self._replacer.store.document.app(name), trees={}, records={})
         else:
-            await deps.planner.make_owners(saved, self._occasion.apps)
-            plan = await deps.planner.plan(name, saved, target.directory, target.notes)
+            plan = await self._plan(target, saved)
         if saved is not None:
             app = await self._saver.in_thread(
                 with_database_variables, plan.app, saved, target.loads
@@ -341,6 +343,26 @@ class RestoreTransaction:
         await target.loads.stage(plan.app, partial(target.record_recreated, self._journals))
         if plan.app.running and plan.app.is_program and not target.loads.moving:
             target.counted = await target.loads.staged_counts()
+
+    async def _plan(self, target: RestoreTarget, saved: SavedAppDirectory) -> AppRestorePlan:
+        planner, in_thread = self._deps.planner, self._saver.in_thread
+        if around := self._surroundings(target):
+            target.notes += await in_thread(around.create_user)
+        await planner.make_owners(saved, self._occasion.apps)
+        plan = await planner.plan(target.name, saved, target.directory, target.notes)
+        if around is None:
+            return plan
+        app, notes = await in_thread(around.closed, plan.app)
+        target.notes += notes
+        return replace(plan, app=app)
+
+    def _surroundings(self, target: RestoreTarget) -> RestoredSurroundings | None:
+        """Return None for a rollback, which leaves the rest of the server as it is."""
+        snapshots, saved = self._deps.snapshots.directory, target.saved
+        if saved is None or saved.path.parent.parent == snapshots:
+            return None
+        document = self._replacer.store.document
+        return RestoredSurroundings(snapshots.parent, document, target.name, saved)
 
     async def _previous(self, target: RestoreTarget) -> PreviousData:
         data = PreviousData(self._deps, target, self._occasion)
@@ -427,9 +449,12 @@ class RestoreTransaction:
         owners: OwnerMap,
     ) -> None:
         aside = self._deps.snapshots.directory.with_name(ASIDE)
-        if saved.path.parent.parent != self._deps.snapshots.directory:  # not for a rollback
+        if around := self._surroundings(target):
             unplaced = referenced_files.restore(saved.path, aside, owners)
             target.gaps += (DataGap(app=target.name, text=text) for text in unplaced)
+            gaps, notes = around.restore(plan.app, is_move=target.loads.moving)
+            target.gaps += gaps
+            target.notes += notes
         if is_new_here(target.before):
             target.notes += self._saver.secrets.restore(target.name, plan.app, saved.path)
         if is_new_here(target.before) and target.directory:

@@ -63,6 +63,7 @@ from ood.snapshots.saved_app import (
     release_record_paths,
 )
 from ood.snapshots.saving.database_dumper import DatabaseDumper
+from ood.snapshots.saving.surroundings import Survey, Surveyor
 from ood.system.accounts import find_account
 from ood.system.filecopy import SyncBatch
 from ood.system.programs.child import check_interrupted
@@ -110,20 +111,32 @@ class AppSaver:
     in_thread: InThread
     facts: Callable[[str, App], Awaitable[Facts]]
 
-    async def files(self, name: str, app: App, *, excluding: Sequence[str] = ()) -> Inventory:
-        """Return just the part of the inventory that :meth:`write_trees` needs."""
+    async def files(
+        self, name: str, app: App, *, excluding: Sequence[str] = (), for_backup: bool = False
+    ) -> Inventory:
+        """Return just the part of the inventory that is about directories and surroundings."""
         find_paths = partial(excluded_paths, self.apps, name, app, excluding)
+        document = self.store.document
+        survey: Survey = await self.in_thread(
+            lambda: Surveyor(self.apps, document, name, app, for_backup=for_backup).survey()
+        )
         return Inventory(
             trees=app_trees(self.apps, name, app),
             databases=(),
-            excluded=await self.in_thread(find_paths) if excluding else {},
+            gaps=survey.gaps,
+            excluded=survey.excluded | (await self.in_thread(find_paths) if excluding else {}),
             exclusions=tuple(excluding),
+            served=survey.served,
+            save_surroundings=partial(survey.save, name),
         )
 
-    async def inventory(self, name: str, app: App, *, excluding: Sequence[str] = ()) -> Inventory:
+    async def inventory(
+        self, name: str, app: App, *, excluding: Sequence[str] = (), for_backup: bool = False
+    ) -> Inventory:
         """List the directories, databases and files to save for an app.
 
         :param excluding: entries of ``backupExclude``.
+        :param for_backup: whether to include nginx's files, and the directories that it serves.
         """
         databases, apps = self.databases, self.store.document.apps
         own, parent = databases.of(name), app.part_of or name
@@ -137,19 +150,24 @@ class AppSaver:
         elsewhere = {*databases.engines(name)} - {login.engine for login in own}
         saved += [_login_in(databases.placeholders(name), engine) for engine in elsewhere]
         facts = await self.facts(name, app) if app.is_program else Facts()
-        directories = [one.own_directory for one in apps.values() if one.cwd and not one.release]
+        files = await self.files(name, app, excluding=excluding, for_backup=for_backup)
+        served = files.served.values()
         found: Inventory = await self.in_thread(
-            partial(
-                take_inventory, facts=facts.databases, others=others, saved_elsewhere=directories
-            ),
+            partial(take_inventory, facts=facts.databases, others=others, served=served),
             self.apps,
             name,
             app,
             own,
             saved,
         )
-        files = await self.files(name, app, excluding=excluding)
-        return changed(found, excluded=files.excluded, exclusions=files.exclusions)
+        return changed(
+            found,
+            gaps=tuple(dict.fromkeys((*found.gaps, *files.gaps))),
+            excluded=files.excluded,
+            exclusions=files.exclusions,
+            served=files.served,
+            save_surroundings=files.save_surroundings,
+        )
 
     async def apps_using(self, app: str, login: Login) -> list[str]:
         """Return the other apps that have a database by its URL, in variables or in ``.env``."""
@@ -193,20 +211,23 @@ class AppSaver:
         managers = f"{cache_directory(str(self.apps), name, account.uid)}/managers"
         shared = [str(earlier.tree(tree)) for tree in TREES] if earlier else []
 
-        def work() -> list[SkippedFilesError]:
+        def work(paths: Mapping[str, str]) -> list[SkippedFilesError]:
             for directory in reversed((target.path, *target.path.parents[:2])):
                 directory.mkdir(parents=True, exist_ok=True, mode=0o700)
             target.path.chmod(0o700)
             reader = ReadAccess(account.identity, frozenset({account.uid}), (managers,), workers)
             with parking.lock_parked_files(self.apps / name), ExitStack() as stack:
-                trees = _open_trees(stack, name, inventory, reader, aside or {})
+                trees = _open_trees(stack, name, inventory, paths, reader, aside=aside or {})
                 job = SaveTreesJob(
                     trees=trees, target=target.path, earlier=shared, ahead=ahead, stored=stored
                 )
                 return job.run(interrupt, meter) if trees else []
 
         with track_progress("copying files") as meter:
-            return [skipped(error) for error in await self.in_thread(work)]
+            gaps = [skipped(error) for error in await self.in_thread(work, inventory.trees)]
+            # Other users' files among the served ones must not keep the app's own from being saved.
+            errors = await self.in_thread(work, inventory.served) if inventory.served else ()
+            return gaps + [DataGap(app=name, text=one.message, hint=one.hint) for one in errors]
 
     async def write(
         self,
@@ -320,7 +341,10 @@ class AppSaver:
             for kept, file in release_record_paths(self.apps, name, app.release).items():
                 with suppress(FileNotFoundError):
                     shutil.copyfile(file, target.path / RECORDS / kept)
-        return list(referenced_files.save(name, inventory.files, target.path))
+        gaps = [*referenced_files.save(name, inventory.files, target.path)]
+        if inventory.save_surroundings is not None:
+            gaps += inventory.save_surroundings(target.path)
+        return gaps
 
     async def describe(
         self,
@@ -345,7 +369,7 @@ class AppSaver:
     def _describe(
         name: str, app: App, inventory: Inventory, target: SavedAppDirectory
     ) -> SavedAppInfo:
-        trees = inventory.trees
+        trees = inventory.all_trees
         present = [tree for tree in trees if target.tree(tree).is_dir()]
         summaries = [target.tree_summary(tree) for tree in present]
         account = find_account(app.user, app.group)
@@ -377,13 +401,19 @@ class AppSaver:
 
 
 def _open_trees(
-    stack: ExitStack, name: str, inventory: Inventory, reader: ReadAccess, aside: Mapping[str, int]
+    stack: ExitStack,
+    name: str,
+    inventory: Inventory,
+    paths: Mapping[str, str],
+    reader: ReadAccess,
+    *,
+    aside: Mapping[str, int],
 ) -> list[LiveTree]:
-    """Open those of an app's trees that exist."""
+    """Open those of the inventory's trees that are in ``paths``, and exist."""
     former = (f"/proc/self/fd/{directory}" for directory in aside.values())
-    roots = tuple(map(os.path.realpath, (*inventory.trees.values(), *former, *reader.roots)))
+    roots = tuple(map(os.path.realpath, (*inventory.all_trees.values(), *former, *reader.roots)))
     trees = []
-    for tree, path in inventory.trees.items():
+    for tree, path in paths.items():
         if userfiles.is_directory(path):
             owners = reader.owners | {userfiles.owner_of(path)}
             found = LiveTree(

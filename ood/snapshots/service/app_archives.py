@@ -51,7 +51,8 @@ class AppArchives(PathRestorer):
     # -- saving
 
     async def gaps(self, app: str) -> Sequence[DataGap]:
-        return (await self._saver.inventory(app, self._store.document.app(app))).gaps
+        settings = self._store.document.app(app)
+        return (await self._saver.inventory(app, settings, for_backup=True)).gaps
 
     async def restore_obstacles(self, app: str) -> Sequence[DataGap]:
         gaps: list[DataGap] = []

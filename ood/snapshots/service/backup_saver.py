@@ -72,7 +72,9 @@ class BackupSaver(AppSnapshots):
 
     async def fingerprint(self, name: str, scratch: Path) -> str:
         app = self._store.document.app(name)
-        inventory = await self._saver.inventory(name, app, excluding=app.backup_exclude)
+        inventory = await self._saver.inventory(
+            name, app, excluding=app.backup_exclude, for_backup=True
+        )
         parts = [await self._database_fingerprint(login) for login in inventory.databases]
         if not all(parts) or not (files := await self._files_fingerprint(app, inventory)):
             return ""
@@ -93,7 +95,9 @@ class BackupSaver(AppSnapshots):
         with ExitStack() as stack:
             sources = await self._in_thread(_open_trees, stack, app, inventory)
             if any(
-                os.path.lexists(inventory.trees[tree]) for tree in {*inventory.trees} - {*sources}
+                os.path.lexists(path)
+                for tree, path in inventory.all_trees.items()
+                if tree not in sources
             ):
                 return ""
             work = partial(fingerprint_trees, sources, SETTLED_SECONDS)
@@ -123,7 +127,7 @@ class BackupSaver(AppSnapshots):
 
     async def _list_files(self, name: str, lists: Path) -> InPlaceFiles:
         app = self._store.document.app(name)
-        files = await self._saver.files(name, app, excluding=app.backup_exclude)
+        files = await self._saver.files(name, app, excluding=app.backup_exclude, for_backup=True)
         with ExitStack() as stack:
             sources = await self._in_thread(_open_trees, stack, app, files)
             if not sources:
@@ -155,7 +159,9 @@ class BackupSaver(AppSnapshots):
             app = self._store.document.app(name)
             interrupt = self._saving[name] = Interruption()
             try:
-                inventory = await self._saver.inventory(name, app, excluding=app.backup_exclude)
+                inventory = await self._saver.inventory(
+                    name, app, excluding=app.backup_exclude, for_backup=True
+                )
                 write = partial(self._write, name, app, inventory, target, pieces)
                 saved_app = await self._snapshots.with_room(write)
             except OodError:
@@ -220,7 +226,7 @@ class BackupSaver(AppSnapshots):
 
 def _open_trees(stack: ExitStack, app: App, files: Inventory) -> dict[str, SourceTree]:
     sources, uid = {}, find_account(app.user, app.group).uid
-    for tree, path in files.trees.items():
+    for tree, path in files.all_trees.items():
         with suppress(OSError):  # the second step reports that
             owners, excluded = {uid, userfiles.owner_of(path)}, files.excluded.get(tree, ())
             sources[tree] = SourceTree(

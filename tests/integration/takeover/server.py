@@ -27,7 +27,8 @@ from tests.support.ood import wait_until
 from tests.support.package import built_package
 
 IMAGE, MODULES = debian.CACHE / "takeover-image", debian.CACHE / "takeover-modules"
-PACKAGES = "python3 libatomic1 nginx postgresql git restic procps"
+BARE_IMAGE, BARE_PACKAGES = debian.CACHE / "bare-image", "python3 libatomic1 git restic"
+PACKAGES = f"{BARE_PACKAGES} nginx postgresql procps"
 NPM = "lib/node_modules/npm/bin/npm-cli.js"
 PUBLIC = "10.0.2.100"
 """The server's own address on its network."""
@@ -46,9 +47,12 @@ SITE = """server {{
 
 
 class Server(debian.Debian):
-    """Has the user ``deploy``, Node.js 20, and ood's package, which nginx keeps from starting."""
+    """Has the user ``deploy``, Node.js 20, and ood's package, which nginx keeps from starting.
 
-    def __init__(self, test: TestCase) -> None:
+    :param is_bare: whether it has only ood's package, which then runs, and Node.js.
+    """
+
+    def __init__(self, test: TestCase, *, is_bare: bool = False) -> None:
         if missing := debian.lacks():
             test.skipTest(missing)
         package, node = built_package(), Path(require_node(20)).parents[1]
@@ -60,7 +64,8 @@ class Server(debian.Debian):
         self._stack.callback(subprocess.run, ["umount", "--lazy", place], check=True)
         for name in ("upper", "work"):
             (place / name).mkdir()
-        layers = f"lowerdir={_image()},upperdir={place}/upper,workdir={place}/work,volatile"
+        image = _image(BARE_IMAGE, BARE_PACKAGES) if is_bare else _image(IMAGE, PACKAGES)
+        layers = f"lowerdir={image},upperdir={place}/upper,workdir={place}/work,volatile"
         self.mount("/", "-t", "overlay", "-o", layers, "overlay")
         self.mount("/opt/node", "--bind", "--read-only", node)
         self.mount("/node_modules", "--bind", "--read-only", npm_modules(node))
@@ -69,7 +74,8 @@ class Server(debian.Debian):
         shutil.copy(package, self.root / "srv/ood.deb")
         test.addCleanup(self.cut_power)
         self.boot()
-        self.installation = self.run(f"""cd /usr/local/bin; useradd -m -s /bin/bash deploy
+        user = "true" if is_bare else "useradd -m -s /bin/bash deploy"
+        self.installation = self.run(f"""cd /usr/local/bin; {user}
             ln -sf /opt/node/bin/node /node_modules/pm2/bin/pm2 .; rm -f npm
             printf '#!/usr/bin/env node\\nrequire("/opt/node/{NPM}")' >npm; chmod +x npm
             dpkg --force-unsafe-io --install /srv/ood.deb""")
@@ -154,18 +160,18 @@ class Server(debian.Debian):
         assert {(uploads / order).read_text() for order in orders} == {"x"}
 
 
-def _image() -> Path:
-    if not IMAGE.exists():
+def _image(image: Path, packages: str) -> Path:
+    if not image.exists():
         with tempfile.TemporaryDirectory(dir=debian.CACHE) as place:
             host = debian.Debian(Path(place, "root"))
             host.unpack("bookworm")
             try:
                 host.boot()
-                host.run(f"apt-get update; apt-get install -y --no-install-recommends {PACKAGES}")
+                host.run(f"apt-get update; apt-get install -y --no-install-recommends {packages}")
             finally:
                 host.shut_down()
-            host.root.rename(IMAGE)
-    return IMAGE
+            host.root.rename(image)
+    return image
 
 
 def npm_modules(node: Path) -> Path:

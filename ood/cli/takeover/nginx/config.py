@@ -8,8 +8,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-import crossplane
-
 from ood.cli.takeover.nginx.core.directives import Directive
 from ood.cli.takeover.nginx.core.forwarding import Forwarding, forwarding_by_port
 from ood.common import userfiles
@@ -22,12 +20,14 @@ INCLUDE_DEPTH_MAX = 16
 _ESCAPE = re.compile(r"""\\([\\"'])""")
 
 
-def read_config(path: str = MAIN_FILE) -> Directive:
+def read_config(path: str = MAIN_FILE, files: list[tuple[str, str]] | None = None) -> Directive:
     """Return the configuration as one block.
 
+    :param files: collects each file that includes another, with that other one.
     :raises ConflictError: a file is unreadable or invalid.
     """
-    return Directive("main", file=path, block=tuple(_read(path, os.path.dirname(path), 0)))
+    block = _read(path, os.path.dirname(path), 0, [] if files is None else files)
+    return Directive("main", file=path, block=tuple(block))
 
 
 def read_forwarding(path: str = MAIN_FILE) -> dict[int, Forwarding]:
@@ -38,13 +38,14 @@ def read_forwarding(path: str = MAIN_FILE) -> dict[int, Forwarding]:
     return forwarding_by_port(read_config(path)) if os.path.exists(path) else {}
 
 
-def _read(path: str, prefix: str, depth: int) -> Iterator[Directive]:
+def _read(path: str, prefix: str, depth: int, files: list[tuple[str, str]]) -> Iterator[Directive]:
     def convert(statements: Iterable[Mapping[str, Any]]) -> Iterator[Directive]:
         for statement in statements:
             args = tuple(_ESCAPE.sub(r"\1", word) for word in statement["args"])
             if statement["directive"] == "include" and len(args) == 1:
                 for included in _matches(os.path.join(prefix, args[0])):
-                    yield from _read(included, prefix, depth + 1)
+                    files.append((path, included))
+                    yield from _read(included, prefix, depth + 1, files)
             else:
                 block = tuple(convert(statement.get("block", ())))
                 yield Directive(statement["directive"], args, path, statement["line"], block)
@@ -60,6 +61,8 @@ def _matches(pattern: str) -> list[str]:
 
 def _parse(path: str) -> list[Mapping[str, Any]]:
     """Parse one file, which may be in a user's directory, such as an app's checkout."""
+    import crossplane
+
     try:
         descriptor = userfiles.open_file(path)
     except OSError as error:

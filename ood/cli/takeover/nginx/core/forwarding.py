@@ -19,7 +19,7 @@ class Forwarding:
     """The sites of nginx that forward requests to one port.
 
     :ivar domains: the names of those for which the port is the main one. A name has one main port.
-    :ivar directories: the directories from which any of these sites serves files.
+    :ivar directories: the directories and single files that any of these sites serves.
     :ivar connect_seconds: their shortest ``proxy_connect_timeout``, up to its default.
     """
 
@@ -33,9 +33,10 @@ def forwarding_by_port(config: Directive) -> dict[int, Forwarding]:
     for server in servers_of(config):
         taken = {domain for known in found.values() for domain in known.domains}
         domains = [name for name in server_names(server) if is_domain(name) and name not in taken]
-        for port in _ports(server):
+        for port in forwarded_ports(server):
             known = found.get(port, Forwarding())
-            directories = dict.fromkeys((*known.directories, *_directories(server)))
+            served = (path for _, path in served_paths(server))
+            directories = dict.fromkeys((*known.directories, *served))
             seconds = min([known.connect_seconds, *_connect_seconds(server)])
             found[port] = Forwarding((*known.domains, *domains), tuple(directories), seconds)
             domains = []
@@ -62,7 +63,7 @@ def upstream_named(scope: Scope, name: str) -> Directive | None:
     return next((group for group in scope.blocks[0].find("upstream") if group.value == name), None)
 
 
-def _ports(server: Scope) -> Iterator[int]:
+def forwarded_ports(server: Scope) -> Iterator[int]:
     """Yield the local ports that a server forwards to, beginning with the shortest path's."""
 
     def depth(scope: Scope) -> int:
@@ -84,7 +85,8 @@ def _connect_seconds(server: Scope) -> Iterator[float]:
             yield int(timeout[1]) / (1000 if timeout[2] == "ms" else 1)
 
 
-def _directories(server: Scope) -> Iterator[str]:
+def served_paths(server: Scope) -> Iterator[tuple[Directive, str]]:
+    """Yield the directories and single files that a server serves, each with its directive."""
     scopes = [(scope, *location_pattern(scope.own)) for scope in server.locations()]
     if not any(pattern == "/" and modifier != "=" for _, modifier, pattern in scopes):
         scopes.append((server, "", "/"))
@@ -98,7 +100,7 @@ def _directories(server: Scope) -> Iterator[str]:
         path, variable, _ = base.value.partition("$")
         if base.name == "root" and modifier in {"", "^~", "="} and not variable:
             path += pattern
-        if variable or modifier == "=":
+        if variable or (modifier == "=" and scope.own.find("try_files")):
             path = posixpath.dirname(path)
         if path.startswith("/"):
-            yield posixpath.normpath(path)
+            yield base, posixpath.normpath(path)

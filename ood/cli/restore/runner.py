@@ -17,6 +17,7 @@ from ood.cli.data.interrupted_restore import is_going_down, outcome_of_restore
 from ood.cli.data.rollback import show_replacement_notes
 from ood.cli.omissions import NOT_RESTORED, report_gaps
 from ood.cli.packages import install_first_available
+from ood.cli.restore.rebuild import finish_restore
 from ood.cli.session import CommandContext
 from ood.cli.side_effects import accept_losses, asking_about_losses
 from ood.cli.status.problems import ask_findings
@@ -96,6 +97,7 @@ class RestoreRunner:
         try:
             while await self._install(result["packages"]) or self._ask_about(result):
                 result = _merged(result, await self._attempt())
+            result = await finish_restore(self._session, result, is_whole=not self._order["sites"])
         finally:
             await self._show(result)
         _raise_problems(result)
