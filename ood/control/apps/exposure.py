@@ -74,7 +74,7 @@ def _probes_around(document: Document, name: str) -> list[AuthProbe]:
     ]
 
 
-def new_sole_guards(before: Document, after: Document) -> Iterator[AuthProbe]:
+def new_sole_protectors(before: Document, after: Document) -> Iterator[AuthProbe]:
     """Yield the entries of ``forwardAuth`` that replace the other protection of their paths."""
     if before.apps.keys() - after.apps.keys():  # as for openings
         return
@@ -93,7 +93,7 @@ def new_sole_guards(before: Document, after: Document) -> Iterator[AuthProbe]:
                 yield probe
 
 
-async def check_sole_guard(deps: Dependencies, probe: AuthProbe) -> None:
+async def check_sole_protector(deps: Dependencies, probe: AuthProbe) -> None:
     """Raise LossError if the server admits everyone, unless the caller accepts that."""
     if await probe.succeeds(deps.ask_auth_server):
         found = probe.finding(is_private=True)

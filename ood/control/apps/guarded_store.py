@@ -11,8 +11,8 @@ from ood.common.background import deferred
 from ood.control.apps.exposure import (
     Opening,
     check_opening,
-    check_sole_guard,
-    new_sole_guards,
+    check_sole_protector,
+    new_sole_protectors,
     openings,
 )
 from ood.control.dependencies import Dependencies
@@ -77,9 +77,9 @@ class GuardedStore:
             for opening in openings(before, after):
                 if opening not in checked and (opening.published or not force):
                     raise _UncheckedError(opening)
-            for guard in new_sole_guards(before, after):
-                if guard not in checked and not force:
-                    raise _UncheckedError(guard)
+            for probe in new_sole_protectors(before, after):
+                if probe not in checked and not force:
+                    raise _UncheckedError(probe)
             return after
 
         while True:
@@ -90,5 +90,5 @@ class GuardedStore:
             if isinstance(opening, Opening):
                 await check_opening(self._deps(), opening, force=force)
             else:
-                await check_sole_guard(self._deps(), opening)
+                await check_sole_protector(self._deps(), opening)
             checked.append(opening)
