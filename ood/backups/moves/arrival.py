@@ -111,6 +111,7 @@ class MoveDestination(MoveSide):
         loaded = await self.context.data.load(
             self.name, last, spent=True, occasion=occasion, moving=True
         )
+        self.require_consent_to(loaded.gaps)
         notes = (*loaded.notes, *await self._detach_from_parent())
         if loaded.undo:
             notes += (

@@ -114,6 +114,7 @@ class MoveSource(MoveSide):
     async def _copy(self, _: MoveStep) -> MoveState:
         self.progress(f"copying {self.name} while it runs")
         self._first = await self.context.snapshots.take(self.name, self._occasion())
+        self.require_consent_to(self._first.gaps)
         return self._state(self._first)
 
     async def _hold(self, _: MoveStep) -> MoveState:
@@ -127,6 +128,7 @@ class MoveSource(MoveSide):
         await self.handle(Event.PAUSE)
         taking = self.context.snapshots.last_snapshot(self.name, self._occasion(), app)
         self._last = await self.held.enter_async_context(taking)
+        self.require_consent_to(self._last.gaps)
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         first, last = self._path(self._first), self._path(self._last)
         await self.context.in_thread(write_transfer_lists, first, last, self.directory)

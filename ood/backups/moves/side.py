@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import AsyncExitStack, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,9 +20,12 @@ from ood.backups.moves.holding import RunSettings
 from ood.common.background import InThread
 from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, UnavailableError, WorkerError
+from ood.events.consent import require_consent
 from ood.interfaces import IStore
 from ood.interfaces.data import IAppArchives, IAppSnapshots
 from ood.model.data.moves import MoveState, MoveStep
+from ood.model.data.snapshots import DataGap
+from ood.model.deployment.side_effects import Loss
 from ood.model.document import App
 
 _PHASES = {
@@ -172,6 +175,10 @@ class MoveSide(MoveParty):
     def require(self, event: Event) -> None:
         if not self.accepts(event):
             raise ConflictError(f"the move of {self.name} isn't at this step")
+
+    def require_consent_to(self, gaps: Iterable[DataGap]) -> None:
+        """Raise LossError unless the caller accepts that the app arrives without this data."""
+        require_consent([Loss(self.name, "move", f"this is not moved: {gap.text}") for gap in gaps])
 
     async def change_app(self, change: Callable[[App], App]) -> None:
         name = self.name

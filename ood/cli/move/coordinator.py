@@ -24,6 +24,7 @@ from ood.cli.move.transfer import send_files
 from ood.cli.omissions import NOT_MOVED, gap_lines, report_gaps
 from ood.cli.packages import install_over_ssh
 from ood.cli.session import CommandContext
+from ood.cli.side_effects import asking_about_losses
 from ood.common.clock import PeriodicCall
 from ood.common.tls_client import client_context
 from ood.errors import (
@@ -101,11 +102,14 @@ async def move_app(session: CommandContext, peer: MoveDestination, app: str) -> 
     from twisted.internet import reactor
 
     there = connect(reactor, peer.access, peer.ssh)
-    steps: StepDisplay[responses.MoveState] = StepDisplay(session.output, session.client.clock)
-    move = _MoveCoordinator(session, peer, app, steps, there)
-    with steps.progress:
-        result = await move.run()
-    await _show_result(session, peer, app, result)
+
+    async def attempt() -> responses.MoveState:
+        there.accepted_losses = session.client.accepted_losses
+        steps: StepDisplay[responses.MoveState] = StepDisplay(session.output, session.client.clock)
+        with steps.progress:
+            return await _MoveCoordinator(session, peer, app, steps, there).run()
+
+    await _show_result(session, peer, app, await asking_about_losses(session, attempt))
 
 
 class MoveParticipant:

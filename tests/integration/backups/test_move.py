@@ -171,9 +171,12 @@ class MoveTests(MoveCase):
         self.assertEqual((401, 200), (status("/"), status("/", Authorization=ANN)))
         self.assertIn(f"add {outer_address()} to trustedProxies", told)
 
-    def test_move_that_leaves_a_database_behind_says_so_by_its_exit_status(self) -> None:
+    def test_move_that_would_leave_a_database_behind_stops_first(self) -> None:
         self.old.ood("config", "-a", HOST, "-s", "env.MONGO_URL", "mongodb://localhost/shop")
-        moved = self.old.run("move", HOST, f"other:{self.new.home}")
+        move = ("move", HOST, f"other:{self.new.home}")
+        refused = self.old.run(*move)
+        self.assertEqual((refused.returncode, self.new.json("status")["apps"]), (1, []), refused)
+        moved = self.old.run(*move, *refused.stderr.split()[-2:])
         self.assertEqual((moved.returncode, moved.stdout.count("Not moved")), (3, 1), moved)
 
     def test_move_says_that_client_certificates_are_not_forwarded(self) -> None:
