@@ -14,12 +14,11 @@ from tests.support.ood import RunningOod
 DESCRIPTORS_MAX = 4
 PATIENCE_SECONDS = 60
 START = """\
-import os, sys
+import fcntl, os, sys
 kept = [int(word) for word in sys.argv[1].split(",") if word]
-for place, one in enumerate(kept):
-    os.dup2(one, 100 + place)
-for place in range(len(kept)):
-    os.dup2(100 + place, 3 + place)
+copies = [fcntl.fcntl(one, fcntl.F_DUPFD_CLOEXEC, 3 + len(kept)) for one in kept]
+for place, one in enumerate(copies):
+    os.dup2(one, 3 + place)
 os.environ.update(LISTEN_PID=str(os.getpid()), LISTEN_FDS=str(len(kept)))
 os.execv(sys.argv[2], sys.argv[2:])
 """
