@@ -97,7 +97,7 @@ class LocalNameTests(WaysTestCase):
         self.assertEqual(200, self.status("shop.example"))
         for client in ("192.0.2.1", "127.0.0.1", "unknown"):
             self.assertEqual(403, self.status("shop.example", X_Forwarded_For=client))
-        self.set("shop.example", {"allow": "", "deny": "192.0.2.1"})
+        self.set("shop.example", {"allow": "[]", "deny": "192.0.2.1"})
         self.assertEqual(403, self.status("shop.example", X_Forwarded_For="192.0.2.1"))
         self.assertEqual(200, self.status("shop.example", X_Forwarded_For="192.0.2.2"))
 
