@@ -34,7 +34,7 @@ from ood.store import surroundings as records
 from ood.store.surroundings import UNKNOWN_FRONT, NginxSetup, Surroundings
 from ood.store.takeovers import read_takeovers
 from ood.system.mirror import Mirror
-from ood.system.users.own_accounts import describe_account, other_crontabs_naming
+from ood.system.users.own_accounts import describe_account, named_paths, other_crontabs_naming
 
 CERTBOT = "/etc/letsencrypt"
 CERTBOT_PACKAGES = ("certbot", "python3-certbot-nginx")
@@ -121,6 +121,7 @@ class Surveyor:
             hint = "move them into the crontab of the app's user"
             for crontab in other_crontabs_naming(app.own_directory, app.user or ""):
                 self._lacks(f"its cron jobs in {crontab}", hint)
+            self._note_cron_scripts()
         if self._for_backup and app.direct_port:  # it has these from nginx
             running = resolve_app(str(self._apps), self._name, app)
             for path in running.served_directories.values():
@@ -136,6 +137,18 @@ class Surveyor:
 
     def _lacks(self, text: str, hint: str = "keep a copy yourself") -> None:
         self._survey.gaps.append(DataGap(app=self._name, text=text, hint=hint))
+
+    def _note_cron_scripts(self) -> None:
+        account = self._survey.record.account
+        for path in named_paths(account) if account else ():
+            real = os.path.realpath(path)
+            is_packaged = _is_below(real, ("/usr", *_VOLATILE)) and not is_within(
+                real, "/usr/local"
+            )
+            if not (is_packaged or self._is_saved_anyway(path)) and userfiles.is_file(path):
+                self._lacks(
+                    f"{path}, which its user's crontab names", "move it into the app's directory"
+                )
 
     def _note_unreadable(self, error: ConflictError) -> None:
         is_taken_over = self._app.stays_in_checkout and not self._app.direct_port
