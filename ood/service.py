@@ -67,11 +67,13 @@ def makeService(options: Options) -> OodService:
     before = read_inheritance(os.environ)
     cgroups.enter_service_cgroup()
     launch, fdstore = start_helper()
+    environment = {**os.environ}
     # The following imports aren't needed in the helper and the proxy processes forked from it.
     from twisted.internet import reactor  # noqa: PLC0415 - the one place that chooses it
 
     from ood.composition import Subsystems, make_service  # noqa: PLC0415
 
+    os.environ.update(environment)  # importing Twisted's endpoints deletes LISTEN_FDS
     Factory.noisy = False  # else each outgoing request would log two lines
 
     home = StateDirectory(Path(options["home"]) if options["home"] else default_home())

@@ -11,12 +11,9 @@ from typing import Any
 
 from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
-from twisted.web.client import Agent
 
 from ood.backups.core.move_protocol import Phase
 from ood.common.background import with_timeout
-from ood.net.httpsclient import send_request
-from ood.net.responses import read_whole_body
 
 ANSWER_SECONDS = 3.0
 """Timeout of a question, for which a command that brings the answer may have to wait."""
@@ -35,6 +32,10 @@ def bulletin(move: str, phase: Phase) -> tuple[str, bytes]:
 
 async def read_bulletin(reactor: Any, clock: IReactorTime, server: str, move: str) -> Phase | None:
     """Return the phase that a server, given as ``HOST:PORT``, announces; None if it doesn't."""
+    from twisted.web.client import Agent  # noqa: PLC0415 - rarely used
+
+    from ood.net.httpsclient import send_request  # noqa: PLC0415
+    from ood.net.responses import read_whole_body  # noqa: PLC0415
 
     async def fetch() -> bytes:
         url = f"http://{server}/.well-known/acme-challenge/{_signed(move, 'token')}"

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -51,10 +52,12 @@ from ood.snapshots.restoring.planner import (
     with_database_variables,
 )
 from ood.snapshots.restoring.previous_data import PreviousData, former_settings
-from ood.snapshots.restoring.surroundings import RestoredSurroundings
 from ood.snapshots.restoring.targets import RestoreDependencies, RestoreTarget
 from ood.snapshots.saved_app import OwnerMap, SavedAppDirectory
 from ood.system.accounts import find_account
+
+if TYPE_CHECKING:
+    from ood.snapshots.restoring.surroundings import RestoredSurroundings
 
 ASIDE = "restored-files"
 """Directory in the state directory for named files that can't be put back in their place."""
@@ -362,6 +365,8 @@ class RestoreTransaction:
         if saved is None or saved.path.parent.parent == snapshots:
             return None
         document = self._replacer.store.document
+        from ood.snapshots.restoring.surroundings import RestoredSurroundings  # noqa: PLC0415 - large
+
         return RestoredSurroundings(snapshots.parent, document, target.name, saved)
 
     async def _previous(self, target: RestoreTarget) -> PreviousData:

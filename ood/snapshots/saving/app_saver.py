@@ -63,7 +63,6 @@ from ood.snapshots.saved_app import (
     release_record_paths,
 )
 from ood.snapshots.saving.database_dumper import DatabaseDumper
-from ood.snapshots.saving.surroundings import Survey, Surveyor
 from ood.system.accounts import find_account
 from ood.system.filecopy import SyncBatch
 from ood.system.programs.child import check_interrupted
@@ -117,6 +116,8 @@ class AppSaver:
         """Return just the part of the inventory that is about directories and surroundings."""
         find_paths = partial(excluded_paths, self.apps, name, app, excluding)
         document = self.store.document
+        from ood.snapshots.saving.surroundings import Survey, Surveyor  # noqa: PLC0415 - large
+
         survey: Survey = await self.in_thread(
             lambda: Surveyor(self.apps, document, name, app, for_backup=for_backup).survey()
         )
