@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 import socket
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from shlex import quote
@@ -21,7 +21,7 @@ from ood.cli.connection.ssh import SshTunnel
 from ood.cli.console.progress import StepDisplay
 from ood.cli.console.text import decimal_size
 from ood.cli.move.transfer import send_files
-from ood.cli.omissions import NOT_MOVED, gap_lines, report_gaps
+from ood.cli.omissions import NOT_MOVED, report_gaps
 from ood.cli.packages import install_over_ssh
 from ood.cli.session import CommandContext
 from ood.cli.side_effects import asking_about_losses
@@ -247,7 +247,6 @@ class _MoveCoordinator:
         self._there = MoveParticipant(there, steps, app, peer.ssh.host)
         self._id = secrets.token_hex(ID_BYTES)
         self._is_committing = False
-        self._gaps: Sequence[responses.DataGap] = ()
         self._result: responses.MoveState | None = None
         self._heartbeat = PeriodicCall(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
@@ -307,8 +306,6 @@ class _MoveCoordinator:
         else:
             if self._here.has_begun:
                 output.remark(f"{app} stays on this server.")
-            for line in gap_lines(self._gaps, "A move leaves out"):  # this may be the cause
-                output.remark(line)
             return None
         reason = cause.message if isinstance(cause, OodError) else "the move was interrupted"
         raise UnfinishedMoveError(
@@ -335,7 +332,6 @@ class _MoveCoordinator:
         status = await self._session.client.ask(routes.get_app(self._app))
         config = await self._session.client.ask(routes.get_app_config(self._app))
         first = await here.step(COPY)
-        self._gaps = first.get("gaps", ())
         target = await there.step(RECEIVE, size=first["size"])
         await deferToThread(ssh.check_owner, target["directory"])
         seen, source = await deferToThread(ssh.client_address), ""
