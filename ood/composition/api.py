@@ -71,7 +71,7 @@ def _resolve_variables(subsystems: Subsystems, name: str) -> dict[str, str]:
 @deferred
 async def _change_owners(subsystems: Subsystems, name: str) -> ChangedOwners:
     app = subsystems.store.document.app(name)
-    async with subsystems.controller.locked(name):
+    async with subsystems.controller.locks.locked(name):
         return ChangedOwners(await subsystems.runtime.data.take_ownership(name, app))
 
 
@@ -105,7 +105,7 @@ def make_api(
         subsystems.runtime.databases,
         facts=subsystems.runtime.analyzer.of,
         configure=controller.configure,
-        locked=controller.locked,
+        locked=controller.locks.locked,
         snapshots=subsystems.state.archives,
         clients=ClientRunner(base.reactor),
         unpacker=DumpUnpacker(ClientRunner(base.reactor), base.home.path),

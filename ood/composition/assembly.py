@@ -199,7 +199,7 @@ class Subsystems:
             is_temporary=lambda app: app in self.records.unfinished_clones,
             announced=self.records.problems.announced,
             is_explained=self.records.problems.explains,
-            is_busy=lambda app: self.controller.is_locked(app),  # noqa: PLW0108 - created later
+            is_busy=lambda app: self.controller.locks.is_locked(app),  # noqa: PLW0108 - created later
             obstacle=lambda: self.network.proxies.obstacle(),  # noqa: PLW0108 - created later
         )
         run = Runner(self.reactor, self.clock).run_as_service
@@ -247,7 +247,7 @@ class Subsystems:
 
     def is_working(self) -> bool:
         """Whether ood is deploying or backing up, which loads the server for a while."""
-        return self.controller.deployments.busy or self.backups.is_busy
+        return self.controller.locks.busy or self.backups.is_busy
 
     def public_url(self, name: str, app: App) -> str:
         settings, certificates = self.store.document.settings, self.network.certificates

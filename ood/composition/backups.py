@@ -63,7 +63,7 @@ def make_backups(
         is_out=lambda: runtime.effective.is_out,
         member=member,
         locked=controller.release_commands.restoring,
-        is_locked=controller.is_locked,
+        is_locked=controller.locks.is_locked,
         latencies=lambda name: histogram.merge(
             tally.buckets for tally in records.traffic.of(name).tallies.values()
         ),
@@ -94,7 +94,7 @@ def make_moves(
         settled=lambda name: apps.find(name).settled(),
         publish=network.certificates.serve_tokens,
         ask=partial(read_bulletin, base.reactor, base.clock),
-        locked=controller.locked,
+        locked=controller.locks.locked,
         in_thread=deferToThread,
     )
     return Moves(context, lambda: is_member)

@@ -168,7 +168,7 @@ class ControlSubsystem:
                 versions=versions,
                 failures=records.failures,
                 leads=self.controller.machines.updates_here,
-                lock=self.controller.deployments.cache_lock,
+                lock=self.controller.locks.cache_lock,
                 resolve_ref=runtime.releases.resolve,
                 deploy=partial(network.pushes.deploy_if_new, by=Actor(OOD)),
             )

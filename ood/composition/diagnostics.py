@@ -108,7 +108,7 @@ class DiagnosticsSubsystem:
 
 def _outage_monitor(subsystems: Subsystems) -> OutageMonitor:
     runtime, records = subsystems.runtime, subsystems.records
-    problems, is_locked = records.problems, subsystems.controller.is_locked
+    problems, is_locked = records.problems, subsystems.controller.locks.is_locked
     outages = OutageMonitor(
         problems.clock, runtime.monitor, records.routes, problems.of_app, is_locked
     )

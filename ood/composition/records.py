@@ -72,7 +72,7 @@ class RecordsSubsystem:
 
     def _is_at_rest(self, name: str) -> bool:
         """Return whether an app is deleted, stopped, in maintenance or interrupted by a command."""
-        return bool(self._closed(name)) or self._controller().deployments.may_interrupt(name)
+        return bool(self._closed(name)) or self._controller().locks.may_interrupt(name)
 
     def _closed(self, name: str) -> str:
         app = self._store.document.apps.get(name)

@@ -34,6 +34,7 @@ from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.housekeeping.service_upgrade import upgrade_if_idle
 from ood.control.housekeeping.snapshots import SnapshotCommands
 from ood.control.housekeeping.storage import StorageReports
+from ood.control.locks import AppLocks
 from ood.control.logs.reading import LogReader
 from ood.control.machines import Machines
 from ood.control.notifications import NotificationChannels
@@ -56,28 +57,24 @@ class Controller:
     It creates the objects that execute the commands, and exposes their methods as
     :class:`IController`. The API uses only that interface. The rest of the service also uses the
     objects themselves.
-
-    :ivar locked: excludes deployments of an app during a block.
     """
 
     def __init__(self, deps: Dependencies) -> None:
         self.deps = deps
         self.machines = machines = Machines(deps)
         self.is_switching = deps.snapshots.is_switching
-        self.deployments = deployments = Deployments(deps, machines)
-        self.locked, self.is_locked = deployments.locked, deployments.is_locked
-        self.snapshots = SnapshotCommands(deps, machines, deployments)
-        self.nodes = nodes = NodejsCommands(deps, machines, deployments)
+        self.locks = locks = AppLocks(deps, machines)
+        self.deployments = deployments = Deployments(deps, machines, locks)
+        self.snapshots = SnapshotCommands(deps, machines, locks)
+        self.nodes = nodes = NodejsCommands(deps, machines, locks)
         self.readiness = readiness = ReadinessChecker(deps, machines)
         self.settings = ConfigCommands(deps, machines, deployments)
         self._statuses = statuses = AppStatuses(deps, machines, readiness)
         self._lifecycle = AppLifecycle(
-            deps, machines, deployments, nodes=nodes, readiness=readiness, statuses=statuses
+            deps, machines, nodes=nodes, readiness=readiness, statuses=statuses
         )
-        self.workers = WorkerCommands(deps, machines, deployments, nodes=nodes, statuses=statuses)
-        self.deletion = AppDeleter(
-            deps, machines, deployments, nodes=nodes, lifecycle=self._lifecycle
-        )
+        self.workers = WorkerCommands(deps, machines, nodes=nodes, statuses=statuses)
+        self.deletion = AppDeleter(deps, machines, locks, nodes=nodes, lifecycle=self._lifecycle)
         self.release_commands = ReleaseCommands(
             deps,
             machines,
@@ -85,7 +82,7 @@ class Controller:
             nodes=nodes,
             readiness=readiness,
             statuses=statuses,
-            creation=AppCreator(deps, machines, deployments, self.settings),
+            creation=AppCreator(deps, machines, locks, self.settings),
         )
         self._bind_app_commands()
         self._bind_release_commands()
@@ -131,7 +128,7 @@ class Controller:
     def _bind_service_commands(self) -> None:
         channels = NotificationChannels(self.deps)
         self.reload = self.settings.reload
-        self.renew = lambda: upgrade_if_idle(self.deps, self.deployments)
+        self.renew = lambda: upgrade_if_idle(self.deps, self.locks)
         self.obstacle = self.deps.obstacle
         self.confinement = self.deps.sandbox_status
         self.node_versions = self.nodes.listed
@@ -145,13 +142,15 @@ class Controller:
         self, home: StateDirectory, runner: Runner, in_thread: InThread
     ) -> DiskCleanup:
         return DiskCleanup(
-            home, self.deps, self.deployments, self.nodes, runner=runner, in_thread=in_thread
+            home, self.deps, self.locks, self.nodes, runner=runner, in_thread=in_thread
         )
 
     def make_storage_reports(
         self, home: StateDirectory, runner: Runner, backups: Callable[[], BackupStatus]
     ) -> StorageReports:
-        return StorageReports(home, self.deps, runner, is_locked=self.is_locked, backups=backups)
+        return StorageReports(
+            home, self.deps, runner, is_locked=self.locks.is_locked, backups=backups
+        )
 
     def make_auto_rollback(self, actions: ActionLog) -> AutoRollback:
         return AutoRollback(self.deps, self.deployments, self.readiness, actions)

@@ -98,7 +98,7 @@ class AppStatusSource:
         for name in filter(apps.__contains__, self._next_names()):
             [status] = self._controller.status(name)
             self._advice[name] = list(advice_about(status))
-            if self._controller.deployments.may_interrupt(name):
+            if self._controller.locks.may_interrupt(name):
                 self._suspects[name] = None
                 continue
             self._found.pop(name, None)

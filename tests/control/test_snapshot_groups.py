@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 
-from ood.control.deploying import deployments
+from ood.control.deploying import deployments, rollbacks
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
@@ -116,7 +116,8 @@ class CopiesTests(ControllerCase):
 
     def test_part_that_needs_a_confirmation_does_not_make_its_site_roll_back_twice(self) -> None:
         self.add_part()
-        self.patch(deployments, "same_source_components", lambda *_: [PART])
+        for module in (deployments, rollbacks):
+            self.patch(module, "same_source_components", lambda *_: [PART])
         self.patch(
             StartupSnapshotPolicy, "may_lose_data", lambda _, name, __: succeed(name == PART)
         )

@@ -52,7 +52,7 @@ class ManualSnapshotTests(ControllerCase):
 
     def test_nothing_is_removed_while_a_part_is_deployed(self) -> None:
         async def remove(name: str) -> None:
-            async with self.controller.locked("api"):
+            async with self.controller.locks.locked("api"):
                 await self.snapshots.remove("shop", name)
 
         taken = self.successResultOf(self.snapshots.take("shop"))

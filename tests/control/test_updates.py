@@ -37,12 +37,12 @@ class CheckLockTests(ControllerCase):
             async with lock("a"):
                 await until
 
-        deployments, answered = self.controller.deployments, Deferred()
-        check = Deferred.fromCoroutine(hold(deployments.cache_lock, answered))
-        command = Deferred.fromCoroutine(hold(deployments.locked, ended := Deferred()))
+        locks, answered = self.controller.locks, Deferred()
+        check = Deferred.fromCoroutine(hold(locks.cache_lock, answered))
+        command = Deferred.fromCoroutine(hold(locks.locked, ended := Deferred()))
         self.successResultOf(self.controller.renew())
         answered.callback(None)
-        self.assertTrue(deployments.is_locked("a"))
+        self.assertTrue(locks.is_locked("a"))
         ended.callback(None)
         self.successResultOf(check)
         self.successResultOf(command)

@@ -97,7 +97,7 @@ class SharedReleases(BackgroundService):
         self._store = deps.store
         self._nodes = deps.nodes
         self._running = running
-        self._commanded = deps.controller.deployments.command_releases
+        self._commanded = deps.controller.deps.commands.releases
         self._on_change = changed
         self._removed = removed
         self._archives = ReleaseArchives(

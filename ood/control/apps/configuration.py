@@ -84,7 +84,7 @@ class ConfigCommands:
         self._deps = deps
         self._store, self._overrides = deps.store, deps.overrides
         self._machines = machines
-        self._deployments = deployments
+        self._locks, self._access_rules = deployments.locks, deployments.access_rules
 
     def show(self, name: str | None) -> dict[str, Any]:
         """Return an app's settings with defaults; the global ones if ``name`` is None."""
@@ -164,7 +164,7 @@ class ConfigCommands:
         cluster = self._machines.cluster
         if name is None or cluster is None or "machines" not in changes:
             return await self._change(name, changes, conditions, replaces=replaces)
-        async with self._deployments.locked(name):  # a migration or a restore must not be left
+        async with self._locks.locked(name):  # a migration or a restore must not be left
             before = self._store.document.app(name)
             after = changed_app(name, before, changes if replaces else _completed(before, changes))
             cluster.relocation.check_names(before.machines, after.machines)
@@ -290,7 +290,7 @@ class ConfigCommands:
         check_new_access_rules(before, changes)
         check_other_sites(document, name, app)
         if app.origins or before.origins:  # keys that are reset get the release's values
-            app = self._deployments.access_rules.with_release_settings(document, name, app)
+            app = self._access_rules.with_release_settings(document, name, app)
             app = without_unset_variables(before, app, changes)
         if "blockCrawlers" in changes:
             app = with_crawler_names(app, before.block_crawlers)

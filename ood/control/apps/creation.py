@@ -16,9 +16,9 @@ from ood.control.apps.configuration import ConfigCommands
 from ood.control.apps.new_app import NewAppTarget
 from ood.control.apps.recipes import NewApp, apply_recipe, find_recipe, on_top_of
 from ood.control.dependencies import Dependencies
-from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline, dry_run
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.locks import AppLocks
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_same_settings, check_user, normalize_new_app
 from ood.control.settings.generated_secrets import with_rotated_secrets
@@ -68,13 +68,13 @@ class AppCreator:
         self,
         deps: Dependencies,
         machines: Machines,
-        deployments: Deployments,
+        locks: AppLocks,
         configuration: ConfigCommands,
     ) -> None:
         self._store, self._releases, self._data = deps.store, deps.releases, deps.data
         self._databases, self._snapshots = deps.databases, deps.snapshots
         self._deps, self._machines = deps, machines
-        self._deployments = deployments
+        self._locks = locks
         self._configuration = configuration
 
     async def init(
@@ -229,7 +229,7 @@ class AppCreator:
         step: str,
     ) -> AsyncIterator[App]:
         """Give a future app its user and sandbox; leave nothing unless the block adds the app."""
-        async with self._deployments.locked(name):
+        async with self._locks.locked(name):
             user, earlier = "", self._leftovers(name)
             try:
                 if app.user is None and os.geteuid() == 0:

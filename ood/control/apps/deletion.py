@@ -8,8 +8,8 @@ from shlex import quote
 from ood.common.background import deferred
 from ood.control.apps.lifecycle import AppLifecycle
 from ood.control.dependencies import Dependencies
-from ood.control.deploying.deployments import Deployments
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
+from ood.control.locks import AppLocks
 from ood.control.machines import Machines
 from ood.control.settings.checks import check_unreferenced
 from ood.errors import ConflictError, LossyRemedy, OodError, Remedy
@@ -24,14 +24,14 @@ class AppDeleter:
         self,
         deps: Dependencies,
         machines: Machines,
-        deployments: Deployments,
+        locks: AppLocks,
         *,
         nodes: NodejsCommands,
         lifecycle: AppLifecycle,
     ) -> None:
         self._deps, self._store = deps, deps.store
         self._machines = machines
-        self._deployments = deployments
+        self._locks = locks
         self._nodes = nodes
         self._lifecycle = lifecycle
 
@@ -115,7 +115,7 @@ class AppDeleter:
 
     async def delete_single(self, name: str, *, purge: bool) -> None:
         """Delete an app without its components, even if other apps use its data."""
-        async with self._deployments.locked(name):
+        async with self._locks.locked(name):
             check_unreferenced(self._store.document, name)
             check_stays_protected(self._store.document, self._store.document.without_app(name))
             try:

@@ -12,8 +12,8 @@ from ood.control.apps.statuses import AppStatuses
 from ood.control.cluster import RemoteRequest
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
-from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.directory_reader import DirectoryReader
+from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines, keeps_node_version
 from ood.control.outcome import SwitchMode, check_after_switch
@@ -33,7 +33,6 @@ class AppLifecycle:
         self,
         deps: Dependencies,
         machines: Machines,
-        deployments: Deployments,
         *,
         nodes: NodejsCommands,
         readiness: ReadinessChecker,
@@ -41,7 +40,7 @@ class AppLifecycle:
     ) -> None:
         self._deps, self._store = deps, deps.store
         self._machines = machines
-        self._deployments = deployments
+        self._startup = StartupSnapshotPolicy(deps)
         self._nodes = nodes
         self._readiness = readiness
         self._statuses = statuses
@@ -77,7 +76,7 @@ class AppLifecycle:
         ).running  # an explicit start is a reason to retry failed workers
         online = again and self._deps.apps.find(name).status().state == "online"
         await self._nodes.select_version(name)
-        loss_detection = self._deployments.restarting(
+        loss_detection = self._startup.restarting(
             name, self._store.document.app(name), _adding_to(warnings)
         )
         async with nullcontext() if online else loss_detection:
@@ -145,7 +144,7 @@ class AppLifecycle:
             return
         self._machines.check_startable(name)
         await self._directories.before_start(name)
-        async with self._deployments.restarting(name, app, _adding_to(warnings)):
+        async with self._startup.restarting(name, app, _adding_to(warnings)):
             app = self._store.document.app(name)  # it may have been updated during the snapshot
             node = (
                 app.node_choice

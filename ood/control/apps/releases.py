@@ -15,8 +15,10 @@ from ood.control.apps.statuses import AppStatuses
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.dry_runs import DryRuns
 from ood.control.deploying.overlap import with_overlap_entry
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.release_records import releases_of
 from ood.control.deploying.side_effects import SwitchGate
 from ood.control.deploying.verdicts import releases_with_verdicts, wait_for_verdict
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
@@ -60,6 +62,7 @@ class ReleaseCommands:
         self._readiness = readiness
         self._statuses = statuses
         self._creation = creation
+        self._dry_runs = DryRuns(deps, machines, deployments.locks)
         self.security = SecurityUpdates(deps, machines, deployments, nodes, self.deploy)
 
     def init_from(
@@ -94,7 +97,7 @@ class ReleaseCommands:
     def _migration_doubts(self, parent: str, before: Document) -> Iterator[Finding]:
         """Yield the signs of a failed migration that the previous releases didn't have, too."""
         for name in (parent, *self._store.document.components(parent)):
-            releases = self._deployments.listed(name)
+            releases = releases_of(self._deps, name)
             doubts = {each.name: each.tables.doubt for each in releases if each.tables}
             now = self._store.document.app(name)
             old, new = (doubts.get(app.deployed or "") for app in (before.apps.get(name, now), now))
@@ -107,7 +110,7 @@ class ReleaseCommands:
         return releases_with_verdicts(self._deps, name)
 
     def plan(self, name: str) -> Plan:
-        releases = self._deployments.listed(name)
+        releases = releases_of(self._deps, name)
         plan = next((recorded_plan(release) for release in releases if release.current), Plan())
         plan = with_port_entry(plan, self._store.document.app(name).observed_ports)
         objection = self._deps.overlap_objection(name, self._store.document.app(name))
@@ -117,7 +120,7 @@ class ReleaseCommands:
     async def dry_run_plans(
         self, name: str, order: DeployOrder, values: Mapping[str, Any], report: OnStep
     ) -> dict[str, Plan]:
-        planner = self._deployments if name in self._store.document.apps else self._creation
+        planner = self._dry_runs if name in self._store.document.apps else self._creation
         return await planner.dry_run_plans(
             name, order, values, DeploymentProgress(report, self._deps.clock)
         )
@@ -132,10 +135,12 @@ class ReleaseCommands:
         overwrite: bool = False,
     ) -> AppStatus:
         if snapshot is None:
-            notes = await self._deployments.rollback(name, release, overwrite=overwrite)
+            notes = await self._deployments.rollbacks.rollback(name, release, overwrite=overwrite)
             replaced = ReplacementResult(notes=tuple(notes)) if notes else None
         else:
-            replaced = await self._deployments.restore_snapshot(name, snapshot, overwrite=overwrite)
+            replaced = await self._deployments.rollbacks.restore_snapshot(
+                name, snapshot, overwrite=overwrite
+            )
         status = await self._readiness.after_replacement(
             self._statuses.after_command(name), SwitchMode.ROLLED_BACK
         )
@@ -150,7 +155,7 @@ class ReleaseCommands:
     @asynccontextmanager
     async def restoring(self, name: str) -> AsyncIterator[None]:
         """Exclude deployments of an app while a block restores it on this server."""
-        async with self._deployments.locked(name):
+        async with self._deployments.locks.locked(name):
             await self._machines.prepare_restore(name)
             await self._machines.apply_user(name)
             if name in self._store.document.apps:

@@ -9,7 +9,7 @@ from twisted.logger import Logger
 from ood.common.background import deferred
 from ood.control.apps.statuses import AppStatuses
 from ood.control.dependencies import Dependencies, with_app_values
-from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines
 from ood.control.settings.checks import (
@@ -35,14 +35,13 @@ class WorkerCommands:
         self,
         deps: Dependencies,
         machines: Machines,
-        deployments: Deployments,
         *,
         nodes: NodejsCommands,
         statuses: AppStatuses,
     ) -> None:
         self._deps, self._store = deps, deps.store
         self._machines = machines
-        self._deployments = deployments
+        self._startup = StartupSnapshotPolicy(deps)
         self._nodes = nodes
         self._statuses = statuses
 
@@ -61,7 +60,7 @@ class WorkerCommands:
             spread = self._machines.may_run_on_several(after)
             advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
         warnings: list[str] = []
-        loss_detection = self._deployments.restarting(name, before, warnings.append)
+        loss_detection = self._startup.restarting(name, before, warnings.append)
         async with (
             loss_detection if before.running and self._machines.runs_here(before) else nullcontext()
         ):

@@ -25,6 +25,7 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.pipeline import Pipeline
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.release_records import release_record, releases_of
 from ood.control.machines import Machines
 from ood.control.settings.provenance import complete_order
 from ood.deploy.releases.files import ReleaseFiles
@@ -147,7 +148,7 @@ class Cloner:
         parent = self.deps.store.document.app(next(iter(blueprint.names)))
         ref = blueprint.order.ref if blueprint.app.source == parent.source else None
         order = DeployOrder(ref=ref, answers={logins.DATABASE: engines})
-        order = inherit_prebuilt(name, app, order, self.deployments.listed(blueprint.original))
+        order = inherit_prebuilt(name, app, order, releases_of(self.deps, blueprint.original))
         target = NewAppTarget(
             self.deps,
             self.machines,
@@ -176,7 +177,7 @@ class Cloner:
         except BackupInterruptedError:
             reason = f"copying {original} was interrupted by an update or a restore"
             raise ConflictError(reason, "repeat the command") from None
-        record = self.deployments.release_record(original, saved.read_info().release)
+        record = release_record(self.deps.releases, original, saved.read_info().release)
         store = self.deps.store
         if blueprint.order.refresh:
             keep = partial(keep_env_files, saved, self.apps / name, store.document.app(name))

@@ -85,12 +85,12 @@ class DatabaseMover(BackgroundService):
                 return
 
     async def _attempt(self, name: str) -> bool:
-        await self._deployments.wait_until_unlocked(name)
+        await self._deployments.locks.wait_until_unlocked(name)
         if self._databases.has_standby(name) or not (before := self._databases.movable(name)):
             return True
         is_done = True
         try:
-            async with self._deployments.housekeeping_lock(name):
+            async with self._deployments.locks.housekeeping_lock(name):
                 await self.move(name)
         except (OodError, OSError) as error:
             self._notice(name, f"can't move its database to another server: {error}")

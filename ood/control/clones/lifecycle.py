@@ -80,7 +80,7 @@ class CloneLifecycle:
             visitors[USER] = await hashing(make_hash, password.encode(), os.urandom(SALT_BYTES))
         reserved: list[str] = []
         try:
-            async with self._deployments.locked(*names.values()):
+            async with self._deployments.locks.locked(*names.values()):
                 await self._check_new(names, order)
                 for name in names.values():
                     self._active[name] = self._free_port()
@@ -104,7 +104,7 @@ class CloneLifecycle:
     async def refresh(self, original: str, order: CloneOrder, progress: DeploymentProgress) -> None:
         """Copy the release and data again; then deploy the clone's own branch, if it has one."""
         names = self._names(original, order.name)
-        async with self._deployments.locked(*names.values()):
+        async with self._deployments.locks.locked(*names.values()):
             for source, name in names.items():
                 self._cloner.check_target(source, name, exists=True)
                 self._check_here(name)
@@ -285,7 +285,7 @@ class CloneLifecycle:
                 unfinished.add(name)
         names = unfinished.names | unfinished.with_saved_data()
         for name in sorted(names, key=lambda name: bool(apps.get(name, App()).part_of)):
-            is_refreshing = name not in unfinished and self._deployments.is_locked(name)
+            is_refreshing = name not in unfinished and self._deployments.locks.is_locked(name)
             if name in self._active or is_refreshing:
                 continue
             self._active[name] = 0
@@ -303,7 +303,7 @@ class CloneLifecycle:
         present = self._store.document.apps.get(name)
         if name in self._unfinished and present is not None and present.clone_of:
             await self._deletion.delete_single(name, purge=True)
-        async with self._deployments.housekeeping_lock(name):
+        async with self._deployments.locks.housekeeping_lock(name):
             await self._unfinished.remove_saved_data(name)
             former = self._cloner.deps.snapshots.former_settings(name)
             is_other = name in self._store.document.apps or (former and not former.clone_of)

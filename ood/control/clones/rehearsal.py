@@ -16,6 +16,7 @@ from ood.control.clones.rehearsal_coverage import (
     unused_databases,
 )
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.release_records import releases_of
 from ood.errors import ConflictError, OodError, Remedy, WorkerError
 from ood.events.consent import with_nothing_to_lose
 from ood.interfaces import IController
@@ -110,7 +111,7 @@ class RehearsalRunner:
         with with_nothing_to_lose():
             seconds = await deployments.deploy(main_clone, forced, progress.forward_step)
         for original in digests.keys() & names.keys():
-            if deployments.listed(names[original])[0].digest != digests[original]:
+            if releases_of(deps, names[original])[0].digest != digests[original]:
                 reason = f"the source of {original} has changed during its update"
                 raise ConflictError(reason, "repeat the command")
         migrated = await database_activity(self.cloner.databases, names) if seconds else None
@@ -131,7 +132,9 @@ class RehearsalRunner:
                 for clone in names.values():
                     if deps.store.document.app(clone).release != before[clone].release:
                         with with_nothing_to_lose():
-                            await deployments.rollback(clone, before[clone].release, overwrite=True)
+                            await deployments.rollbacks.rollback(
+                                clone, before[clone].release, overwrite=True
+                            )
                 await self._responses(names)
         except OodError as error:
             fault = _with_original_names(names, error.message)

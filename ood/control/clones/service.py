@@ -102,7 +102,7 @@ class CloneService(TaskService):
         self, name: str, report: OnStep, work: Callable[[OnStep], Awaitable[T]]
     ) -> Deferred[T]:
         async def run() -> T:
-            await self._deployments.wait_until_unlocked(name)  # it may be half migrated
+            await self._deployments.locks.wait_until_unlocked(name)  # it may be half migrated
             try:
                 with reporting_tasks(self._clock, report) as on_step:
                     return await work(on_step)

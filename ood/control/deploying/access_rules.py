@@ -5,11 +5,12 @@ During a switch these are the old and the new one, and those of the app's compon
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager, suppress
 
 from ood.common.reporting import append_error_to
 from ood.control.dependencies import Dependencies
+from ood.control.deploying.release_records import release_record
 from ood.control.machines import Machines
 from ood.control.settings.provenance import (
     as_before_switch,
@@ -20,6 +21,7 @@ from ood.errors import (
     InvalidError,
     NotFoundError,
 )
+from ood.model.access.changes import opened_access_warnings
 from ood.model.access.closed_paths import with_closed_paths_of
 from ood.model.deployment.release import (
     Release,
@@ -28,22 +30,16 @@ from ood.model.document import App, Document
 
 
 class ReleaseAccessRules:
-    """Applies to an app the access rules of every release that may serve its requests.
+    """Applies to an app the access rules of every release that may serve its requests."""
 
-    :param record: returns the record of an app's release.
-    """
-
-    def __init__(
-        self, deps: Dependencies, machines: Machines, record: Callable[[str, str], Release]
-    ) -> None:
+    def __init__(self, deps: Dependencies, machines: Machines) -> None:
         self._store, self._releases = deps.store, deps.releases
         self._machines = machines
-        self._record = record
         self._coming: dict[str, Release] = {}
 
     def with_release_settings(self, document: Document, name: str, app: App) -> App:
         """Return ``app`` with its release's settings, except those that a user has set."""
-        record = None if app.release is None else self._record(name, app.release)
+        record = None if app.release is None else release_record(self._releases, name, app.release)
         app, _ = configure_for_release(name, app, record)
         return self._with_other_rules(document, name, app)
 
@@ -54,7 +50,9 @@ class ReleaseAccessRules:
 
     def as_before(self, document: Document, name: str, before: App) -> Document:
         """Give an app the kept rules that it had ``before`` a deployment that was undone."""
-        record = None if before.release is None else self._record(name, before.release)
+        record = (
+            None if before.release is None else release_record(self._releases, name, before.release)
+        )
         app = as_before_switch(name, document.app(name), before, record)
         return self.with_switched(document, name, app)
 
@@ -119,6 +117,14 @@ class ReleaseAccessRules:
                 if app != document.app(name):
                     document = document.with_app(name, app)
         return document
+
+
+def opened_rules(before: Document, now: Document, names: Iterable[str]) -> list[str]:
+    """Describe the access rules that the switch of some apps has loosened, as its caller asked."""
+    after = before  # without what other commands have changed meanwhile
+    for name in names:
+        after = after.with_app(name, now.app(name))
+    return opened_access_warnings(before, after)
 
 
 def same_source_components(document: Document, name: str) -> list[str]:

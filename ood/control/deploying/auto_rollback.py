@@ -11,6 +11,7 @@ from ood.common.background import with_timeout
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.release_records import release_record
 from ood.control.deploying.snapshot_groups import conclude_snapshot, take_complete_snapshot
 from ood.control.deploying.switch_record import Switch, schema_digest, settings_digest
 from ood.control.deploying.verdicts import releases_with_verdicts, rolled_back_digests
@@ -143,7 +144,7 @@ class AutoRollback:
                 return f"it couldn't check the databases of {name} for a migration"
             if before != now:
                 return f"a migration has changed the database of {name}"
-            previous = self._deployments.release_record(name, switch.previous[name])
+            previous = release_record(self._deps.releases, name, switch.previous[name])
             earlier, _ = configure_for_release(name, app, previous)
             erases = app.is_program and (await deps.facts(name, earlier)).startup.erases
             if erases or app.snapshot_at_start:
@@ -179,7 +180,7 @@ class AutoRollback:
         """
         notes: list[str] = []
         try:
-            async with self._deployments.locked(*switch.releases):
+            async with self._deployments.locks.locked(*switch.releases):
                 reason = self.later_migration(switch) or await self._intervention(switch, since)
                 reason = reason or await self._data_objection(switch)
                 reason = reason or await self._take_snapshots(switch, notes.append)
@@ -198,7 +199,7 @@ class AutoRollback:
         try:
             for name in switch.changed:
                 with self._deps.doubting(name):
-                    notes += await self._deployments.roll_back_locked(
+                    notes += await self._deployments.rollbacks.roll_back_locked(
                         name, switch.previous[name], overwrite=False, automatic=True
                     )
                 done.append(f"{name} was rolled back")

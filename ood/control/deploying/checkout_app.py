@@ -163,16 +163,17 @@ class CheckoutTarget(ExistingAppTarget):
     async def verify_and_switch(self, release: Release, verification: Verification) -> None:
         for text in release.notes:
             self.progress.note(text)
-        self.progress.step(step := REPLACING if self.app.running else SWITCHING)
-        with self._restart_progress(step):
+        step = REPLACING if self.app.running else SWITCHING
+        with self.progress.following_restart(self.deps.events, self.name, step):
             await self.source.switcher.switch(
                 release, self.source.build, verification, self.progress.note
             )
         await self.gate.conclude("a deployment")
 
 
-async def update_checkout(usual: ExistingAppTarget, switcher: CheckoutSwitcher) -> None:
+async def update_checkout(usual: ExistingAppTarget, retry: str) -> None:
     """Run the deployment that ``usual`` describes, but in the app's checkout."""
+    switcher = CheckoutSwitcher(usual.deps, usual.machines, usual.name, retry)
     source = CheckoutSource(switcher, usual.name, usual.app)
     async with source.exported(usual.order, usual.progress) as order:
         values = {each.name: getattr(usual, each.name) for each in fields(usual)}

@@ -42,6 +42,7 @@ class CheckoutSwitcher:
     """
 
     def __init__(self, deps: Dependencies, machines: Machines, name: str, again: str) -> None:
+        machines.check_here(name)
         self._deps, self._machines, self._name, self.again = deps, machines, name, again
         self.files = ReleaseFiles(deps.releases.directory)
         self.account = find_account(self.app.user, self.app.group)

@@ -2,29 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
-    AbstractContextManager,
     asynccontextmanager,
-    contextmanager,
     nullcontext,
 )
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import partial
 
 from msgspec.structs import replace
 
 from ood.common.reporting import warn_on_error
 from ood.control.dependencies import Dependencies
+from ood.control.deploying.access_rules import ReleaseAccessRules
+from ood.control.deploying.data_sharing import DataSharing
+from ood.control.deploying.preparation import add_local_files
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.release_records import releases_in_use
 from ood.control.deploying.risks import MIGRATION, START, DataRisk
 from ood.control.deploying.side_effects import LateFilesError, SwitchGate
 from ood.control.deploying.startup_policy import StartupSnapshotPolicy
 from ood.control.deploying.switching import ReleaseSwitcher
+from ood.control.deploying.trial_builds import TrialBuild
 from ood.control.deploying.update_policy import UpdateSnapshotPolicy
 from ood.control.deploying.verdicts import check_not_rolled_back
-from ood.control.deploying.withheld import check_closing
+from ood.control.locks import AppLocks
 from ood.control.machines import Machines
 from ood.control.outcome import home_page_fails, required_verification
 from ood.control.settings.provenance import configure_for_release, describe_release_settings
@@ -32,7 +35,6 @@ from ood.control.verification.start_failures import start_command_hint
 from ood.errors import (
     WorkerError,
 )
-from ood.events.bus import Event
 from ood.model.apps.types import STATIC
 from ood.model.deployment.release import (
     REMOVING,
@@ -40,7 +42,6 @@ from ood.model.deployment.release import (
     STARTING,
     SWITCHING,
     TAKING_SNAPSHOT,
-    VERIFYING,
     DeployOrder,
     Release,
 )
@@ -59,10 +60,7 @@ class ExistingAppTarget:
     :ivar app: only the user's settings, without those that the current release supplied.
     :ivar order: what to deploy: source, git ref and options.
     :ivar policy: takes the update's snapshot when it is due.
-    :ivar startup: judges whether starting the new release may lose data.
-    :ivar check_next_apps: asks for consent to the losses of the apps that are deployed after it.
-    :ivar in_use: returns the releases that must stay, although they aren't current.
-    :ivar undisturbed: marks the time in which visitors should get the current release.
+    :ivar trials: those of the apps that the update deploys after this one.
     """
 
     name: str
@@ -70,22 +68,29 @@ class ExistingAppTarget:
     order: DeployOrder
     progress: DeploymentProgress
     policy: UpdateSnapshotPolicy
+    trials: Sequence[TrialBuild]
     deps: Dependencies
     machines: Machines
-    switcher: ReleaseSwitcher
-    startup: StartupSnapshotPolicy
-    check_next_apps: Callable[[DataRisk], Awaitable[None]]
-    in_use: Callable[[], Collection[str]]
-    gate: SwitchGate
-    undisturbed: Callable[[], AbstractContextManager[None]]
-    _removed: list[str] = field(default_factory=list)
+    locks: AppLocks
+    access_rules: ReleaseAccessRules
+
+    def __post_init__(self) -> None:
+        self.gate = SwitchGate(self.deps, self.name)
+        self.data = DataSharing(self.deps, self.machines, self.name, self.progress.note)
+        self._switcher = ReleaseSwitcher(self.deps, self.machines, self.access_rules, self.data)
+        self._startup = StartupSnapshotPolicy(self.deps)
+        self._removed: list[str] = []
+
+    @property
+    def _is_late(self) -> bool:
+        return self.policy.may_have_changed_data
 
     def _now(self) -> App:
         return self.deps.store.document.app(self.name)
 
     @asynccontextmanager
     async def building(self) -> AsyncIterator[None]:
-        with self.undisturbed():
+        with self.locks.undisturbed(self.policy.names):
             async with self.deps.building(self.name, self.progress.note):
                 yield
 
@@ -96,7 +101,7 @@ class ExistingAppTarget:
         await self.add_local_files(release)
 
     async def add_local_files(self, release: Release) -> None:
-        await self.switcher.prepare_build(self.name, release)
+        await add_local_files(self.deps, self.name, release)
 
     def following(self, release: Release) -> App:
         """Return the settings with which the app would run in a release."""
@@ -104,11 +109,12 @@ class ExistingAppTarget:
 
     async def validate(self, release: Release) -> None:
         with start_command_hint(self.name, release.plan):
-            await self.switcher.check(self.name, release, self.order, is_new=True)
+            await self._switcher.check(release, self.order, is_new=True)
 
     async def compare(self, release: Release, *, is_built: bool) -> None:
-        await check_closing(self.deps, self.name, self.following(release))
-        await self.gate.check_deployment(release, self.order, is_built=is_built)
+        await self.gate.check_deployment(
+            release, self.order, is_built=is_built, is_late=self._is_late
+        )
 
     async def copy_ahead(self, risk: DataRisk) -> None:
         await self.policy.copy_ahead(risk)
@@ -129,7 +135,8 @@ class ExistingAppTarget:
 
     async def _try_first(self, risk: DataRisk) -> None:
         """Find what would stop the update halfway, before a stage changes anything."""
-        await self.check_next_apps(risk)
+        for trial in self.trials:
+            await trial.check(risk, is_late=self._is_late)
         await self.policy.rehearse(risk, self.progress)
 
     @asynccontextmanager
@@ -161,8 +168,7 @@ class ExistingAppTarget:
     def data_attached(self, release: Release, /) -> AbstractAsyncContextManager[None]:
         if not self.app.is_program:
             return nullcontext()
-        new = self.following(release)
-        return self.switcher.with_data(self.name, self.progress.note, release, new)
+        return self.data.attached(release, self.following(release))
 
     @asynccontextmanager
     async def cleaning_up(self, release: Release) -> AsyncIterator[None]:
@@ -175,65 +181,74 @@ class ExistingAppTarget:
             raise
         self.progress.step(REMOVING)
         with warn_on_error("can't remove old releases", self.progress.note):
-            await releases.prune(self.name, release.name, self.in_use())
-        await self.switcher.collect_late_writes(
-            self.name, None, self.progress.note
-        )  # what they had left
+            await releases.prune(self.name, release.name, releases_in_use(self.deps, self.name))
+        await self.data.collect_late_writes()  # what they had left
 
     @asynccontextmanager
     async def starting(self, release: Release) -> AsyncIterator[None]:
         name, old, policy = self.name, self._now(), self.policy
         new = self.following(release)
         policy.has_losses |= release.tables is not None and release.tables.has_losses
-        risk = await self.startup.risk(name, old, new)
+        risk = await self._startup.risk(name, old, new)
         await self._try_first(risk)
         await policy.take_snapshot(risk, partial(self.progress.step, TAKING_SNAPSHOT))
         async with (
-            self.startup.explaining_failure(name, old, new),
+            self._startup.explaining_failure(name, old, new),
             self._watched(START, risk) as watch,
         ):
             policy.begin_start()
             yield
         self.deps.columns.record_removed(name, release.name, self._removed)
         if risk is not DataRisk.MIGRATION:  # which runs only once
-            await self.startup.record_losses(name, watch, self.progress.note)
+            await self._startup.record_losses(name, watch, self.progress.note)
 
     async def baseline(self) -> Verification:
         return await required_verification(self.deps, self.name)
 
     async def verify_and_switch(self, release: Release, verification: Verification) -> None:
-        name, note = self.name, self.progress.note
-        new, overruled = configure_for_release(name, self._now(), release, self.order)
-        for text in describe_release_settings(name, release, overruled):
-            note(text)
-        if (
-            new.type == STATIC
-            and new.verify
-            and new.running
-            and verification is not Verification.SKIP
-        ):
-            await self._verify_site(new)
-        await self.gate.carry_late_files(release, new)
+        new, overruled = configure_for_release(self.name, self._now(), release, self.order)
+        for text in describe_release_settings(self.name, release, overruled):
+            self.progress.note(text)
+        is_live_site = new.type == STATIC and new.running
+        if is_live_site and new.verify and verification is not Verification.SKIP:
+            await self._verify_site(new)  # it has no workers to verify
+        if self._is_late:
+            await self.gate.carry_late_files(release, new)
         try:
             await self._switch(release, verification)
         except LateFilesError as error:
-            note(f"starting again, because {error.message}")
+            self.progress.note(f"starting again, because {error.message}")
             await self._switch(release, verification)
 
     async def _switch(self, release: Release, verification: Verification) -> None:
-        name, switcher, note = self.name, self.switcher, self.progress.note
-        async with switcher.handing_over(name, note):
-            await switcher.share_data(name, release, self.order, note)
-            await self.deps.inspect_storage(name)
-            app = self._now()
-            if objection := self.deps.overlap_objection(name, app):
-                note(f"{name} runs one worker at a time: {objection}")
-            starting = STARTING if app.overlaps and not objection else REPLACING
-            step = starting if app.running and app.has_workers else SWITCHING
-            self.progress.step(step)
-            with self._restart_progress(step), self.gate.checking_start(release.name):
-                await self._start(release, verification)
+        """Share the data, replace the workers, and collect what the old ones have written."""
+        async with self.data.keeping_writes():
+            await self.data.share(release, self.order)
+            step = await self._choose_step()
+            with (
+                self.progress.following_restart(self.deps.events, self.name, step),
+                self.gate.checking_start(release.name, is_late=self._is_late),
+            ):
+                await self._activate(release, verification)
             await self.gate.conclude("a deployment")
+
+    async def _choose_step(self) -> str:
+        """Find out whether old and new workers can overlap; return the step that says so."""
+        await self.deps.inspect_storage(self.name)
+        app = self._now()
+        if objection := self.deps.overlap_objection(self.name, app):
+            self.progress.note(f"{self.name} runs one worker at a time: {objection}")
+        if not (app.running and app.has_workers):
+            return SWITCHING
+        return STARTING if app.overlaps and not objection else REPLACING
+
+    async def _activate(self, release: Release, verification: Verification) -> None:
+        try:
+            await self._switcher.activate(release, self.order, verification)
+        except WorkerError:
+            if verification is Verification.REQUIRE and await home_page_fails(self.deps, self.name):
+                self.progress.note("warning: the home page of the current release fails now, too")
+            raise
 
     async def _verify_site(self, new: App) -> None:
         name, deps, checks = self.name, self.deps, self.deps.first_start
@@ -244,33 +259,3 @@ class ExistingAppTarget:
         )
         if checks.page_files:
             await checks.page_files.verify_site(before, after)
-
-    async def _start(self, release: Release, verification: Verification) -> None:
-        try:
-            await self.switcher.switch_with_data(self.name, release, self.order, verification)
-        except WorkerError:
-            if verification is Verification.REQUIRE and await home_page_fails(self.deps, self.name):
-                self.progress.note("warning: the home page of the current release fails now, too")
-            raise
-
-    @contextmanager
-    def _restart_progress(self, step: str) -> Iterator[None]:
-        """Report the progress of the app's restart during a block."""
-
-        def on_event(event: Event) -> None:
-            nonlocal step
-            if event.kind != "restart" or event.app != self.name:
-                return
-            activity = event.data["doing"]
-            if step == VERIFYING and event.data["done"]:
-                self.progress.step(step := SWITCHING)
-            if activity == VERIFYING and step in {STARTING, REPLACING}:
-                self.progress.step(step := VERIFYING)
-            elif activity:
-                self.progress.step(step, activity)
-
-        unsubscribe = self.deps.events.subscribe(on_event)
-        try:
-            yield
-        finally:
-            unsubscribe()

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.errors import Remedy, mask_credentials
+from ood.events.bus import Event, EventBus
 from ood.model.deployment.plan_masking import mask_plan
 from ood.model.deployment.release import (
+    REPLACING,
+    STARTING,
+    SWITCHING,
+    VERIFYING,
     Commit,
     OnStep,
     Step,
@@ -52,6 +60,29 @@ class DeploymentProgress:
         """Report the current step, or a line of a command's output."""
         self._step = step
         self._send(line=line)
+
+    @contextmanager
+    def following_restart(self, events: EventBus, name: str, step: str) -> Iterator[None]:
+        """Begin a step, and report the progress of an app's restart during the block."""
+
+        def on_event(event: Event) -> None:
+            nonlocal step
+            if event.kind != "restart" or event.app != name:
+                return
+            activity = event.data["doing"]
+            if step == VERIFYING and event.data["done"]:
+                self.step(step := SWITCHING)
+            if activity == VERIFYING and step in {STARTING, REPLACING}:
+                self.step(step := VERIFYING)
+            elif activity:
+                self.step(step, activity)
+
+        self.step(step)
+        unsubscribe = events.subscribe(on_event)
+        try:
+            yield
+        finally:
+            unsubscribe()
 
     def fetched(self, commit: Commit | None) -> None:
         """Report the commit with the next message."""

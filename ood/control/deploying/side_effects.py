@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.file_decisions import FileDecisions
+from ood.control.deploying.withheld import check_closing
 from ood.control.records.columns import MissingColumns, columns_in
 from ood.control.settings.provenance import configure_for_release, with_persistent_paths
 from ood.deploy.releases.dropped_patches import Version, dropped_patches
@@ -70,13 +71,11 @@ class LateFilesError(OodError):
 class SwitchGate:
     """The comparison for one app's switch to another release.
 
-    :param is_late: returns whether the switch may have changed data, so that it should go on.
+    A switch *is late* once its update may have changed data, so that it should go on.
     """
 
-    def __init__(
-        self, deps: Dependencies, name: str, is_late: Callable[[], bool] = lambda: False
-    ) -> None:
-        self._deps, self._name, self._is_late = deps, name, is_late
+    def __init__(self, deps: Dependencies, name: str) -> None:
+        self._deps, self._name = deps, name
         self._is_repeated = False
         self._previous = self._app.deployed or ""
         self._releases = deps.releases.listed(name, self._app.deployed)
@@ -88,11 +87,12 @@ class SwitchGate:
         return self._deps.store.document.app(self._name)
 
     async def check_deployment(
-        self, release: Release, order: DeployOrder, *, is_built: bool
+        self, release: Release, order: DeployOrder, *, is_built: bool, is_late: bool
     ) -> None:
         """Ask for consent to what a new release would lose."""
         deps, app, current = self._deps, self._app, self._current
         new, _ = configure_for_release(self._name, app, release, order)
+        await check_closing(deps, self._name, new)
         if current is not None and _may_change_start(current, release):
             app = replace(app, start_command=None)
         dropped = await deps.data.dropped(self._name, self._app, new, release, is_built=is_built)
@@ -103,9 +103,10 @@ class SwitchGate:
         if skips_build and (await deps.facts(self._name, self._app)).schema.build_migrator:
             has = replace(has, release_command=RELEASE_COMMAND)
         same = (each for each in self._releases if each.digest == release.digest != "")
+        # Code that has run before, and doesn't adapt the tables, needs the columns of that time.
         if (earlier := next(same, None)) and not (self._runs(release) or _migrates(release)):
             has, gets = await self._with_columns(has, gets, earlier)
-        await self._decide(has, gets, {*self._asked_for(release, new)}, dropped)
+        await self._decide(has, gets, {*self._asked_for(release, new)}, dropped, is_late=is_late)
 
     def _runs(self, release: Release) -> bool:
         return self._current is not None and self._current.digest == release.digest
@@ -174,8 +175,10 @@ class SwitchGate:
         asked: Collection[Subject],
         dropped: Sequence[DroppedFiles],
         others: Sequence[Loss] = (),
+        *,
+        is_late: bool = False,
     ) -> None:
-        decisions = FileDecisions(self._name, dropped, is_late=self._is_late())
+        decisions = FileDecisions(self._name, dropped, is_late=is_late)
         has = replace(has, files=frozenset(str(files) for files in dropped if not files.keys))
         # Otherwise the remedy, which adds them to the setting, would have no effect.
         await self._unlist([key for key in decisions.in_question if key not in self._app.shared])
@@ -191,14 +194,15 @@ class SwitchGate:
         decisions.require_consent(others, self._app.shared, "restart", by_hand)
 
     async def carry_late_files(self, release: Release, following: App) -> None:
-        """Let files follow the app that it has added since the comparison, if it can't stop."""
-        if self._is_late():
-            name, app, data = self._name, self._app, self._deps.data
-            dropped = await data.dropped(name, app, following, release, is_built=True)
-            if keys := FileDecisions(name, dropped, is_late=True).carried:
-                await data.carry_once(name, app, following, keys)
+        """Let files follow the app that it has added since the comparison, in a late switch."""
+        name, app, data = self._name, self._app, self._deps.data
+        dropped = await data.dropped(name, app, following, release, is_built=True)
+        if keys := FileDecisions(name, dropped, is_late=True).carried:
+            await data.carry_once(name, app, following, keys)
 
-    def checking_start(self, release: str | None) -> AbstractContextManager[None]:
+    def checking_start(
+        self, release: str | None, *, is_late: bool = False
+    ) -> AbstractContextManager[None]:
         """Check the app's files once more when a worker of ``release`` is up, but has no visitors.
 
         Only then is it known which files a start writes again, and others may be new by then.
@@ -212,8 +216,8 @@ class SwitchGate:
             if is_checked or following.release != release or release == app.release:
                 return
             dropped = await deps.data.dropped_after_start(name, self._app, following)
-            is_late = self._is_late() and not self._is_repeated
-            decisions = caller.run(FileDecisions, name, dropped, is_late=is_late)
+            may_repeat = is_late and not self._is_repeated
+            decisions = caller.run(FileDecisions, name, dropped, is_late=may_repeat)
             caller.run(self._require_consent, decisions, ())
             if keys := decisions.carried:
                 await deps.data.carry_once(name, self._app, following, keys)

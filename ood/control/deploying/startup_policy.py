@@ -6,7 +6,7 @@ return to earlier code can destroy data. A seed may empty tables at each start.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from shlex import join, quote
 
@@ -87,11 +87,14 @@ class StartupSnapshotPolicy:
             f"{abbreviate_names(later)}. If this release fails with them, {'; or '.join(ways)}"
         ]
 
-    async def roll_back(
-        self, name: str, activate: Callable[[], Awaitable[list[str]]], *, overwrite: bool
-    ) -> list[str]:
-        """Activate an earlier release whose server may drop the columns that it doesn't know."""
-        remarks: list[str] = []
+    @asynccontextmanager
+    async def rolling_back(
+        self, name: str, remarks: list[str], *, overwrite: bool
+    ) -> AsyncIterator[None]:
+        """Protect the data while a block starts a release that may drop unknown columns.
+
+        :param remarks: receives what the user should know.
+        """
         try:
             snapshot = await take_complete_snapshot(
                 self._deps, name, "the rollback", remarks.append
@@ -112,10 +115,10 @@ class StartupSnapshotPolicy:
         watch = await self._watch(name, self._store.document.app(name), snapshot is not None)
         try:
             async with watch.during(START, remarks.append, A_TENTH):
-                remarks += await activate()
+                yield
         except WorkerError as error:
             raise _with_remarks(error, *remarks, way_back) from None
-        return [*remarks, way_back]
+        remarks.append(way_back)
 
     @asynccontextmanager
     async def explaining_failure(self, name: str, old: App, new: App) -> AsyncIterator[None]:

@@ -11,6 +11,7 @@ from twisted.internet.task import deferLater
 
 from ood.control.dependencies import Dependencies
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.release_records import releases_of
 from ood.errors import OodError, Remedy
 from ood.model.deployment.release import WATCHING, DeployOrder, NothingNewError, Release
 from ood.model.values.revisions import SKIPPED
@@ -37,7 +38,7 @@ class NoVerdictError(OodError):
 
 def releases_with_verdicts(deps: Dependencies, name: str) -> list[Release]:
     """Return an app's releases, newest first, each with the verdict of its deployment."""
-    releases = deps.releases.listed(name, deps.store.document.app(name).deployed)
+    releases = releases_of(deps, name)
     verdicts = {build.release: build.verdict for build in deps.builds.listed(name) if build.verdict}
     return [
         replace(release, verdict=verdicts[release.name]) if release.name in verdicts else release
@@ -67,7 +68,7 @@ def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, dig
     is_skipped = app.rolled_back.get(digest) == SKIPPED  # a restored app has no verdicts
     if not (order.if_new and (is_skipped or digest in rolled_back_digests(deps, name))):
         return
-    releases = deps.releases.listed(name, app.deployed)
+    releases = releases_of(deps, name)
     if any(release.current and release.digest == digest for release in releases):
         return
     text = "this version was rolled back because of errors, so it wasn't deployed again"

@@ -17,8 +17,9 @@ from ood.common.home import StateDirectory
 from ood.common.paths import NODES_DIRECTORY
 from ood.common.reporting import log_on_error
 from ood.control.dependencies import Dependencies
-from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.release_records import releases_in_use, releases_of
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
+from ood.control.locks import AppLocks
 from ood.deploy.releases import failed_build_cache, reuse
 from ood.deploy.releases.files import remove_tree
 from ood.model.deployment.release import Release, releases_before
@@ -42,13 +43,13 @@ class DiskCleanup:
         self,
         home: StateDirectory,
         deps: Dependencies,
-        deployments: Deployments,
+        locks: AppLocks,
         nodes: NodejsCommands,
         *,
         runner: Runner,
         in_thread: InThread,
     ) -> None:
-        self._home, self._deps, self._deployments, self._nodes = home, deps, deployments, nodes
+        self._home, self._deps, self._locks, self._nodes = home, deps, locks, nodes
         self._runner, self._in_thread = runner, in_thread
         # Least valuable first.
         self._steps: Sequence[tuple[Path, Callable[[], AsyncIterator[str]]]] = (
@@ -85,9 +86,9 @@ class DiskCleanup:
             yield f"the packages of a failed build of {path.name}"
         for name in list(self._deps.store.document.apps):
             paths: list[Path] = await self._in_thread(_caches_in, apps / name)
-            if paths and not self._deployments.command_releases(name):
+            if paths and not self._deps.commands.releases(name):
                 with log_on_error(f"can't remove the build caches of {name}"):
-                    async with self._deployments.housekeeping_lock(name):
+                    async with self._locks.housekeeping_lock(name):
                         for path in paths:
                             await remove_tree(self._runner, path)
                     yield f"the build caches of {name}"
@@ -97,7 +98,7 @@ class DiskCleanup:
             removed = 0
             with log_on_error(f"can't remove the old releases of {name}"):
                 if await self._in_thread(_has_many, self._home.apps / name / "releases"):
-                    async with self._deployments.housekeeping_lock(name):
+                    async with self._locks.housekeeping_lock(name):
                         for release in self._superfluous(name):
                             await self._deps.releases.remove(name, release)
                             removed += 1
@@ -111,13 +112,13 @@ class DiskCleanup:
         if parent in document.apps and (returns_to := self._older(parent)[:1]):
             # A component is rolled back with its parent, even past its own deployments.
             older = [record for record in older if record.time <= returns_to[0].time]
-        in_use = self._deployments.releases_in_use(name)
+        in_use = releases_in_use(self._deps, name)
         return [record.name for record in older[1:] if record.name not in in_use]
 
     def _older(self, name: str) -> list[Release]:
         """Return the releases before the current one, newest first."""
         current = self._deps.store.document.app(name).deployed or ""
-        return releases_before(current, self._deployments.listed(name))
+        return releases_before(current, releases_of(self._deps, name))
 
     async def _unused_nodes(self) -> AsyncIterator[str]:
         before = set(self._deps.nodes.present())

@@ -7,7 +7,7 @@ from functools import partial
 from ood.common.background import deferred
 from ood.control.cluster import RemoteRequest
 from ood.control.dependencies import Dependencies
-from ood.control.deploying.deployments import Deployments
+from ood.control.locks import AppLocks
 from ood.control.machines import Machines
 from ood.errors import OodError
 from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
@@ -16,10 +16,10 @@ from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 class NodejsCommands:
     """Implements ``ood node``: lists, updates and prunes the Node.js versions of apps."""
 
-    def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
+    def __init__(self, deps: Dependencies, machines: Machines, locks: AppLocks) -> None:
         self._store, self._releases, self._versions = deps.store, deps.releases, deps.nodes
         self._machines = machines
-        self._deployments = deployments
+        self._locks = locks
 
     @deferred
     async def update(self, name: str | None) -> list[NodeUpdate]:
@@ -50,7 +50,7 @@ class NodejsCommands:
         self._machines.check_here(name)
         before = self._store.document.app(name).node_version()
         if before != SYSTEM:
-            async with self._deployments.locked(name):
+            async with self._locks.locked(name):
                 app = self._store.document.app(name)
                 node = await self._versions.newest(self._releases.placed(name, app))
                 if node != app.node_choice:
@@ -79,7 +79,7 @@ class NodejsCommands:
     @deferred
     async def prune(self) -> None:
         """Remove the versions that no app and no release uses."""
-        if self._deployments.busy:
+        if self._locks.busy:
             return  # its requirements aren't known yet
         apps = self._store.document.apps
         used = {app.node_version() for app in apps.values()}

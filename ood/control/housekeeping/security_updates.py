@@ -13,6 +13,7 @@ from ood.control.dependencies import Dependencies
 from ood.control.deploying.access_rules import same_source_components
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.release_records import releases_of
 from ood.control.housekeeping.nodejs_versions import NodejsCommands
 from ood.control.machines import Machines
 from ood.control.records.failures import NODE, PATCH, SCAN, Work
@@ -154,7 +155,7 @@ class SecurityUpdates:
         with suppress(NotFoundError, ConflictError):  # it was deleted, or checks were turned off
             for step in (self._patch_critical, self._patch_node):
                 # A new release is checked before its deployment has ended.
-                await self._deployments.wait_until_unlocked(name)
+                await self._deployments.locks.wait_until_unlocked(name)
                 app = self._deps.store.document.app(name)
                 if app.security_updates and app.running:
                     await step(name)
@@ -210,7 +211,7 @@ class SecurityUpdates:
     ) -> None:
         """Make an update unless it was made, or has failed too often; publish the result."""
         made = min(self._audits.attempts(name).get(update, 0) for update in updates)
-        if made >= ATTEMPTS_MAX or self._deployments.is_locked(name):
+        if made >= ATTEMPTS_MAX or self._deployments.locks.is_locked(name):
             return
         for update in updates:
             self._count(name, update, made + 1)
@@ -228,7 +229,7 @@ class SecurityUpdates:
 
     def _updates(self, name: str, fixes: Sequence[PackageFix]) -> Iterator[str]:
         """Yield the names under which attempts are counted; new sources get new attempts."""
-        current = (release.digest for release in self._deployments.listed(name) if release.current)
+        current = (release.digest for release in releases_of(self._deps, name) if release.current)
         digest = next(current, "")
         for fix in fixes:
             yield f"{fix.package} {fix.version} {digest}"

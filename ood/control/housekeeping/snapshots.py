@@ -12,8 +12,8 @@ from zope.interface import implementer
 from ood.common.background import deferred
 from ood.common.reporting import append_error_to
 from ood.control.dependencies import Dependencies
-from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.snapshot_groups import apps_in_snapshot, list_snapshots
+from ood.control.locks import AppLocks
 from ood.control.machines import Machines
 from ood.errors import ConflictError, NotFoundError, OodError, Remedy
 from ood.interfaces.storage import ISnapshotCommands
@@ -28,9 +28,9 @@ REASON = "the changes since this manual snapshot"
 class SnapshotCommands:
     """Implements ``ood snapshots`` for an app and its components, under their deployment locks."""
 
-    def __init__(self, deps: Dependencies, machines: Machines, deployments: Deployments) -> None:
+    def __init__(self, deps: Dependencies, machines: Machines, locks: AppLocks) -> None:
         self._deps, self._store, self._per_app = deps, deps.store, deps.snapshots
-        self._machines, self._deployments = machines, deployments
+        self._machines, self._locks = machines, locks
 
     @deferred
     async def take(self, name: str) -> Snapshot:
@@ -104,5 +104,5 @@ class SnapshotCommands:
         """Refuse to begin during a deployment or restore; one that begins later waits."""
         async with AsyncExitStack() as stack:
             for app in apps:
-                await stack.enter_async_context(self._deployments.housekeeping_lock(app))
+                await stack.enter_async_context(self._locks.housekeeping_lock(app))
             yield

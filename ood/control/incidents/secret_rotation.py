@@ -97,7 +97,7 @@ class SecretRotation:
         for variable in (variable for variable in keep if variable not in known):
             problem = f"{variable} is not an environment variable that ood generated for {name}"
             raise InvalidError([Fault("keep", problem, ", ".join(known))])
-        async with self._controller.locked(*names):
+        async with self._controller.locks.locked(*names):
             rotated = {app: [each for each in generated[app] if each not in keep] for app in names}
             await self._check_data_keys(name, rotated, keep)
             self._files.begin_rotation(name)

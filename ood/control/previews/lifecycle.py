@@ -103,7 +103,7 @@ class PreviewLifecycle:
     async def _unlocked(self, name: str, branch: str) -> str | None:
         """Return a branch's preview, once no command works on it."""
         if preview := previews_of(self._document, name).get(branch):
-            await self.deployments.wait_until_unlocked(preview)
+            await self.deployments.locks.wait_until_unlocked(preview)
         return previews_of(self._document, name).get(branch)
 
     async def _deploy(self, name: str, branch: str) -> str:

@@ -95,7 +95,7 @@ class RenameService(TaskService):
         old, new, before = rename.old, rename.new, self.store.document
         self._check(rename, redirect)
         async with (
-            self.controller.locked(old, new, *before.components(old)),
+            self.controller.locks.locked(old, new, *before.components(old)),
             self.backups.lock,
             self.snapshots.exclusive_access(old),
         ):
@@ -239,9 +239,9 @@ class RenameService(TaskService):
 
     async def _recover(self, work: UnfinishedRename) -> None:
         old, new = work.rename.old, work.rename.new
-        while self.controller.is_locked(old) or self.controller.is_locked(new):
+        while self.controller.locks.is_locked(old) or self.controller.locks.is_locked(new):
             await deferLater(self.clock, POLL_SECONDS)
-        async with self.controller.locked(old, new):
+        async with self.controller.locks.locked(old, new):
             while self.journal.unfinished is work:
                 try:
                     await run_shielded(self._finish(work))

@@ -187,7 +187,7 @@ class ReleaseMonitor(BackgroundService):
         if finding.rollback == "done" and wall_time() - finding.time >= ROLLBACK_REPORTED:
             return False
         is_same = all(apps[app].release == release for app, release in finding.releases.items())
-        return is_same or (finding.rollback == "running" and self._deps.deployments.is_locked(name))
+        return is_same or (finding.rollback == "running" and self._deps.locks.is_locked(name))
 
     async def _has_recovered(self, finding: Finding) -> bool:
         app = self._deps.store.document.apps.get(finding.app)

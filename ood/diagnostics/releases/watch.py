@@ -16,8 +16,9 @@ from ood.common.background import run_shielded
 from ood.common.clock import to_rfc3339, wall_time
 from ood.common.recordfile import RecordFile
 from ood.control.deploying.auto_rollback import AutoRollback, RollbackResult
-from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.release_records import release_record
 from ood.control.deploying.switch_record import Switch
+from ood.control.locks import AppLocks
 from ood.control.records.builds import BuildRecorder
 from ood.diagnostics.releases.core.comparison import Regression, ReleaseComparison
 from ood.diagnostics.releases.core.findings import (
@@ -32,7 +33,7 @@ from ood.diagnostics.releases.core.findings import (
 )
 from ood.diagnostics.releases.traffic import Measurement, ReleaseTraffic, TrafficQuery
 from ood.errors import Remedy
-from ood.interfaces import IStore
+from ood.interfaces import IReleases, IStore
 from ood.model.deployment.release import OWN_DIRECTORY, Release
 from ood.model.deployment.verdict import ReleaseVerdict
 from ood.model.monitoring.diagnostics import Diagnosis
@@ -62,7 +63,8 @@ class WatchDependencies:
     clock: IReactorTime
     store: IStore
     builds: BuildRecorder
-    deployments: Deployments
+    locks: AppLocks
+    releases: IReleases
     traffic: ReleaseTraffic
     rollback: AutoRollback
     problems: Callable[[str], Sequence[Problem]]
@@ -224,7 +226,7 @@ class ReleaseWatch:
                 deps.clock.seconds(),
                 measured.before,
                 measured.after,
-                is_server_busy=deps.deployments.busy,
+                is_server_busy=deps.locks.busy,
                 flood_limit=measured.flood_limit,
                 failures=measured.failures,
                 is_extended=self._is_extended,
@@ -283,7 +285,7 @@ class ReleaseWatch:
         switch, known = self._switch, self._finding
         if known is not None and severity(regression) < severity(known.regression):
             return
-        release = self._deps.deployments.release_record(app, switch.releases[app])
+        release = release_record(self._deps.releases, app, switch.releases[app])
         errors = self._measured[app].errors if regression.symptom == "errors" else {}
         env = self._deps.store.document.app(app).env
         finding = Finding(

@@ -78,7 +78,7 @@ class ReadinessProbe(PeriodicProbe):
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._store, self._traffic, self._problems = store, traffic, problems
-        self._readiness, self._is_locked = controller.readiness, controller.is_locked
+        self._readiness, self._is_locked = controller.readiness, controller.locks.is_locked
         self._requester, self._mask_secrets = requester, mask_secrets
         self._checks: ConcurrentChecks[str, None] = ConcurrentChecks(clock, self._background)
         self._failed: dict[str, int] = {}

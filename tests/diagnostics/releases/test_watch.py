@@ -73,7 +73,8 @@ class WatchCase(ControllerCase):
             clock=self.clock,
             store=self.store,
             builds=self.builds,
-            deployments=self.controller.deployments,
+            locks=self.controller.locks,
+            releases=self.releases,
             traffic=self.traffic,
             rollback=self.controller.make_auto_rollback(self.actions),
             problems=lambda _: (),
@@ -313,7 +314,7 @@ class WatchTests(WatchCase):
 
     def test_rollback_waits_for_the_lock(self):
         async def command():
-            async with self.controller.locked(APP):
+            async with self.controller.locks.locked(APP):
                 await finished
 
         self.deploy()

@@ -64,7 +64,7 @@ class MemberMoves(BackgroundService):
         deps.store.document.app(name)
         check_destination(self._members, order.machine)
         assert order.machine == self._members.me, "the request was passed to the destination"
-        async with deps.controller.locked(name):
+        async with deps.controller.locks.locked(name):
             progress = StepReporter(deps.clock, report)
             self._arriving.add(name)
             try:
@@ -107,7 +107,7 @@ class MemberMoves(BackgroundService):
         try:
             while key in self._records:
                 await deferLater(clock, CHECK_SECONDS)
-                if controller.is_locked(name) or not (work := self._due_work(key, name)):
+                if controller.locks.is_locked(name) or not (work := self._due_work(key, name)):
                     continue
                 try:
                     async with controller.machines.cluster_lock(name):

@@ -67,7 +67,7 @@ class StandbyCommands:
     ) -> None:
         self._cluster, self._deps, self._records = cluster, deps, records
         self._members, self._clock, self._mover = cluster.members, deps.clock, deps.database_mover
-        self._locked = deps.controller.deployments.locked
+        self._locked = deps.controller.locks.locked
         self.copies = LocalCopies(cluster, deps, records)
 
     async def _until(self, is_done: Callable[[], bool], seconds: float) -> bool:

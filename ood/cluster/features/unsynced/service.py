@@ -78,7 +78,7 @@ class UnsyncedFiles:
 
     async def merge(self, app: str) -> MergedFiles:
         """Merge the batches of all members that respond."""
-        async with self._deps.controller.deployments.locked(app):
+        async with self._deps.controller.locks.locked(app):
             if self._deps.store.document.app(app).release is None:
                 raise ConflictError(f"{app} has no release to add files to")
             try:
