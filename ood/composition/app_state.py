@@ -17,12 +17,12 @@ from ood.common.paths import (
 from ood.composition.foundation import SharedResources
 from ood.composition.intrusions import describe_watched_app
 from ood.composition.network import NetworkSubsystem
-from ood.composition.notify import SecretMasker
 from ood.composition.records import RecordsSubsystem
 from ood.composition.runtime import RuntimeSubsystem
 from ood.control.apps.registry import AppRegistry, AppSource
 from ood.control.controller import Controller
 from ood.control.records.builds import BuildRecorder
+from ood.control.records.secret_masker import SecretMasker
 from ood.control.settings.provenance import configure_for_release
 from ood.interfaces import IStore
 from ood.intrusions.service import IntrusionMonitor

@@ -17,9 +17,9 @@ from ood.common.speed import monitoring_clock
 from ood.composition.foundation import SharedResources
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
-from ood.control.deploying.rollback_advice import RollbackAdvice
 from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
+from ood.control.records.rollback_advice import RollbackAdvice
 from ood.control.renames.journal import RenameJournal
 from ood.control.verification.history import HomePageHistory
 from ood.events.action_log import ActionLog

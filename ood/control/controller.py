@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorFDSet
 from zope.interface import implementer
 
@@ -40,12 +41,13 @@ from ood.control.machines import Machines
 from ood.control.notifications import NotificationChannels
 from ood.databases.service import Databases
 from ood.events.action_log import ActionLog
-from ood.interfaces import IController
+from ood.interfaces import IController, INotifier
 from ood.interfaces.data import IAppArchives, IDatabases
 from ood.interfaces.server_file import IServerFile
 from ood.model.data.backups import BackupStatus
 from ood.model.deployment.public_url import PublicUrl
 from ood.model.document import Settings
+from ood.procmon.sandbox_status import collect_sandbox_status
 from ood.store.settings_records import SettingsRecords
 from ood.system.runner import Runner
 
@@ -57,9 +59,13 @@ class Controller:
     It creates the objects that execute the commands, and exposes their methods as
     :class:`IController`. The API uses only that interface. The rest of the service also uses the
     objects themselves.
+
+    :param upgrade: replaces the service by the installed version of ood.
     """
 
-    def __init__(self, deps: Dependencies) -> None:
+    def __init__(
+        self, deps: Dependencies, notifier: INotifier, upgrade: Callable[[], Deferred[None]]
+    ) -> None:
         self.deps = deps
         self.machines = machines = Machines(deps)
         self.is_switching = deps.snapshots.is_switching
@@ -87,7 +93,7 @@ class Controller:
         self._bind_app_commands()
         self._bind_release_commands()
         self._bind_queries()
-        self._bind_service_commands()
+        self._bind_service_commands(notifier, upgrade)
 
     def _bind_app_commands(self) -> None:
         commands = ProxyCommands(self.deps, self.machines, self._statuses)
@@ -125,12 +131,16 @@ class Controller:
         self.tail = logs.tail
         self.follow = logs.follow
 
-    def _bind_service_commands(self) -> None:
-        channels = NotificationChannels(self.deps)
+    def _bind_service_commands(
+        self, notifier: INotifier, upgrade: Callable[[], Deferred[None]]
+    ) -> None:
+        channels = NotificationChannels(self.deps.store, notifier)
         self.reload = self.settings.reload
-        self.renew = lambda: upgrade_if_idle(self.deps, self.locks)
-        self.obstacle = self.deps.obstacle
-        self.confinement = self.deps.sandbox_status
+        self.renew = lambda: upgrade_if_idle(self.deps, self.locks, upgrade)
+        self.obstacle = self.deps.proxy.obstacle
+        self.confinement = lambda: collect_sandbox_status(
+            self.deps.security.sandboxer, self.deps.monitor.apps.values(), self.machines.runs_here
+        )
         self.node_versions = self.nodes.listed
         self.update_node = self.nodes.update
         self.notify_targets = channels.listed

@@ -51,7 +51,7 @@ class Machines:
     def __init__(self, deps: Dependencies) -> None:
         self._store, self._apps = deps.store, deps.apps
         self._releases, self._data, self._nodes = deps.releases, deps.data, deps.nodes
-        self._caches = deps.caches
+        self._caches = deps.proxy.caches
         self.cluster: ClusterOperations | None = None
         self.fault = ""
         self.refusal: OodError | None = None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from shlex import join
 from typing import Any
@@ -15,6 +15,7 @@ from ood.control.apps.configuration import ConfigCommands
 from ood.control.dependencies import Dependencies
 from ood.control.notifications import UndeliveredError
 from ood.errors import ConflictError, Fault, InvalidError, Remedy
+from ood.interfaces import INotifier
 from ood.interfaces.mail import IMail
 from ood.model.app_mail import MailResult, MailStatus, account_of, own_mail_variables, with_mail
 from ood.model.document import App
@@ -22,7 +23,6 @@ from ood.model.monitoring.mail import ADDRESS, APP_SMTP, SmtpServer
 from ood.model.monitoring.notify import NotifyTarget
 from ood.model.schema import changed_app
 from ood.model.values.placeholders import MAIL
-from ood.model.variable_table import VariableTable
 from ood.recipes.revisions import newer_recipe
 
 
@@ -35,14 +35,11 @@ class NoMailServerError(ConflictError):
 @implementer(IMail)
 @dataclass(frozen=True)
 class MailCommands:
-    """Implements ``ood mail``.
-
-    :ivar variables: returns the variables that an app reads.
-    """
+    """Implements ``ood mail``."""
 
     deps: Dependencies
     config: ConfigCommands
-    variables: Callable[[str], Awaitable[VariableTable]]
+    notifier: INotifier
 
     def status(self) -> MailStatus:
         document, channel = self.deps.store.document, self._channel()
@@ -114,7 +111,7 @@ class MailCommands:
 
     async def _test(self, target: NotifyTarget, app: str | None) -> None:
         text = f"This is a test of the mail server for {app or 'apps'}."
-        if reason := (await self.deps.notifier.test_target(target, text)).error:
+        if reason := (await self.notifier.test_target(target, text)).error:
             raise UndeliveredError(f"the test message failed, so nothing was changed: {reason}")
 
     async def _with_variables(self, name: str, result: MailResult) -> MailResult:
@@ -123,7 +120,7 @@ class MailCommands:
         app = self.deps.store.document.app(name)
         if (app.recipe and app.recipe.mail) or any(map(MAIL.search, app.env.values())):
             return result
-        proposed = mail_variables((await self.variables(name)).variables)
+        proposed = mail_variables((await self.deps.records.variables.table(name)).variables)
         return msgspec.structs.replace(result, proposed=proposed, is_mapped=False)
 
 

@@ -10,9 +10,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from ood.common.background import deferred
-from ood.control.dependencies import Dependencies
 from ood.errors import Fault, InvalidError, MissingPackagesError, NotFoundError, OodError, Remedy
-from ood.interfaces import NotificationResult
+from ood.interfaces import INotifier, IStore, NotificationResult
 from ood.model.document import Document
 from ood.model.monitoring.mail import SMTP
 from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, target_status
@@ -45,8 +44,8 @@ def _check_mail_server(values: Mapping[str, Any]) -> None:
 class NotificationChannels:
     """Implements ``ood notify``: lists, tests, adds and removes notification channels."""
 
-    def __init__(self, deps: Dependencies) -> None:
-        self._store, self._notifier = deps.store, deps.notifier
+    def __init__(self, store: IStore, notifier: INotifier) -> None:
+        self._store, self._notifier = store, notifier
 
     def listed(self) -> list[TargetStatus]:
         return self._notifier.statuses()

@@ -95,7 +95,7 @@ async def check_after_switch(deps: Dependencies, name: str, switch: SwitchMode) 
     checks.record_visit(name, app, visit)
     is_first = not (has_worked or visit.is_error)  # in effect, this is its first start
     if is_first or (visit.works and checks.findings.get(name)):
-        await deps.facts(name, app)  # the warnings need those of this release
+        await deps.analyzer.of(name, app)  # the warnings need those of this release
         checks.findings[name] = await checks.warnings(name, running, placed, visit)
     elif not visit.works:
         failure = checks.failure(name, app, visit)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -16,6 +16,7 @@ from ood.model.deployment.release import Build, DeployOrder, OnStep, Release
 from ood.model.http.rules import Maintenance
 from ood.model.monitoring.notify import NotifyTarget, TargetStatus
 from ood.model.plan import Plan
+from ood.model.security.findings import SecurityFinding
 from ood.model.security.sandbox import SandboxStatus
 from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import AppStatus, CacheStatus, LogLine
@@ -327,6 +328,9 @@ class IAudits(Interface):
 
     def report(name: str) -> AuditReport:
         """Return the result of an app's last check."""
+
+    def findings(name: str) -> Iterable[SecurityFinding]:
+        """Return what an app's last check has found, from memory."""
 
     def attempts(name: str) -> Mapping[str, int]:
         """Return how often each security update of an app was attempted."""

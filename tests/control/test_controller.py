@@ -11,7 +11,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from ood.control.controller import Controller
+from ood.control.apps import configuration
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -35,7 +35,13 @@ from ood.testing.appdata import OLD_USER, MemoryAppData
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
-from tests.support.control import make_dependencies
+from tests.support.control import (
+    FixedAnalyzer,
+    FixedCertificates,
+    IdleMonitor,
+    IdleProxy,
+    make_controller,
+)
 from tests.support.facts import facts_of
 from tests.support.memory_snapshots import MemorySnapshots
 
@@ -50,6 +56,7 @@ class ControllerCase(SynchronousTestCase):
         (self.site / "server.js").write_text("")
         if os.geteuid() == 0:
             shutil.chown(self.site, "nobody")
+        self.patch(configuration, "port_is_free", lambda _: True)  # whatever else runs here
         self.monitor = MemoryMonitor()
         self.store = FileStore(self.directory, maybeDeferred)
         self.releases = MemoryReleases(self.directory / "apps")
@@ -60,7 +67,7 @@ class ControllerCase(SynchronousTestCase):
         self.controller = self.make_controller()
 
     def make_controller(self, **options):
-        parts = make_dependencies(
+        return make_controller(
             self.directory,
             self.store,
             apps=self.monitor,
@@ -70,7 +77,6 @@ class ControllerCase(SynchronousTestCase):
             data=self.data,
             **options,
         )
-        return Controller(parts)
 
     def converge(self, document):
         apps = {name: self.releases.placed(name, app) for name, app in document.apps.items()}
@@ -158,11 +164,13 @@ class Verbs(ControllerCase):
         self.successResultOf(self.init())
         for port, expected in ((443, "https://example.com"), (8443, "https://example.com:8443")):
             overrides = {"httpsPort": port}
-            one = self.make_controller(overrides=overrides, certificate=lambda _: names)
+            one = self.make_controller(overrides=overrides, certificates=FixedCertificates(names))
             (status,) = one.status("example.com")
             self.assertEqual(expected, status.urls[0])
             self.assertFalse(any("*" in url for url in status.urls))
-        off = self.make_controller(overrides={"httpsPort": 0}, certificate=lambda _: names)
+        off = self.make_controller(
+            overrides={"httpsPort": 0}, certificates=FixedCertificates(names)
+        )
         (status,) = off.status("example.com")
         self.assertFalse(any(url.startswith("https") for url in status.urls))
 
@@ -171,7 +179,9 @@ class Verbs(ControllerCase):
         redirects = {"www.example.com": "https://example.com"}
         self.successResultOf(self.init(domains=list(hosts), redirects=redirects))
         names = AppCertificate(state="valid", names=hosts)
-        controller = self.make_controller(overrides={"httpsPort": 443}, certificate=lambda _: names)
+        controller = self.make_controller(
+            overrides={"httpsPort": 443}, certificates=FixedCertificates(names)
+        )
         (status,) = controller.status("example.com")
         self.assertEqual(status.urls[0], "https://example.com")
 
@@ -231,7 +241,7 @@ class Verbs(ControllerCase):
     def test_trouble_from_the_proxy_is_in_every_status(self):
         """Trouble that the proxy reports is in the status that every command returns."""
         told = {"example.com": (app_fault("its port is in use", code="port"),)}
-        controller = self.make_controller(trouble=lambda name: told.get(name, ()))
+        controller = self.make_controller(proxy=IdleProxy(told))
         self.successResultOf(self.init())
         for status in (
             self.successResultOf(controller.start("example.com")),
@@ -290,7 +300,7 @@ class Verbs(ControllerCase):
         self.assertEqual(self.app().instances, "max")
 
     def test_app_with_a_store_is_not_scaled_up(self):
-        self.controller = self.make_controller(store_evidence=lambda _: "it writes db.json")
+        self.controller = self.make_controller(monitor=IdleMonitor("it writes db.json"))
         self.successResultOf(self.init())
         error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
         self.assertIn("stays at one worker: it writes db.json", error.value.message)
@@ -310,7 +320,7 @@ class Verbs(ControllerCase):
         self.assertIn("overlap is false", self.warnings())
 
     def use_analysis(self):
-        self.controller = self.make_controller(facts=lambda _, app: succeed(facts_of(app)))
+        self.controller = self.make_controller(analyzer=FixedAnalyzer(facts_of))
 
     def warnings(self, *packages):
         """Return the warnings for the second worker of an app with ``packages``."""
@@ -507,7 +517,9 @@ class Deployments(ControllerCase):
         """The status after a deployment or rollback includes the app's HTTPS URL."""
         names = AppCertificate(state="valid", names=(self.NAME,))
         overrides = {"httpsPort": 443}
-        self.controller = self.make_controller(overrides=overrides, certificate=lambda _: names)
+        self.controller = self.make_controller(
+            overrides=overrides, certificates=FixedCertificates(names)
+        )
         self.successResultOf(self.deploy())
         status = self.successResultOf(self.deploy())
         self.assertEqual(status.urls[0], f"https://{self.NAME}")

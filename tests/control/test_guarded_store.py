@@ -15,7 +15,7 @@ from ood.model.apps.recipes import AppliedRecipe
 from ood.model.document import App, Document
 from ood.model.http.rules import AuthServer, Route
 from ood.store.config_file import FileStore
-from tests.support.control import make_dependencies
+from tests.support.control import IdleProxy, make_dependencies
 
 USERS, ROUTES = {"ann": "x"}, {"/w": Route(app="wiki", strip=True)}
 WORKING, LOGIN_PAGE = {"/": "sso/verify"}, {"/": "sso/"}
@@ -70,7 +70,8 @@ class GuardedStoreTests(SynchronousTestCase):
         home = Path(self.mktemp())
         home.mkdir()
         file = FileStore(home, execute, instead=document)
-        return GuardedStore(file, lambda: make_dependencies(home, file, ask_auth_server=asking))
+        deps = make_dependencies(home, file, proxy=IdleProxy(ask_auth_server=asking))
+        return GuardedStore(file, lambda: deps)
 
     def commits(self, before: Document, after: Document) -> bool:
         store = self.store(before)

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.deploying.rollback_advice import RollbackAdvice
 from ood.control.records.columns import ColumnRecords, MissingColumns
+from ood.control.records.rollback_advice import RollbackAdvice
 from ood.errors import LossError, OodError, Remedy
 from ood.events.consent import on_request, require_consent, with_nothing_to_lose
 from ood.model.deployment.side_effects import find_losses, holdings_of

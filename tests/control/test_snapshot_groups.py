@@ -19,6 +19,7 @@ from ood.errors import (
 from ood.model.data.snapshots import UPDATE, DataGap, Snapshot
 from ood.model.deployment.release import DeployOrder, Step
 from tests.control.test_controller import ControllerCase
+from tests.support.control import FixedAnalyzer
 from tests.support.memory_snapshots import MemorySnapshots
 
 SITE, PART = "example.com", "api"
@@ -37,7 +38,7 @@ class CopiesTests(ControllerCase):
         self.copies = MemorySnapshots(self.store)
         facts = Facts(startup=StartupFacts(may_erase=False, may_reshape=False))
         return super().make_controller(
-            snapshots=self.copies, facts=lambda *_: succeed(facts), **options
+            snapshots=self.copies, analyzer=FixedAnalyzer(lambda _: facts), **options
         )
 
     def deploy(self, **order) -> Deferred[object]:

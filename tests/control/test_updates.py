@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.dependencies import with_app_values
 from ood.control.records.failures import DEPLOY, FailureRecords
+from ood.control.records.versions import DOWNLOADS_MAX, KnownVersions
 from ood.control.updates.service import ATTEMPTS_MAX, Updater, UpdaterDependencies
-from ood.control.updates.versions import DOWNLOADS_MAX, KnownVersions
 from ood.deploy.core.refs import resolve_git
 from ood.errors import ConflictError, ReleaseError, Remedy
 from ood.events.bus import EventBus

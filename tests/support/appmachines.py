@@ -20,7 +20,6 @@ from zope.interface import implementer
 from ood.cluster.features.apps import connect
 from ood.cluster.features.dependencies import ClusterContext, FeatureDependencies
 from ood.control.apps.registry import AppRegistry
-from ood.control.controller import Controller
 from ood.databases.service import Databases
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.store import ReleaseStore
@@ -43,7 +42,7 @@ from ood.testing.nodes import MemoryNodeVersions
 from tests.cluster.support import ChannelCase, Member, until
 from tests.support.caches import MemoryCaches
 from tests.support.cluster import SharedValues
-from tests.support.control import make_dependencies
+from tests.support.control import IdleProxy, make_controller
 
 
 @implementer(IApp)
@@ -157,19 +156,17 @@ class AppMachine:
         self.nodes = MemoryNodeVersions()
         self.caches = MemoryCaches()
         self.releases.setServiceParent(member.service)
-        self.controller = Controller(
-            make_dependencies(
-                home,
-                store,
-                apps=self.apps,
-                logs=self.logs,
-                releases=self.releases,
-                facts=Analyzer(Runner(reactor, clock), home / "apps").of,
-                nodes=self.nodes,
-                data=self.data,
-                clock=clock,
-                caches=self.caches,
-            )
+        self.controller = make_controller(
+            home,
+            store,
+            apps=self.apps,
+            logs=self.logs,
+            releases=self.releases,
+            analyzer=Analyzer(Runner(reactor, clock), home / "apps"),
+            nodes=self.nodes,
+            data=self.data,
+            clock=clock,
+            proxy=IdleProxy(caches=self.caches),
         )
         parts = SimpleNamespace(
             reactor=reactor,

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from contextlib import nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -11,22 +12,33 @@ from typing import Any
 from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 
-from ood.control.dependencies import Dependencies
+from ood.common.background import Background
+from ood.control.controller import Controller
+from ood.control.dependencies import Dependencies, Records, Security
 from ood.control.records.builds import BuildRecorder
 from ood.control.records.columns import ColumnRecords
 from ood.control.records.failures import FailureRecords
 from ood.control.records.interruptions import InterruptedDeployments
+from ood.control.records.rebuilds import PendingRebuilds
+from ood.control.records.secret_masker import SecretMasker
+from ood.control.records.variables import AppVariables
+from ood.control.records.versions import KnownVersions
+from ood.control.verification.auth_probe import AskAuthServer
 from ood.control.verification.first_start import FirstStartCheck
 from ood.control.verification.history import HomePageHistory
 from ood.databases.service import Databases
+from ood.deploy.releases.files import ReleaseFiles
 from ood.detect.facts import Facts
 from ood.events.bus import EventBus
 from ood.interfaces import IApp, IStore
-from ood.model.deployment.pushes import derive_push_secret
 from ood.model.document import App
-from ood.model.security.sandbox import SandboxStatus
+from ood.model.monitoring.conditions import SERVING
+from ood.model.monitoring.findings import Finding
+from ood.model.status import AppCertificate
 from ood.procmon.logs import Logs
 from ood.procmon.verification.visitor import PageResponse, PageVisit, PageVisitor
+from ood.snapshots.app_secrets import AppSecrets
+from ood.snapshots.core.losses import TableStats
 from ood.snapshots.loss_detection.detector import LossWatch
 from ood.testing.appdata import MemoryAppData
 from ood.testing.monitor import MemoryMonitor
@@ -53,36 +65,136 @@ class InstantFirstStart(FirstStartCheck):
         return WORKING_PAGE
 
 
-class Unused:
-    """Stands for a dependency that a test has to supply if it uses it."""
+@dataclass
+class IdleMonitor:
+    """A process monitor that runs no workers.
 
-    def __getattr__(self, name: str) -> Any:
-        raise AssertionError(f"pass make_dependencies() the dependency that has {name}()")
+    :ivar evidence: why several workers of any app would lose data.
+    :ivar objection: returns why an earlier release may not understand an app's files.
+    """
+
+    evidence: str = ""
+    objection: Callable[[], str] = str
+
+    def store_evidence(self, name):
+        return self.evidence
+
+    async def rollback_objection(self, name):
+        return self.objection()
+
+    def overlap_objection(self, name, settings):
+        return ""
+
+    def advise(self, name, remedies, began):
+        return remedies
+
+    def checking(self, *_):
+        return nullcontext()
+
+    doubting = checking
+
+    def amend_remedies(self, name, since, change): ...
+
+    async def inspect_storage(self, name): ...
+
+    async def run_job(self, name, job): ...
+
+
+@dataclass
+class IdleProxy:
+    """A proxy without processes.
+
+    :ivar troubles: by app.
+    """
+
+    troubles: Mapping[str, tuple[Finding, ...]] = field(default_factory=dict)
+    caches: MemoryCaches = field(default_factory=MemoryCaches)
+    ask_auth_server: AskAuthServer = lambda *_: succeed(0)
+
+    def trouble(self, app):
+        return self.troubles.get(app, ())
+
+    def obstacle(self):
+        return ""
+
+
+@dataclass
+class FixedCertificates:
+    """Gives every app the same certificate."""
+
+    certificate: AppCertificate | None = None
+
+    def app_certificate(self, app):
+        return self.certificate
+
+    async def check_dns_provider(self, settings):
+        return []
+
+
+@dataclass
+class FixedAnalyzer:
+    """Has the facts of an app without starting a process."""
+
+    facts_of: Callable[[App], Facts] = lambda _: Facts()
+
+    async def of(self, name, app):
+        return self.facts_of(app)
+
+    def latest(self, name, app):
+        return Facts()
+
+
+@dataclass
+class FixedTables:
+    """A loss detector that reads no database."""
+
+    stats: Callable[[], Mapping[str, TableStats]] = dict
+
+    async def watch(self, name, app, exact):
+        return LossWatch(before=self.stats())
+
+
+class Uneventful:
+    """Stands for the services that watch a server, on which nothing is wrong or being moved."""
+
+    def findings(self, name):
+        return ()
+
+    listed_for = findings
+
+    def condition(self, name):
+        return SERVING
+
+    def isolation_fault(self):
+        return ""
+
+    def during_build(self, name, note):
+        return nullcontext()
+
+    def check_not_paused(self, name): ...
+
+    async def claim(self, name, is_rollback): ...
 
 
 def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies:
-    """Return dependencies that need no processes, and keep their records in ``home``."""
+    """Return dependencies that need no processes, and keep their records in ``home``.
+
+    :param changes: fields of :class:`Dependencies`, or ``logs`` and ``builds`` of its records.
+    """
     clock, events = changes.get("clock", Clock()), changes.get("events", EventBus())
-    logs = changes.get("logs", Logs(home / "logs", clock, maybeDeferred))
+    logs = changes.pop("logs", Logs(home / "logs", clock, maybeDeferred))
+    builds = BuildRecorder(home / "builds", lambda name: name in store.document.apps)
     snapshots = changes.get("snapshots", MemorySnapshots(store))
+    databases = Databases(home / "databases.json", home / "servers", dict)
     defaults = Dependencies(
         store=store,
-        apps=MemoryMonitor(),
-        logs=logs,
-        access_logs=logs,
-        releases=MemoryReleases(home / "apps"),
-        nodes=MemoryNodeVersions(),
-        data=MemoryAppData(),
+        overrides={},
         clock=clock,
         in_thread=maybeDeferred,
-        overrides={},
-        port_is_free=lambda _: True,
-        trouble=lambda _: (),
-        check_not_moving=lambda _: None,
-        claim_moved=lambda *_: succeed(None),
-        obstacle=str,
         events=events,
-        notifier=Unused(),
+        apps=MemoryMonitor(),
+        monitor=IdleMonitor(),
+        commands=IdleCommands(),
         first_start=InstantFirstStart(
             clock,
             events,
@@ -92,43 +204,41 @@ def make_dependencies(home: Path, store: IStore, **changes: Any) -> Dependencies
             logins=lambda _: {},
             latest_facts=lambda *_: None,
         ),
-        builds=BuildRecorder(home / "builds", lambda name: name in store.document.apps),
-        databases=Databases(home / "databases.json", home / "servers", dict),
-        certificate=lambda _: None,
-        check_dns_provider=lambda _: succeed([]),
-        ask_auth_server=lambda *_: succeed(0),
-        caches=MemoryCaches(),
-        push_secret=partial(derive_push_secret, b""),
-        upgrade=lambda: succeed(None),
-        sandbox_status=SandboxStatus,
-        isolation_fault=str,
+        releases=MemoryReleases(home / "apps"),
+        nodes=MemoryNodeVersions(),
+        analyzer=FixedAnalyzer(),
+        data=MemoryAppData(),
+        databases=databases,
         snapshots=snapshots,
-        commands=IdleCommands(),
-        run_job=lambda *_: succeed(None),
-        store_evidence=lambda _: "",
-        advise=lambda _name, remedies, _began: remedies,
-        amend_remedies=lambda *_: None,
-        inspect_storage=lambda _: succeed(None),
-        overlap_objection=lambda *_: "",
-        rollback_objection=lambda _: succeed(""),
-        doubting=lambda _: nullcontext(),
-        checking=lambda *_: nullcontext(),
-        audits=Unused(),
-        key_advice=lambda _: (),
-        pending_rebuild=lambda _: None,
-        update_status=lambda _: None,
-        deploying=lambda *_: None,
-        findings=(),
-        secrets=lambda _: set(),
-        problems=lambda _: (),
-        condition=lambda _: "serving",
-        facts=lambda *_: succeed(Facts()),
-        watch_tables=lambda *_: succeed(LossWatch()),
-        failures=FailureRecords(home / "failures.json", store, lambda _, text: text),
-        columns=ColumnRecords(home / "apps"),
-        interruptions=InterruptedDeployments(
-            home / "deployments.json", store, snapshots.list_snapshots
+        losses=FixedTables(),
+        moves=Uneventful,
+        proxy=IdleProxy(),
+        certificates=FixedCertificates(),
+        problems=Uneventful(),
+        records=Records(
+            logs=logs,
+            access_logs=logs,
+            builds=changes.pop("builds", builds),
+            failures=FailureRecords(home / "failures.json", store, lambda _, text: text),
+            interruptions=InterruptedDeployments(
+                home / "deployments.json", store, snapshots.list_snapshots
+            ),
+            columns=ColumnRecords(home / "apps"),
+            versions=KnownVersions(store, home / "updates", lambda *_: None),
+            variables=AppVariables(store, FixedAnalyzer(), Background()),
+            rebuilds=PendingRebuilds(store, ReleaseFiles(home / "apps")),
         ),
-        building=lambda *_: nullcontext(),
+        security=Security(
+            sandboxer=Uneventful(),
+            audits=Uneventful(),
+            intrusions=Uneventful(),
+            secrets=AppSecrets(home / "keys", b""),
+            masker=SecretMasker(home / "former-values.json", store, databases, {}),
+        ),
     )
     return replace(defaults, **changes)
+
+
+def make_controller(home: Path, store: IStore, **changes: Any) -> Controller:
+    """Return a controller with those dependencies, which can neither notify nor be upgraded."""
+    return Controller(make_dependencies(home, store, **changes), None, lambda: succeed(None))

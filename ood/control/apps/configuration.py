@@ -18,6 +18,7 @@ from ood.control.dependencies import Dependencies, with_app_values
 from ood.control.deploying.deployments import Deployments
 from ood.control.deploying.withheld import with_withheld
 from ood.control.machines import Machines
+from ood.control.records.versions import schedule_findings
 from ood.control.settings.checks import (
     check_files,
     check_same_settings,
@@ -36,7 +37,6 @@ from ood.control.settings.provenance import (
     without_unset_variables,
 )
 from ood.control.settings.users import NEW, check_writable, choose_user
-from ood.control.updates.versions import schedule_findings
 from ood.deploy.core.releases import without_version
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, OodError, Remedy
@@ -71,6 +71,7 @@ from ood.model.schema.settings import effective_settings
 from ood.model.settings.dns_options import DNS_KEYS
 from ood.model.settings_history import head_of
 from ood.net import interfaces
+from ood.net.listen import port_is_free
 from ood.system.packages import install_packages
 from ood.system.requirements import create_extensions
 
@@ -137,7 +138,7 @@ class ConfigCommands:
         app, notes = change(self._store.document).apps[name], with_rules(self._store.document)[1]
         await self._provide(name, app, values)
         node = await self._machines.choose_node(name, app)
-        facts = await self._deps.facts(name, app) if app.is_program else Facts()
+        facts = await self._deps.analyzer.of(name, app) if app.is_program else Facts()
         if values.get("user") is None:
             check_writable(name, app, facts.runtime)
         if closed := privacy_settings(app, facts.runtime, values):
@@ -231,7 +232,9 @@ class ConfigCommands:
         if name is not None and {PACKAGES_KEY, EXTENSIONS_KEY} & set(changes):
             warnings += await self._provide(name, change(self._store.document).apps[name], changes)
         if name is None and DNS_KEYS & set(map(head_of, changes)):
-            warnings = await self._deps.check_dns_provider(change(self._store.document).settings)
+            warnings = await self._deps.certificates.check_dns_provider(
+                change(self._store.document).settings
+            )
         before = self._store.document
         if name is None or not NODE_KEYS & set(changes):
             after = await self._store.update(change)
@@ -245,7 +248,8 @@ class ConfigCommands:
                 await self._machines.settled(name, again=True)
         if name is not None and "updateSchedule" in changes:
             warnings += map(
-                str, schedule_findings(name, after.app(name), self._deps.update_status(name))
+                str,
+                schedule_findings(name, after.app(name), self._deps.records.versions.status(name)),
             )
         if name is not None and {"forwardAuth", "routes"} & set(map(head_of, changes)):
             found = (
@@ -317,7 +321,7 @@ class ConfigCommands:
         app = document.app(name)
         preview_original(document, name)
         if not app.preview_unisolated:
-            check_isolated(self._deps.isolation_fault())
+            check_isolated(self._deps.security.sandboxer.isolation_fault())
         return with_app_values(
             document, name, preview_password=app.preview_password or new_password()
         )
@@ -342,13 +346,13 @@ class ConfigCommands:
         warnings = opened_access_warnings(before, after)
         if any(plain[0].get(key) != plain[1].get(key) for key in DNS_KEYS):
             try:
-                warnings += await self._deps.check_dns_provider(after.settings)
+                warnings += await self._deps.certificates.check_dns_provider(after.settings)
             except OodError as error:  # the file is in effect already
                 warnings.append(str(error))
         return _with_warnings(result, warnings)
 
     def free_port(self, document: Document) -> int:
-        return free_port(document, self._deps.port_is_free)
+        return free_port(document, port_is_free)
 
     def checked(self, document: Document) -> Document:
         """Return ``document`` after checking it for conflicts, with and without the options."""

@@ -146,7 +146,7 @@ class AppDeleter:
         await deps.snapshots.purge(name)
         if user is not None and all(app.user != user for app in self._store.document.apps.values()):
             await deps.data.remove_user(name, user)
-        for logs in (deps.access_logs, deps.logs):
+        for logs in (deps.records.access_logs, deps.records.logs):
             await logs.purge(name)
         await deps.databases.remove(name)
-        deps.builds.purge(name)
+        deps.records.builds.purge(name)

@@ -95,7 +95,7 @@ def new_sole_protectors(before: Document, after: Document) -> Iterator[AuthProbe
 
 async def check_sole_protector(deps: Dependencies, probe: AuthProbe) -> None:
     """Raise LossError if the server admits everyone, unless the caller accepts that."""
-    if await probe.succeeds(deps.ask_auth_server):
+    if await probe.succeeds(deps.proxy.ask_auth_server):
         found = probe.finding(is_private=True)
         require_consent([Loss(probe.app, "access", found.cause)], instead=found.remedies)
 
@@ -206,7 +206,7 @@ async def forward_auth_findings(deps: Dependencies, name: str) -> list[Finding]:
 async def _auth_verdicts(
     deps: Dependencies, probes: list[AuthProbe]
 ) -> dict[AuthProbe, bool | None]:
-    asked = [Deferred.fromCoroutine(probe.succeeds(deps.ask_auth_server)) for probe in probes]
+    asked = [Deferred.fromCoroutine(probe.succeeds(deps.proxy.ask_auth_server)) for probe in probes]
     return dict(zip(probes, await gatherResults(asked, consumeErrors=True), strict=True))
 
 

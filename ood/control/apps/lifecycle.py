@@ -49,7 +49,7 @@ class AppLifecycle:
     @deferred
     async def start(self, name: str) -> AppStatus:
         warnings: list[Finding] = []
-        await self._deps.claim_moved(name, False)
+        await self._deps.moves().claim(name, False)
         if not self._store.document.app(name).running:
             self._readiness.note_version(name)
         try:
@@ -99,7 +99,7 @@ class AppLifecycle:
 
     @deferred
     async def stop(self, name: str) -> AppStatus:
-        self._deps.check_not_moving(name)
+        self._deps.moves().check_not_paused(name)
         return await self._with_components(name, "stop", self.stop_single, parent_first=True)
 
     async def stop_single(self, name: str) -> None:

@@ -69,9 +69,13 @@ class NewAppTarget:
     ) -> None:
         self.name, self.app, self.order = name, app, order
         self._store, self._releases, self._data = deps.store, deps.releases, deps.data
-        self._databases, self._snapshots, self._facts = deps.databases, deps.snapshots, deps.facts
+        self._databases, self._snapshots, self._facts = (
+            deps.databases,
+            deps.snapshots,
+            deps.analyzer.of,
+        )
         self._machines, self._configuration = machines, configuration
-        self._progress, self._free_port, self._watch = progress, free_port, deps.watch_tables
+        self._progress, self._free_port, self._watch = progress, free_port, deps.losses.watch
         self._given = given
         self._moved: list[str] = []  # a deleted app's paths that are persistent from now on
         self._snapshot: SnapshotOccasion | None = None

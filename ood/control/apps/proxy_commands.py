@@ -33,6 +33,6 @@ class ProxyCommands:
                 f"{name} has no cache",
                 Remedy("to enable it", f"ood config -a {quote(name)} -s cache true"),
             )
-        await self._deps.caches.clear(name, path)
+        await self._deps.proxy.caches.clear(name, path)
         await self._machines.clear_cache(name, path)
         return self._statuses.of(name)

@@ -74,7 +74,7 @@ class ReleaseCommands:
             )
             return self._statuses.of(name)
 
-        return self._deps.builds.record(name, order, report, work)
+        return self._deps.records.builds.record(name, order, report, work)
 
     @deferred
     async def deploy(self, name: str, order: DeployOrder, report: OnStep) -> AppStatus:
@@ -89,7 +89,7 @@ class ReleaseCommands:
             )
 
         progress = DeploymentProgress(report, self._deps.clock)
-        status = await self._deps.builds.record(name, order, report, work)
+        status = await self._deps.records.builds.record(name, order, report, work)
         if order.wait:
             await wait_for_verdict(self._deps, name, status.release, progress)
         return status
@@ -113,7 +113,7 @@ class ReleaseCommands:
         releases = releases_of(self._deps, name)
         plan = next((recorded_plan(release) for release in releases if release.current), Plan())
         plan = with_port_entry(plan, self._store.document.app(name).observed_ports)
-        objection = self._deps.overlap_objection(name, self._store.document.app(name))
+        objection = self._deps.monitor.overlap_objection(name, self._store.document.app(name))
         return with_overlap_entry(plan, objection)
 
     @deferred
@@ -147,7 +147,7 @@ class ReleaseCommands:
         return structs.replace(status, replaced=replaced)
 
     def push_hook(self, name: str) -> PushHook:
-        secret = self._deps.push_secret(name)
+        secret = self._deps.security.secrets.webhook_secret(name)
         return webhook_config(
             secret, name, self._store.document.app(name), self._statuses.of(name).urls
         )

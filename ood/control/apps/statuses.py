@@ -14,7 +14,8 @@ from ood.common.clock import to_rfc3339
 from ood.control.databases.readiness import ReadinessChecker
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
-from ood.control.updates.versions import schedule_findings
+from ood.control.records.interrupted_rotation import interrupted_rotation_findings
+from ood.control.records.versions import schedule_findings
 from ood.errors import Remedy
 from ood.model.access.auth_servers import auth_server_findings
 from ood.model.app_mail import mail_steps, with_mail
@@ -25,6 +26,7 @@ from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import NOT_READY
 from ood.model.schema import changed_settings
+from ood.model.security.findings import SecurityFinding
 from ood.model.status import AppCertificate, AppStatus
 from ood.notify.core.secrets import mask_excerpt
 from ood.recipes.revisions import new_recipe_advice
@@ -56,12 +58,12 @@ class AppStatuses:
     def of(self, name: str) -> AppStatus:
         status = self._deps.apps.find(name).status()
         app = self._store.document.app(name)
-        certificate, node = self._deps.certificate(name), app.node_choice
+        certificate, node = self._deps.certificates.app_certificate(name), app.node_choice
         placed = self._deps.releases.placed(name, app) if app.cache else app
-        update = self._deps.update_status(name)
-        rebuild = self._deps.pending_rebuild(name)
+        update = self._deps.records.versions.status(name)
+        rebuild = self._deps.records.rebuilds.of(name)
         is_package = (app.source or "").startswith("npm:")
-        condition = self._deps.condition(name)
+        condition = self._deps.problems.condition(name)
         is_in_service = app.running and app.maintenance is None and status.job is None
         unsaved = (
             (app_fault(UNSAVED, code="unsaved"),)
@@ -75,7 +77,7 @@ class AppStatuses:
             maintenance=app.maintenance is not None,
             private=app.private,
             recipe=catalog_name(app),
-            cache=self._deps.caches.status(name) if app.cache else None,
+            cache=self._deps.proxy.caches.status(name) if app.cache else None,
             urls=(*self._secure_urls(app, certificate), *status.urls),
             parts=self._store.document.components(name),
             node=self._deps.nodes.number(app.node_version()) if app.is_program else "",
@@ -87,8 +89,8 @@ class AppStatuses:
             preview_expires=to_rfc3339(preview_expiry(self._store.document, app))
             if app.preview_of
             else "",
-            findings=tuple(finding for source in self._deps.findings for finding in source(name)),
-            problems=self._deps.problems(name),
+            findings=tuple(self._security_findings(name)),
+            problems=self._deps.problems.listed_for(name),
             condition=condition if is_in_service or condition == DOWN else None,
             remarks=(*status.remarks, *self._readiness.steps.of(name)),
         ).with_findings(
@@ -97,7 +99,7 @@ class AppStatuses:
             *auth_server_findings(self._store.document, name),
             *self._unisolated(name),
             *self._machines.trouble(name),
-            *self._deps.trouble(name),
+            *self._deps.proxy.trouble(name),
             *self._deps.snapshots.trouble(name),
             *(
                 [app_fault(f"it runs on {node}", code="node_lacking")]
@@ -106,11 +108,17 @@ class AppStatuses:
             ),
             *schedule_findings(name, app, update),
             *([rebuild.advice] if rebuild else []),
-            *self._deps.key_advice(name),
+            *self._deps.records.variables.advice(name),
             *mail_steps(name, with_mail(app, self._store.document.settings)),
             *new_recipe_advice(name, app),
             *nextjs_cache_advice(name, placed),
         )
+
+    def _security_findings(self, name: str) -> Iterator[SecurityFinding]:
+        security = self._deps.security
+        yield from security.audits.findings(name)
+        yield from security.intrusions.findings(name)
+        yield from interrupted_rotation_findings(security.secrets, name)
 
     def _unisolated(self, name: str) -> Iterator[Finding]:
         if self._deps.databases.misplaced(name):
@@ -138,7 +146,7 @@ class AppStatuses:
     @deferred
     async def diagnose(self, name: str) -> DeathList:
         deaths = self.deaths(name)
-        secrets = self._deps.secrets(name)
+        secrets = self._deps.security.masker.secrets(name)
         masked = tuple(_masked(death, secrets) for death in deaths.deaths)
         found = await self._readiness.check_with_components(name)
         needs = [str(finding) for finding in found if finding.kind == NOT_READY]

@@ -55,8 +55,8 @@ class WorkerCommands:
         before, after = self._store.document.app(name), change(self._store.document).apps[name]
         advice: tuple[Finding, ...] = ()
         if before.worker_count() < 2 <= after.worker_count():
-            facts = await self._deps.facts(name, after)
-            check_can_scale(name, after, self._deps.store_evidence(name))
+            facts = await self._deps.analyzer.of(name, after)
+            check_can_scale(name, after, self._deps.monitor.store_evidence(name))
             spread = self._machines.may_run_on_several(after)
             advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
         warnings: list[str] = []
@@ -79,7 +79,7 @@ class WorkerCommands:
     @deferred
     async def run_job(self, name: str, job: str) -> AppStatus:
         check_job_can_run(name, self._store.document.app(name), job)
-        await self._deps.run_job(name, job)
+        await self._deps.monitor.run_job(name, job)
         return self._statuses.of(name)
 
     async def prepare_command(self, name: str) -> None:

@@ -114,7 +114,7 @@ class Cloner:
         if not app.is_program:
             return AppKeys(keys=(), env={})
         own = await self.deps.in_thread(self._from_files, name, clone) if clone else {}
-        in_code = (await self.deps.facts(original, app)).variables.signing_keys
+        in_code = (await self.deps.analyzer.of(original, app)).variables.signing_keys
         return AppKeys(
             keys=(*in_code, *recipe_keys(app)),
             env=with_file_variables(app, from_files),

@@ -189,7 +189,7 @@ class CloneLifecycle:
                     "choose another name",
                 ).with_details("ood delete keeps an app's data unless you add --purge")
         if not order.unisolated:
-            check_isolated(self._cloner.deps.isolation_fault())
+            check_isolated(self._cloner.deps.security.sandboxer.isolation_fault())
 
     def _free_port(self) -> int:
         document = self._store.document
@@ -231,7 +231,7 @@ class CloneLifecycle:
         yield from tunnel_notes(self._store.document.settings, app.hosts(original), hosts)
         if variables := ", ".join(blueprint.disconnected):
             yield f"the clone has no copy of the database in {variables}, and can't use it"
-        if app.is_program and self._cloner.deps.isolation_fault():
+        if app.is_program and self._cloner.deps.security.sandboxer.isolation_fault():
             yield "the clone isn't isolated: with production's credentials, it can change its data"
         elif app.is_program and not blueprint.settings().confine:
             yield "the clone has no sandbox, so it can reach production's databases by Unix socket"

@@ -105,7 +105,7 @@ class RehearsalRunner:
     ) -> RehearsalResult:
         deps, deployments = self.cloner.deps, self.cloner.deployments
         main_clone, before = next(iter(names.values())), deps.store.document.apps
-        watches = [await deps.watch_tables(clone, before[clone], True) for clone in names.values()]
+        watches = [await deps.losses.watch(clone, before[clone], True) for clone in names.values()]
         idle = await database_activity(self.cloner.databases, names)
         forced = replace(order, if_new=order.if_new and order.security)
         with with_nothing_to_lose():

@@ -50,7 +50,7 @@ async def missing_databases(deps: Dependencies, name: str) -> list[DatabaseNeed]
     absent = {engine for engine in absent if f"{DATABASE}:{engine}" not in app.skip_detected}
     if not absent:
         return []
-    facts = await deps.facts(name, app)
+    facts = await deps.analyzer.of(name, app)
     dead = await engines_with_dead_logins(facts, databases, app.user, absent)
     needs = unmet_needs(facts, known_variables(app.env, present), dead)
     return [need for need in needs if need.engine in absent and not need.is_optional]
@@ -97,13 +97,13 @@ async def missing_database_warnings(deps: Dependencies, name: str) -> list[Findi
 
 
 async def _declining(deps: Dependencies, name: str, need: DatabaseNeed) -> Remedy:
-    facts = await deps.facts(name, deps.store.document.app(name))
+    facts = await deps.analyzer.of(name, deps.store.document.app(name))
     variable = facts.databases.url_variable(need.engine)
     return Remedy("if it needs none", set_command(name, variable, ""))
 
 
 async def _is_in_code(deps: Dependencies, name: str, need: DatabaseNeed) -> bool:
-    facts = await deps.facts(name, deps.store.document.app(name))
+    facts = await deps.analyzer.of(name, deps.store.document.app(name))
     variables = facts.databases.access(need.engine).variables
     return not need.evidence.endswith(PACKAGE) or any(variable.evidence for variable in variables)
 

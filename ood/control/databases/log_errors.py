@@ -78,7 +78,7 @@ async def last_logged_error(deps: Dependencies, name: str) -> list[str]:
         return []
     log = await first_start.workers_log(name, deps.apps.find(name))
     error = last_error(log) if first_start.logged_cause(name, placed, log) is None else ""
-    error = error and mask_excerpt(error, deps.secrets(name))
+    error = error and mask_excerpt(error, deps.security.masker.secrets(name))
     return [f"its last error: {error}"] if error else []
 
 
@@ -120,7 +120,7 @@ async def _is_missing(
 
 async def _is_own_column(deps: Dependencies, name: str, column: str) -> bool:
     """Whether an app's code names a column; a visitor can ask to sort by any other."""
-    facts = await deps.facts(name, deps.store.document.app(name))
+    facts = await deps.analyzer.of(name, deps.store.document.app(name))
     word = any_case(column)
     return word in IMPLIED or word.removesuffix("id") in facts.databases.words
 

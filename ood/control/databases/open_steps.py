@@ -77,7 +77,7 @@ class OpenSteps:
         return Finding(
             kind=finding.kind,
             subject=prefix + finding.subject,
-            cause=prefix + mask_excerpt(finding.cause, self._deps.secrets(name)),
+            cause=prefix + mask_excerpt(finding.cause, self._deps.security.masker.secrets(name)),
             severity=ADVICE,
             evidence=finding.evidence,
             remedies=(*remedies, dismissal),

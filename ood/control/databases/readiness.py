@@ -32,6 +32,7 @@ from ood.control.outcome import (
     require_home_page,
     required_verification,
 )
+from ood.control.records.rollback_advice import RollbackAdvice
 from ood.control.verification.background_workers import background_worker_warnings
 from ood.errors import remedies_of
 from ood.model.deployment.verification import Verification
@@ -70,6 +71,7 @@ class ReadinessChecker:
     def __init__(self, deps: Dependencies, machines: Machines) -> None:
         self._deps, self._store, self._machines = deps, deps.store, machines
         self.steps = OpenSteps(deps, machines)
+        self._reconsider = RollbackAdvice(deps.store, deps.records.columns)
         self._versions: dict[str, _Version] = {}
         self._replaced: dict[str, str] = {}
         self._failing_since: dict[str, str] = {}
@@ -177,12 +179,14 @@ class ReadinessChecker:
         for index, finding in enumerate(found):
             if finding.severity == PROBLEM or finding.cause.startswith(LOGGED):
                 self._failing_since[name] = began
-                remedies = self._deps.advise(name, finding.remedies, began)
-                found[index] = replace(finding, remedies=remedies)
+                remedies = self._deps.monitor.advise(name, finding.remedies, began)
+                found[index] = replace(finding, remedies=self._reconsider(name, remedies))
         return found
 
     async def _uses_tables(self, name: str) -> bool:
-        return (await self._deps.facts(name, self._store.document.app(name))).schema.needs_tables
+        return (
+            await self._deps.analyzer.of(name, self._store.document.app(name))
+        ).schema.needs_tables
 
     async def _symptoms(self, name: str) -> list[Finding]:
         """Return the doubts about an app. If its home page fails, they are the likely causes."""

@@ -72,7 +72,7 @@ class AutoRollback:
                     return f"the {login.engine} database of {name} was down"
             for other in sorted({*apps[name].depends_on} - switch.releases.keys()):
                 needed = self._store.document.apps.get(other)
-                kinds = {problem.kind for problem in deps.problems(other)}
+                kinds = {problem.kind for problem in deps.problems.listed_for(other)}
                 if needed is None or not needed.running or kinds & OUTAGES:
                     return f"{other}, on which {name} depends, was down"
         return ""
@@ -121,7 +121,7 @@ class AutoRollback:
 
     def later_migration(self, switch: Switch) -> str:
         """Return an objection that a restart of ood would forget; empty if there is none."""
-        failed, interrupted = self._deployments.failed_migrations, self._deps.interruptions
+        failed, interrupted = self._deployments.failed_migrations, self._deps.records.interruptions
         if any(name in failed or interrupted.has_migrated(name) for name in switch.changed):
             return "a later, failed deployment may have run a migration"
         return ""
@@ -137,7 +137,7 @@ class AutoRollback:
         deps = self._deps
         for name in switch.changed:
             app, before = self._store.document.app(name), switch.schemas.get(name)
-            now = schema_digest(await deps.watch_tables(name, app, False))
+            now = schema_digest(await deps.losses.watch(name, app, False))
             local = {login.engine for login in deps.databases.of(name)}
             is_elsewhere = not local.issuperset(deps.databases.engines(name))
             if before is None or now is None or is_elsewhere:
@@ -146,14 +146,14 @@ class AutoRollback:
                 return f"a migration has changed the database of {name}"
             previous = release_record(self._deps.releases, name, switch.previous[name])
             earlier, _ = configure_for_release(name, app, previous)
-            erases = app.is_program and (await deps.facts(name, earlier)).startup.erases
+            erases = app.is_program and (await deps.analyzer.of(name, earlier)).startup.erases
             if erases or app.snapshot_at_start:
                 return f"{name} may delete data when it starts"
         return await self._file_objection(switch)
 
     async def _file_objection(self, switch: Switch) -> str:
         for name in switch.changed:
-            if reason := await self._deps.rollback_objection(name):
+            if reason := await self._deps.monitor.rollback_objection(name):
                 return reason
         return ""
 
@@ -198,7 +198,7 @@ class AutoRollback:
         done: list[str] = []
         try:
             for name in switch.changed:
-                with self._deps.doubting(name):
+                with self._deps.monitor.doubting(name):
                     notes += await self._deployments.rollbacks.roll_back_locked(
                         name, switch.previous[name], overwrite=False, automatic=True
                     )
@@ -222,8 +222,8 @@ class AutoRollback:
         """Replace the verdict that caused a rollback, so that updates try ``releases`` again."""
         for app, release in releases.items():
             await stop_skipping(self._deps, app, release)
-        self._deps.builds.set_verdict(name, build, verdict)
-        self._deps.builds.end_watch(name, build)
+        self._deps.records.builds.set_verdict(name, build, verdict)
+        self._deps.records.builds.end_watch(name, build)
         action = self._actions.begin(
             "withdraw_verdict", f"Withdraw a verdict on {name}", [*releases], ITSELF
         )

@@ -28,11 +28,11 @@ from ood.control.deploying.trial_builds import TrialBuild
 from ood.control.deploying.update_policy import Rehearse, UpdateSnapshotPolicy
 from ood.control.locks import AppLocks
 from ood.control.machines import Machines
+from ood.control.records.versions import nothing_new_notes
 from ood.control.settings.checks import check_has_files
 from ood.control.settings.provenance import (
     complete_order,
 )
-from ood.control.updates.versions import nothing_new_notes
 from ood.errors import (
     OodError,
     QuestionError,
@@ -91,7 +91,7 @@ class Deployments:
         """
         if not order.is_manual_update or order.source or order.ref:
             return await self._deploy_together(name, order, report)
-        before, pending = self._store.document, self._deps.pending_rebuild
+        before, pending = self._store.document, self._deps.records.rebuilds.of
         seconds: list[float] = []
         if not ((own := pending(name)) and own.is_upload):
             seconds += await self._deploy_together(name, order, report)
@@ -117,8 +117,8 @@ class Deployments:
         names, order = [name, *(part.name for part in components)], own.order
         async with self.locks.locked(*names, *self._store.document.in_checkout_of(name)):
             with (
-                deps.failures.deploying(name, order),
-                deps.interruptions.recording(name, order) as record,
+                deps.records.failures.deploying(name, order),
+                deps.records.interruptions.recording(name, order) as record,
             ):
                 before = self._store.document
                 apps = {app: before.app(app) for app in names}
@@ -139,7 +139,9 @@ class Deployments:
         app = self._app(name)
         retry = deployment_command(name, app, order)
         order = self._inherit_prebuilt(name, order)
-        if self._deps.interruptions.has_migrated(name):  # so even the same sources are deployed
+        if self._deps.records.interruptions.has_migrated(
+            name
+        ):  # so even the same sources are deployed
             order = msgspec.structs.replace(order, if_new=order.if_new and order.security)
         components = [] if order.repeat else same_source_components(self._store.document, name)
         return [
@@ -206,7 +208,9 @@ class Deployments:
                 else:
                     await Pipeline(deps.releases, target, progress).run()
             except NothingNewError as reason:
-                for text in nothing_new_notes(name, order, reason, deps.update_status(name)):
+                for text in nothing_new_notes(
+                    name, order, reason, deps.records.versions.status(name)
+                ):
                     progress.note(text)
             except BaseException as error:
                 await run_shielded(target.data.resume())

@@ -81,9 +81,9 @@ class DryRuns:
             plan = await self._releases.with_draft(name, app, order, progress.step, stages)
         overlap = app.overlap if "overlap" in values else self._app(name).overlap
         running = msgspec.structs.replace(self._app(name), overlap=overlap)
-        await self._deps.inspect_storage(name)
+        await self._deps.monitor.inspect_storage(name)
         plan = with_port_entry(plan, running.observed_ports)
-        plan = with_overlap_entry(plan, self._deps.overlap_objection(name, running))
+        plan = with_overlap_entry(plan, self._deps.monitor.overlap_objection(name, running))
         return fill_pending_entries(plan, self._releases.plan(name, app))
 
     def _app(self, name: str) -> App:

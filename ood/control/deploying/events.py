@@ -46,7 +46,7 @@ def publishing_outcome(
     except OodError as error:
         text = f"the {noun} of {name} failed; {release()} stays in use: {error.message}"
         error.name_app(name)
-        automatic |= order is not None and deps.failures.will_announce(name, order, error)
+        automatic |= order is not None and deps.records.failures.will_announce(name, order, error)
         publish("failed", text, error.message, **error.advice_fields())
         raise
     except BaseException:

@@ -91,12 +91,12 @@ class ExistingAppTarget:
     @asynccontextmanager
     async def building(self) -> AsyncIterator[None]:
         with self.locks.undisturbed(self.policy.names):
-            async with self.deps.building(self.name, self.progress.note):
+            async with self.deps.security.intrusions.during_build(self.name, self.progress.note):
                 yield
 
     async def fetched(self, release: Release) -> None:
         check_not_rolled_back(self.deps, self.name, self.order, release.digest)
-        self.deps.deploying(self.name, self.order)
+        self.deps.records.versions.deploying(self.name, self.order)
         self.policy.digests[self.name] = release.digest
         await self.add_local_files(release)
 
@@ -144,7 +144,7 @@ class ExistingAppTarget:
         share = {DataRisk.NONE: HALF, DataRisk.START: A_TENTH, DataRisk.MIGRATION: ANY_ROW}[risk]
         if self.app.recipe:  # its makers' migrations also retire rows, such as permissions
             share = max(share, A_TENTH)
-        watch = await self.deps.watch_tables(self.name, self._now(), risk is DataRisk.MIGRATION)
+        watch = await self.deps.losses.watch(self.name, self._now(), risk is DataRisk.MIGRATION)
         self.gate.record_columns(watch)
         self.policy.watches.setdefault(self.name, watch)
         self.policy.may_have_migrated |= risk is DataRisk.MIGRATION
@@ -198,7 +198,7 @@ class ExistingAppTarget:
         ):
             policy.begin_start()
             yield
-        self.deps.columns.record_removed(name, release.name, self._removed)
+        self.deps.records.columns.record_removed(name, release.name, self._removed)
         if risk is not DataRisk.MIGRATION:  # which runs only once
             await self._startup.record_losses(name, watch, self.progress.note)
 
@@ -234,9 +234,9 @@ class ExistingAppTarget:
 
     async def _choose_step(self) -> str:
         """Find out whether old and new workers can overlap; return the step that says so."""
-        await self.deps.inspect_storage(self.name)
+        await self.deps.monitor.inspect_storage(self.name)
         app = self._now()
-        if objection := self.deps.overlap_objection(self.name, app):
+        if objection := self.deps.monitor.overlap_objection(self.name, app):
             self.progress.note(f"{self.name} runs one worker at a time: {objection}")
         if not (app.running and app.has_workers):
             return SWITCHING

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from ood.control.dependencies import Dependencies
 from ood.control.machines import Machines
+from ood.control.records.versions import with_parents_paths
 from ood.control.settings.provenance import without_release
-from ood.control.updates.versions import with_parents_paths
 from ood.events.action_log import on_own_initiative
 from ood.model.deployment.release import DeployOrder, Release
 from ood.model.document import FOUND, App

@@ -25,5 +25,5 @@ def retried_by(deps: Dependencies, name: str, command: str, *verbs: str) -> Iter
         change = partial(with_retry, app=name, command=command, verbs=verbs)
         error.name_app(name)
         error.set_remedies(*change(error.remedies))
-        deps.amend_remedies(name, began, change)
+        deps.monitor.amend_remedies(name, began, change)
         raise

@@ -216,10 +216,10 @@ class Rollbacks:
         whole = {kept.name for kept in list_snapshots(self._deps, name) if not kept.partial}
         contents = apps_in_snapshot(self._deps, name, snapshot)
         for app in apps:
-            await self._deps.claim_moved(app, True)
+            await self._deps.moves().claim(app, True)
         replaced = await self._deps.snapshots.roll_back(name, contents, overwrite=overwrite)
         if name in apps and snapshot in whole:
-            self._deps.interruptions.forget(name)
+            self._deps.records.interruptions.forget(name)
         try:
             for app in apps:
                 await skip_later_releases(self._deps, app)

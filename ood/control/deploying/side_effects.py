@@ -100,7 +100,7 @@ class SwitchGate:
         gets = _holdings(deps, replace(new, node_choice=release.node), release)
         gets = replace(gets, variables=frozenset(new.env))
         skips_build = release.prebuilt and current is not None and app.is_program
-        if skips_build and (await deps.facts(self._name, self._app)).schema.build_migrator:
+        if skips_build and (await deps.analyzer.of(self._name, self._app)).schema.build_migrator:
             has = replace(has, release_command=RELEASE_COMMAND)
         same = (each for each in self._releases if each.digest == release.digest != "")
         # Code that has run before, and doesn't adapt the tables, needs the columns of that time.
@@ -225,7 +225,7 @@ class SwitchGate:
                 raise LateFilesError(f"the new worker of {name} lacks {abbreviate_names(keys)}")
             is_checked = True
 
-        return deps.checking(name, check)
+        return deps.monitor.checking(name, check)
 
     async def _unlist(self, keys: Sequence[str]) -> None:
         """Leave it to the administrator to list paths that ood had taken for plain data."""
@@ -248,11 +248,11 @@ class SwitchGate:
     def record_columns(self, watch: LossWatch) -> None:
         """Remember the columns of the release that the app is about to leave."""
         kept = [release.name for release in self._releases]
-        self._deps.columns.record(self._name, self._previous, watch, kept)
+        self._deps.records.columns.record(self._name, self._previous, watch, kept)
 
     async def read_columns(self) -> frozenset[str] | None:
         """Return and remember the present columns; None if a database is unreadable."""
-        self.record_columns(watch := await self._deps.watch_tables(self._name, self._app, False))
+        self.record_columns(watch := await self._deps.losses.watch(self._name, self._app, False))
         return columns_in(watch)
 
     async def _with_columns(
@@ -260,14 +260,16 @@ class SwitchGate:
     ) -> tuple[Holdings, Holdings]:
         """Add the columns that a release last ran with, and those that exist now."""
         deps, name, release = self._deps, self._name, target.name if target else ""
-        present, needed = await self.read_columns(), deps.columns.of(name, release)
+        present, needed = await self.read_columns(), deps.records.columns.of(name, release)
         later = [each for each in self._releases if release < each.name <= self._previous]
         if needed is None or present is None:
             is_lossy = any(each.tables and each.tables.has_losses for each in later)
             return replace(has, columns=frozenset([UNKNOWN_COLUMNS] * is_lossy)), gets
         # An app may drop whole tables itself, such as partitions.
         tables = {column.rpartition(".")[0] for column in present}
-        tables.update(*(deps.columns.removed_by(name, each.name) for each in self._releases))
+        tables.update(
+            *(deps.records.columns.removed_by(name, each.name) for each in self._releases)
+        )
         needed = frozenset(column for column in needed if column.rpartition(".")[0] in tables)
         return replace(has, columns=needed), replace(gets, columns=present)
 
@@ -282,10 +284,10 @@ class SwitchGate:
     async def conclude(self, cause: str) -> None:
         """Note the columns that the app lacks now that it has switched."""
         if missing := self._missing_columns:  # its server may have created them again
-            watch = await self._deps.watch_tables(self._name, self._app, False)
+            watch = await self._deps.losses.watch(self._name, self._app, False)
             missing -= columns_in(watch) or frozenset()
         self._record_missing(missing, cause, self._previous or OWN_DIRECTORY)
 
     def _record_missing(self, columns: frozenset[str], cause: str, *undo: str) -> None:
         missing = MissingColumns(self._app.deployed or "", columns, cause, undo)
-        self._deps.columns.record_missing(self._name, missing if columns else None)
+        self._deps.records.columns.record_missing(self._name, missing if columns else None)

@@ -43,7 +43,7 @@ class StartupSnapshotPolicy:
 
     def __init__(self, deps: Dependencies) -> None:
         self._deps, self._store = deps, deps.store
-        self._watch, self._facts = deps.watch_tables, deps.facts
+        self._watch, self._facts = deps.losses.watch, deps.analyzer.of
 
     async def may_lose_data(self, name: str, app: App) -> bool:
         """Whether starting the release that ``app`` names may alter or empty tables."""

@@ -61,5 +61,5 @@ class TrialBuild:
 
         if not app.stays_in_checkout:
             with suppress(NothingNewError, ReleaseError):  # the real build decides
-                async with deps.building(name, progress.note):
+                async with deps.security.intrusions.during_build(name, progress.note):
                     await deps.releases.with_draft(name, app, order, progress.step, stages)

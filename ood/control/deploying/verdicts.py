@@ -39,7 +39,9 @@ class NoVerdictError(OodError):
 def releases_with_verdicts(deps: Dependencies, name: str) -> list[Release]:
     """Return an app's releases, newest first, each with the verdict of its deployment."""
     releases = releases_of(deps, name)
-    verdicts = {build.release: build.verdict for build in deps.builds.listed(name) if build.verdict}
+    verdicts = {
+        build.release: build.verdict for build in deps.records.builds.listed(name) if build.verdict
+    }
     return [
         replace(release, verdict=verdicts[release.name]) if release.name in verdicts else release
         for release in releases
@@ -85,7 +87,7 @@ async def wait_for_verdict(
 
     :raises OodError: the release has regressed, or there will be no verdict.
     """
-    builds = deps.builds
+    builds = deps.records.builds
     watched = (build for build in builds.listed(name) if build.verdict and build.release == release)
     if (build := next(watched, None)) is None:
         progress.note("there is no verdict, because this release isn't watched")

@@ -59,8 +59,8 @@ class SecurityUpdates:
     ) -> None:
         self._deps, self._machines, self._deployments = deps, machines, deployments
         self._nodes, self._deploy = nodes, deploy
-        self._audits = deps.audits
-        self._failures = deps.failures
+        self._audits = deps.security.audits
+        self._failures = deps.records.failures
 
     @deferred
     async def audit(self, name: str, *, now: bool) -> AuditReport:

@@ -22,7 +22,6 @@ from ood.model.deployment.side_effects import Loss
 from ood.model.document import Document
 from ood.model.logins import Login
 from ood.model.secret_values import new_secret_value, with_own_variables
-from ood.model.security.findings import INTRUSION, SecurityFinding
 from ood.model.security.incidents import RotationResult
 from ood.snapshots.app_secrets import AppSecrets
 from ood.snapshots.inventory import has_login
@@ -117,7 +116,7 @@ class SecretRotation:
         )
 
     async def _data_keys(self, name: str) -> set[str]:
-        facts = await self._controller.deps.facts(name, self._store.document.app(name))
+        facts = await self._controller.deps.analyzer.of(name, self._store.document.app(name))
         return {*facts.variables.protecting_data}
 
     async def _check_data_keys(
@@ -251,16 +250,3 @@ def _with_password(document: Document, previous: str, password: str) -> Document
             values = {key: value.replace(previous, password) for key, value in found.items()}
             document = _with_variables(document, name, values)
     return document
-
-
-def interrupted_rotation_findings(files: AppSecrets, name: str) -> Iterable[SecurityFinding]:
-    """Yield a security finding if the rotation of an app's secrets was interrupted."""
-    if name in files.interrupted:
-        yield SecurityFinding(
-            kind=INTRUSION,
-            subject="secrets",
-            since=files.interrupted[name],
-            cause="secret rotation was interrupted, so the app may be unable to reach its "
-            "databases.",
-            command=f"ood rotate-secrets {quote(name)}",
-        )

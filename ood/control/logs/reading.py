@@ -27,4 +27,6 @@ class LogReader:
 
     def _log_of(self, name: str, stream: str | None) -> ILogs:
         self._store.document.app(name)
-        return self._deps.access_logs if stream == ACCESS_STREAM else self._deps.logs
+        return (
+            self._deps.records.access_logs if stream == ACCESS_STREAM else self._deps.records.logs
+        )

@@ -82,7 +82,7 @@ class PreviewLifecycle:
                 async with self.reports.pending(name, event):
                     with self.reports.recorded(name, event):
                         url = await self._deploy(name, event.branch)
-                self.deps.failures.clear(name, PREVIEW)
+                self.deps.records.failures.clear(name, PREVIEW)
                 self.reports.remark(name, f"preview of {event.branch}: ready at {url}")
                 await self.reports.post_status(name, event, forges.SUCCESS, url)
             elif preview:
@@ -96,7 +96,7 @@ class PreviewLifecycle:
             is_general = isinstance(
                 error, PreviewLimitError | UnisolatedError | RepositoryAccessError
             )
-            self.deps.failures.add(name, PREVIEW, error, may_pass=not is_general)
+            self.deps.records.failures.add(name, PREVIEW, error, may_pass=not is_general)
             state = forges.OVER_LIMIT if isinstance(error, PreviewLimitError) else forges.FAILURE
             await self.reports.post_status(name, event, state)
 
@@ -202,7 +202,7 @@ class PreviewLifecycle:
     async def _remove(self, name: str, branch: str, reason: str) -> None:
         if preview := await self._unlocked(name, branch):
             await self.clones.remove(preview)
-            self.deps.failures.expire(name, PREVIEW)
+            self.deps.records.failures.expire(name, PREVIEW)
             self.reports.remark(name, f"preview of {branch}: removed, because {reason}")
 
 

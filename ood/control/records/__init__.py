@@ -1,1 +1,1 @@
-"""Records builds, running deployments and configuration changes."""
+"""What ood remembers about apps, such as builds, failures, versions and former secrets."""

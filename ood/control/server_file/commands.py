@@ -31,6 +31,7 @@ from ood.model.schema import AT_START
 from ood.model.schema.settings import effective_settings
 from ood.model.server_file import ServerExport, ServerPlan
 from ood.model.settings_history import NEWEST, RecordedChange
+from ood.net.listen import port_is_free
 from ood.persistent_files.records import WrittenPathsFile
 from ood.snapshots.saved_app import FOUND
 from ood.store.settings_records import SERVER, SettingsRecords
@@ -108,7 +109,7 @@ class ServerFileCommands:
             at_next_start=sorted(
                 key for key in AT_START - self.deps.overrides.keys() if old[key] != new[key]
             ),
-            port_is_free=self.deps.port_is_free,
+            port_is_free=port_is_free,
             runs_here=self.machines.runs_here,
             declared=self.records.of(SERVER).declared or {},
         )

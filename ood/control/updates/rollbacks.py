@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from ood.control.dependencies import Dependencies, with_app_values
-from ood.control.updates.versions import VERSIONS_KEPT
+from ood.control.records.versions import VERSIONS_KEPT
 from ood.model.document import Document
 from ood.model.values.revisions import SKIPPED, WITHDRAWN
 

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.background import Background
 from ood.common.clock import PeriodicCall, wall_time
 from ood.control.records.failures import DEPLOY, SOURCE, FailureRecords
-from ood.control.updates.versions import KnownVersions, follows_parent
+from ood.control.records.versions import KnownVersions, follows_parent
 from ood.deploy.core.commanderrors import FailureKind, failure_kind
 from ood.deploy.releases.deploykeys import RepositoryAccessError, TokenRefusedError
 from ood.errors import ConflictError, OodError, Remedy

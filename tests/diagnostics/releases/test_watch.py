@@ -21,12 +21,12 @@ from ood.events.action_log import ActionLog
 from ood.model.deployment.release import DeployOrder
 from ood.model.monitoring.problems import TroubleRelation
 from ood.snapshots.core.losses import TableStats
-from ood.snapshots.loss_detection.detector import LossWatch
 from ood.testing import releases
 from ood.traffic.queues import Flood, QueueReport
 from ood.traffic.routes.samples import RequestSample
 from ood.traffic.routes.statistics import RouteStatistics, SavedRoutes
 from tests.control.test_controller import ControllerCase
+from tests.support.control import FixedTables, IdleMonitor
 from tests.support.memory_snapshots import MemorySnapshots
 
 APP = "example.com"
@@ -66,8 +66,8 @@ class WatchCase(ControllerCase):
             builds=self.builds,
             databases=self.databases,
             snapshots=self.snapshots,
-            rollback_objection=lambda _: succeed(self.rewrite),
-            watch_tables=lambda *_: succeed(LossWatch(before={"shop": self.tables})),
+            monitor=IdleMonitor(objection=lambda: self.rewrite),
+            losses=FixedTables(lambda: {"shop": self.tables}),
         )
         deps = WatchDependencies(
             clock=self.clock,
