@@ -47,6 +47,7 @@ from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS, changed_settings
 from ood.model.schema.checks import parse_document, read_document
 from ood.model.settings.dns_options import DNS_KEYS
+from ood.store.surroundings import DIRECTORY as LEFTOVERS
 from ood.text.jsontext import parse_json
 
 
@@ -91,7 +92,7 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
     for app in () if order.directory else order.sites:
         context.check_here(app)
     await check_selection(order, context)
-    repository = order.place or context.repository
+    asked, repository = order, order.place or context.repository
     restic = await context.repositories.open(repository, order.key)
     earlier = None if order.path or order.only else context.record.record.restore
     if earlier is None or not earlier.is_continued_by(repository, order.sites, context.wall()):
@@ -104,7 +105,17 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
         newest = earlier.newest or earlier.time
         known = [saved for saved in known if not saved.is_extra or saved.time <= newest]
     found = context.select(known, order)
+    if earlier is not None and _is_finished(context, found, earlier.done):
+        context.record.change(restore=None)
+        return await _prepare(asked, context)
     return _Restore(context, restic, order, found, earlier)
+
+
+def _is_finished(context: BackupContext, found: RestoreSelection, done: Sequence[str]) -> bool:
+    """Whether all is restored, including what the service leaves to the command, such as nginx."""
+    wanted = (*found.apps, *filter(None, [found.settings]))
+    has_leftovers = any((context.home / LEFTOVERS / saved.app).exists() for saved in found.apps)
+    return all(saved.id in done for saved in wanted) and not (found.missing or has_leftovers)
 
 
 class _Restore:
@@ -257,7 +268,7 @@ class _Restore:
             errors.update(dict.fromkeys(sorted(left), error))
         if self._order.sites and len(self._found.apps) == 1 and errors:
             raise next(iter(errors.values()))
-        if self._done and not errors and not self._found.missing:
+        if self._done and _is_finished(context, self._found, self._done):
             context.record.change(restore=None)
         if self._order.place and self._found.settings is not None:
             with self._failures.catch("the backup location"):

@@ -65,6 +65,17 @@ class RestoreTests(BackupCase):
         await new.restore(**order, at="20260304-003000")
         self.assertEqual(new.sites.read("shop"), OLD)
 
+    async def test_repeated_restore_replaces_nothing_while_nginx_is_still_to_come(self) -> None:
+        old, new = await self.saved(), self.machine()
+        order = {"place": str(old.home / "backups" / "repository"), "key": KEY}
+        (leftovers := new.home / "surroundings/shop").mkdir(parents=True)
+        await new.restore(**order)
+        await new.sites.add("blog", NEW)
+        self.assertEqual(((await new.restore(**order)).sites, new.sites.read("blog")), ((), NEW))
+        leftovers.rmdir()
+        await new.restore(**order)
+        self.assertEqual(new.sites.read("blog"), OLD)
+
     async def test_outer_directories_are_restored_first(self) -> None:
         here = await self.saved()
         await here.sites.add("blog", NEW, cwd="/srv/shop/blog")
