@@ -20,7 +20,7 @@ from ood.model.monitoring.routes import RouteTraffic
 from ood.model.monitoring.traffic import AppTraffic
 from ood.model.plan import Plan
 from ood.model.status import AppStatus, LogLine, StatsHistory
-from ood.model.values.node_versions import NodeChoice
+from ood.model.values.node_versions import NodeChoice, Version
 
 if TYPE_CHECKING:
     from ood.model.data.persistent_files import DroppedFiles
@@ -277,6 +277,9 @@ class INodeVersions(Interface):
         """Fire with the version that :meth:`newest` would install, if the app's own lacks a patch
         release or a security release; otherwise with an empty string.
         """
+
+    def machine() -> Deferred[Version | None]:
+        """Fire with the version of the machine's own Node; None if there is none."""
 
     def number(version: str) -> str:
         """Replace ``system`` with the version of the machine's own Node, if that is known."""

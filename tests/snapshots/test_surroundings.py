@@ -11,6 +11,7 @@ from msgspec.structs import replace
 
 from ood.cli.takeover.nginx import config
 from ood.errors import ConflictError
+from ood.model.data import env_references
 from ood.model.data.snapshots import ReplacementResult
 from ood.model.document import App, Settings
 from ood.store import surroundings
@@ -178,6 +179,22 @@ class FileTests(SurroundingsCase):
         (gap,) = self.done(sites.take("shop", sites.occasion("the update"))).gaps
         self.assertIn(f"nginx serves {self.top}/media, which is outside", gap.text)
         self.assertEqual([*self.done(sites.gaps("shop"))], [])
+
+    def test_directory_that_is_saved_with_an_app_is_not_missing_for_its_worker(self) -> None:
+        self.file("media/logo")
+        self.serve_media()
+        self.patch(env_references, "SYSTEM_DIRECTORIES", ())  # /tmp stands for /srv
+        env = {"UPLOADS": f"{self.top}/media"}
+        worker = replace(self.machine.store.document.app("shop"), port=3002, domains=(), env=env)
+        self.machine.store.update(lambda document: document.with_app("worker", worker))
+        self.assertEqual([*self.done(self.machine.sites.gaps("worker"))], [])
+
+    def test_app_gets_a_node_again_on_a_server_that_has_none_of_its_own(self) -> None:
+        self.save()
+        here = replace(self.machine.store.document.app("shop"), node="22")
+        self.machine.store.update(lambda document: document.with_app("shop", here))
+        self.done(self.machine.sites.load("shop", self.saved, spent=True))
+        self.assertEqual(self.machine.store.document.app("shop").node_version(), "22.1.0")
 
     def test_program_that_ood_does_not_run_is_named(self) -> None:
         self.configure(f"{PLAIN} location /api {{ proxy_pass http://127.0.0.1:4000; }}")

@@ -242,7 +242,7 @@ class RestorePlanner:
         version = app.node_version()
         if not app.is_program or version in self.nodes.present():
             return app
-        if version == SYSTEM and not is_new:
+        if version == SYSTEM and not is_new and await self.nodes.machine() is not None:
             return app
         tree = saved.tree(RELEASE) / app.directory if app.release else saved.tree(CWD)
         wanted = msgspec.structs.replace(app, cwd=str(tree), release=None)

@@ -152,7 +152,9 @@ class AppSaver:
         saved += [_login_in(databases.placeholders(name), engine) for engine in elsewhere]
         facts = await self.facts(name, app) if app.is_program else Facts()
         files = await self.files(name, app, excluding=excluding, for_backup=for_backup)
-        served = files.served.values()
+        served = [*files.served.values()]
+        for other in self._saved_beside(name, app) if for_backup else ():
+            served += (await self.files(other, apps[other], for_backup=True)).served.values()
         found: Inventory = await self.in_thread(
             partial(take_inventory, facts=facts.databases, others=others, served=served),
             self.apps,
@@ -169,6 +171,15 @@ class AppSaver:
             served=files.served,
             save_surroundings=files.save_surroundings,
         )
+
+    def _saved_beside(self, name: str, app: App) -> list[str]:
+        """Return the other apps in an app's own directory that are backed up."""
+        others = self.store.document.without_app(name).apps if app.cwd and not app.release else {}
+        return [
+            other
+            for other, beside in others.items()
+            if beside.backups and beside.own_directory == app.own_directory
+        ]
 
     async def apps_using(self, app: str, login: Login) -> list[str]:
         """Return the other apps that have a database by its URL, in variables or in ``.env``."""
