@@ -194,6 +194,14 @@ class CloneTests(ShopCase):
             self.assertNotIn("live", clone.do("env", "KEY") or "")
         self.assertIn("cloned with secrets", self.refused(*refresh, "--no-secrets"))
 
+    def test_update_stops_before_it_drops_an_env_file_that_was_edited_in_the_clone(self) -> None:
+        self.open_shop({".env": "KEY=live"})
+        clone = self.clone()
+        (release,) = (self.service.home / "apps" / clone.name).glob("releases/*/server.js")
+        release.with_name(".env").write_text("KEY=test")
+        self.assertIn("-s shared .env", self.refused("update", clone.name, "--fresh"))
+        self.assertEqual(clone.do("read", ".env"), "KEY=test")
+
     def test_clone_without_secrets_never_gets_a_directorys_env_files(self) -> None:
         write_sources(self.source, {**FILES, "home.txt": "SELECT 1", ".env": "STRIPE=live"})
         self.ood("init", self.name, str(self.source), "--database", "postgres")
