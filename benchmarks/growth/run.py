@@ -27,7 +27,7 @@ sys.path.insert(0, str(ROOT))
 
 from tests.support.load import SERVER  # noqa: E402 - needs the path above
 from tests.support.manyapps import write_home  # noqa: E402
-from tests.support.ood import RunningOod  # noqa: E402
+from tests.support.ood import FreshOod  # noqa: E402
 
 ROUNDS = 15
 REQUESTS = 200
@@ -41,17 +41,6 @@ UNITS = {"memory": "MiB", "reader": "% CPU", "wait": "ms"}
 """All other figures are milliseconds of the service's CPU time."""
 CONSTANT = "request"
 """The figure that must not grow at all."""
-
-
-class PlainOod(RunningOod):
-    """A service started from the command line, as in production.
-
-    Unless ``command`` is overridden, the test support forks the service from a preloaded process.
-    """
-
-    def command(self) -> list[str]:
-        """Return the command line of the service."""
-        return super().command()
 
 
 class Visitor:
@@ -131,7 +120,7 @@ class Meter:
 
 def measure(count: int) -> dict[str, float]:
     """Return the figures of a service with ``count`` apps, two of them with Node."""
-    service = PlainOod()
+    service = FreshOod()
     try:
         write_home(service.home, service.directory / "site", count)
         service.start()

@@ -25,7 +25,7 @@ ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT))
 
 from tests.support.http import get  # noqa: E402 - needs the path above
-from tests.support.ood import RunningOod, wait_until  # noqa: E402
+from tests.support.ood import FreshOod, RunningOod, wait_until  # noqa: E402
 
 IDLE_SECONDS = 10
 COMMANDS = 10
@@ -34,13 +34,6 @@ SITE = ROOT / "examples" / "site"
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 IN_MEMORY, OF_FILE, PAGE_NUMBER = 1 << 63, 1 << 61, (1 << 55) - 1
 """Bits of an entry of /proc/PID/pagemap."""
-
-
-class FreshOod(RunningOod):
-    """A service with its own interpreter. A forked service would share its parent's memory."""
-
-    def command(self) -> list[str]:
-        return super().command()
 
 
 def own_processes(pid: int) -> list[psutil.Process]:

@@ -10,9 +10,9 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from benchmarks.idle.run import FreshOod, own_processes
+from benchmarks.idle.run import own_processes
 from tests import FOR_REGISTRY
-from tests.support.ood import wait_until
+from tests.support.ood import FreshOod, wait_until
 from tests.support.ports import free_ports
 
 APP = "site"
@@ -135,6 +135,9 @@ class Pm2Side:
             "settled",
             60,
         )
+
+    def show_status(self) -> None:
+        self._pm2("ls")
 
     def reload(self) -> None:
         """Replace every worker."""

@@ -28,7 +28,7 @@ sys.path[:0] = [str(ROOT), str(ROOT / "benchmarks" / "idle")]
 from run import MEBIBYTE, PAGE_BYTES, own_processes, pages  # noqa: E402 - needs the path above
 
 from tests.support.apps import installed  # noqa: E402
-from tests.support.ood import RunningOod, wait_until  # noqa: E402
+from tests.support.ood import FreshOod, RunningOod, wait_until  # noqa: E402
 from tests.support.ports import free_ports  # noqa: E402
 
 SITES = 100
@@ -54,13 +54,6 @@ http.createServer((request, response) => {
 }).listen(process.env.PORT);
 """
 """A server that uses 8 ms of CPU per request, which overloads one worker at the peak rate."""
-
-
-class FreshOod(RunningOod):
-    """A service with its own interpreter. A forked service would share this process's memory."""
-
-    def command(self) -> list[str]:
-        return super().command()
 
 
 def ask(port: int, token: str, path: str, body: dict[str, Any]) -> None:

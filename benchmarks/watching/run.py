@@ -21,9 +21,9 @@ import psutil
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT))
 
-from benchmarks.idle.run import FreshOod, add_sites, memory, own_processes  # noqa: E402
+from benchmarks.idle.run import add_sites, memory, own_processes  # noqa: E402
 from ood.problems.sources.checks import SHARED_MACHINE  # noqa: E402
-from tests.support.ood import wait_until  # noqa: E402 - needs the path above
+from tests.support.ood import FreshOod, wait_until  # noqa: E402
 
 SETTLE_SECONDS = 40
 """Time for every source to have looked, and for the work of starting to end."""

@@ -110,7 +110,10 @@ class RunningOod:
     :param node: the ``node`` to run apps on; its directory is put first in PATH.
     :param environment: extra variables for the service.
     :ivar descriptors: descriptors that the service inherits besides its standard streams.
+    :cvar uses_fork_server: whether the service and commands may skip their imports.
     """
+
+    uses_fork_server = True
 
     def __init__(
         self, node: str | None = None, environment: Mapping[str, str] | None = None
@@ -173,10 +176,13 @@ class RunningOod:
             self.close()
             raise AssertionError(f"{error}:\n{log_text}") from None
 
+    def _may_fork(self) -> bool:
+        return self.uses_fork_server and forks.fits(self.environment)
+
     def _started(self, log: int) -> subprocess.Popen[bytes] | forks.Process:
         command = self.command()
         plain = type(self).command is RunningOod.command and not self.descriptors
-        if plain and forks.fits(self.environment):
+        if plain and self._may_fork():
             return self._forked(log)
         return subprocess.Popen(
             command,
@@ -209,7 +215,7 @@ class RunningOod:
     ) -> subprocess.CompletedProcess[str]:
         """Run ``ood`` without checking its exit status."""
         arguments = as_root(arguments)
-        if forks.fits(self.environment):
+        if self._may_fork():
             done = forks.run(["ood", *arguments], self.environment, seconds)
         else:
             done = subprocess.run(
@@ -316,6 +322,12 @@ class RunningOod:
         finally:
             self._end_leftovers()
             shutil.rmtree(self.directory, ignore_errors=True)
+
+
+class FreshOod(RunningOod):
+    """For benchmarks: the service and each command start their own interpreter, as for users."""
+
+    uses_fork_server = False
 
 
 class UnprivilegedOod(RunningOod):
