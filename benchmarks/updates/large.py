@@ -1,6 +1,6 @@
 """Deployments of large apps, each beside its baseline and its goal.
 
-sudo python benchmarks/updates/large.py [init] [next] [uploads]
+sudo python benchmarks/updates/large.py [--uploads N] [init] [next] [uploads]
 """
 
 from __future__ import annotations
@@ -10,15 +10,16 @@ import os
 import sys
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
 from benchmarks.data.apps import deployed, run
-from benchmarks.data.run import UPLOAD_BYTES, UPLOADS
-from benchmarks.updates.run import Steps, steps_of, updated, wait_for_cleanup
+from benchmarks.data.run import UPLOAD_BYTES, UPLOADS, later_updates
+from benchmarks.updates.run import Steps, goal_seconds, steps_of, updated, wait_for_cleanup
 from tests import FOR_REGISTRY
-from tests.support.ood import RunningOod
+from tests.support.ood import FreshOod, RunningOod
 
 PACKAGE = "parse-server@9.12.0"
 READ_ONLY = "making the release read"
@@ -54,30 +55,31 @@ def init(service: RunningOod, apps: ExitStack) -> None:
 
 def next_js(service: RunningOod, apps: ExitStack) -> None:
     _, hand, ood = apps.enter_context(updated(service, "next", updates=2, workers=2))
-    row("update of Next.js", ood.seconds[1], hand.seconds[1], "by hand", 1.5 * hand.seconds[1] + 5)
+    goal = goal_seconds("next", hand.seconds[1], workers=2)
+    row("update of Next.js", ood.seconds[1], hand.seconds[1], "by hand", goal)
     show(ood.steps[1])
 
 
-def uploads(service: RunningOod, apps: ExitStack) -> None:
+def uploads(count: int, service: RunningOod, apps: ExitStack) -> None:
     app = apps.enter_context(deployed(service, "uploads"))
-    _, empty = (app.update().seconds for _ in range(2))
-    app.grow(UPLOADS, UPLOAD_BYTES)
-    _, later = (app.update().seconds for _ in range(2))
-    row(f"update with {UPLOADS:,} uploads", later, empty, "empty", 1.3 * empty)
-
-
-PARTS = {"init": init, "next": next_js, "uploads": uploads}
+    app.update()
+    empty = later_updates(app).seconds
+    app.grow(count, UPLOAD_BYTES)
+    app.update()
+    row(f"update with {count:,} uploads", later_updates(app).seconds, empty, "empty", 1.2 * empty)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("parts", nargs="*", metavar="|".join(PARTS))
-    parts = parser.parse_args().parts or PARTS
+    parser.add_argument("parts", nargs="*", metavar="init|next|uploads")
+    parser.add_argument("--uploads", type=int, default=UPLOADS, metavar="N")
+    options = parser.parse_args()
+    parts = {"init": init, "next": next_js, "uploads": partial(uploads, options.uploads)}
     os.environ.update(FOR_REGISTRY)
     # Apps are deleted last: ext4 creates files more slowly after many were removed.
-    with RunningOod() as service, ExitStack() as apps:
-        for part in parts:
-            PARTS[part](service, apps)
+    with FreshOod() as service, ExitStack() as apps:
+        for part in options.parts or parts:
+            parts[part](service, apps)
 
 
 if __name__ == "__main__":

@@ -1,6 +1,6 @@
 """Time and disk space of an update after a change of one line, beside doing it by hand.
 
-sudo python benchmarks/updates/run.py [--unconfined] [--pm2] [next] [vite] [express]
+sudo python benchmarks/updates/run.py [--unconfined] [--pm2] [--workers N] [next] [vite] [express]
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ from tests.support.ports import free_ports
 UPDATES = 3
 """The disk is measured after the second one, and the third shows what a further release takes."""
 INSTALL_SECONDS_MAX = 900
+SECONDS_WITH_ONE_WORKER, SECONDS_WITH_MORE_WORKERS, SECONDS_BEYOND_BUILD = 2.0, 2.5, 3.5
+"""The goals for an update: of an app without a build, and of one with it."""
 NEXT = {
     "package.json": {
         "scripts": {"build": "next build", "start": "next start"},
@@ -173,7 +175,7 @@ def updated(
         service.ood("scale", name, str(workers))
     reloaded = None
     if pm2 and project in PM2_SCRIPTS:
-        reloaded = Pm2Side(f'process.chdir("{checkout}"); {PM2_SCRIPTS[project]}', 1, pm2)
+        reloaded = Pm2Side(f'process.chdir("{checkout}"); {PM2_SCRIPTS[project]}', workers, pm2)
     try:
         wait_for_cleanup(service)
         if reloaded is not None:
@@ -192,9 +194,10 @@ def updated(
         service.ood("delete", name, "--purge", "--yes")
 
 
-def compare(service: RunningOod, project: str, *, confined: bool, pm2: str) -> None:
-    with updated(service, project, confined=confined, pm2=pm2) as (name, hand, ood):
-        report(project, hand, ood)
+def compare(service: RunningOod, project: str, *, confined: bool, pm2: str, workers: int) -> None:
+    with updated(service, project, confined=confined, pm2=pm2, workers=workers) as measured:
+        name, hand, ood = measured
+        report(project, hand, ood, workers)
         cloning = statistics.median(clone_seconds(service, name) for _ in range(UPDATES))
         ratio = cloning / statistics.median(ood.seconds)
         print(f"{'clone, s':<42}{cloning:9.1f}")
@@ -243,13 +246,20 @@ def clone_seconds(service: RunningOod, name: str) -> float:
     return seconds
 
 
-def report(project: str, hand: Side, ood: Side) -> None:
+def goal_seconds(project: str, by_hand: float, workers: int) -> float:
+    """Return how long an update may take."""
+    if project != "express":
+        return by_hand + SECONDS_BEYOND_BUILD
+    return SECONDS_WITH_ONE_WORKER if workers == 1 else SECONDS_WITH_MORE_WORKERS
+
+
+def report(project: str, hand: Side, ood: Side, workers: int) -> None:
     """Print the median of the times, and the disk space."""
     times = [statistics.median(side.seconds) for side in (ood, hand)]
     used = [statistics.median(side.processor_seconds) for side in (ood, hand)]
     disk, further = hand.megabytes[1], ood.megabytes[2] - ood.megabytes[1]
     rows = (
-        ("update, s", *times, 1.5 * times[1] + 5),
+        ("update, s", *times, goal_seconds(project, times[1], workers)),
         *((f"  {step}", ood.median(step), hand.median(step), None) for step in ood.steps[-1]),
         ("processor, s", *used, None),
         ("disk after two, MB", ood.megabytes[1], disk, 2.5 * disk),
@@ -267,11 +277,14 @@ def main() -> None:
     parser.add_argument("projects", nargs="*", metavar="|".join(PROJECTS))
     parser.add_argument("--unconfined", action="store_true", help="as sites of earlier versions")
     parser.add_argument("--pm2", action="store_true", help="by hand, end with pm2 reload")
+    parser.add_argument("--workers", type=int, default=1)
     options = parser.parse_args()
     with RunningOod(environment=FOR_REGISTRY) as service:
         pm2 = pm2_program(None, service.directory / "pm2") if options.pm2 else ""
         for project in options.projects or PROJECTS:
-            compare(service, project, confined=not options.unconfined, pm2=pm2)
+            compare(
+                service, project, confined=not options.unconfined, pm2=pm2, workers=options.workers
+            )
 
 
 if __name__ == "__main__":
