@@ -4,6 +4,7 @@ A new Python doesn't look in the old one's ``site-packages``. So this module is 
 beside the command, where every Python finds it, and needs only the standard library.
 """
 
+import gc
 import shlex
 import sys
 from pathlib import Path
@@ -29,6 +30,7 @@ def reinstall_command(prefix: Path) -> str:
 
 
 def main() -> None:
+    gc.disable()  # imports leave little garbage
     try:
         from ood.cli import main as cli  # noqa: PLC0415 - it may be gone
     except ModuleNotFoundError as error:
@@ -39,4 +41,6 @@ def main() -> None:
             "Your apps' data is unaffected. In a clone of ood, run:\n"
             f"  {reinstall_command(Path(sys.prefix))}"
         )
+    gc.freeze()
+    gc.enable()
     cli.main()

@@ -12,7 +12,8 @@ HOST_LENGTH_MAX = 253
 
 _LABEL = r"[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?"
 _ORIGIN = re.compile(r"(https?://)([^/?#:\[\]]+)", re.IGNORECASE)
-_ESCAPED = re.compile("[ \u0080-\U0010ffff]+")
+_ESCAPED = re.compile(r"[^\x00-\x1f!-\x7f]+")
+"""Spaces and all but ASCII. Written as a range of Unicode, it takes 3 ms to compile."""
 _HOST = re.compile(rf"{_LABEL}(?:\.{_LABEL})*")
 
 
