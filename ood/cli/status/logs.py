@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred, FirstError, gatherResults
 
 from ood.api.types import LOG_LINES_DEFAULT, LOG_LINES_MAX, LOG_STREAMS
 from ood.cli.connection import responses, routes
+from ood.cli.connection.concurrency import for_each
 from ood.cli.console.output import Output
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -111,11 +112,10 @@ async def _history(
         entries = history.all_matching_lines(session.client.home, apps, conditions)
     else:
         count = LOG_LINES_MAX if every else wanted.count
-        found = [
-            (app, line)
-            for app in apps
-            for line in await _newest(session, conditions, app, count, files=files)
-        ]
+        logs = await for_each(
+            apps, lambda app: _newest(session, conditions, app, count, files=files)
+        )
+        found = [(app, line) for app, lines in zip(apps, logs, strict=True) for line in lines]
         entries = sorted(found, key=lambda entry: entry[1]["time"])[-count:] if count else ()
     shown = 0
     for app, line in entries:

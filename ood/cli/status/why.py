@@ -9,6 +9,7 @@ import click
 
 from ood.cli.connection import responses, routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.concurrency import for_each
 from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.console.text import binary_size, format_duration, one_line, pluralize
 from ood.cli.names import APP
@@ -67,10 +68,7 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     findings = (await ask_findings(session)).about([status["name"], *status["parts"]])
     variables = await _variables_of_ood(session, app) if status["release"] else []
     name = status["name"]
-    diagnostics = {
-        part: await session.client.ask(routes.get_diagnostics(part))
-        for part in (name, *status["parts"])
-    }
+    diagnostics = await _diagnostics_of(session, (name, *status["parts"]))
     own = diagnostics[name]
     if output.json:
         output.value(
@@ -237,25 +235,31 @@ def _most_informative(
     return [deaths[position] for position in sorted([*first.values(), *rest][:number])]
 
 
+async def _diagnostics_of(
+    session: CommandContext, apps: Sequence[str]
+) -> dict[str, responses.AppDiagnostics]:
+    found = await for_each(apps, lambda app: session.client.ask(routes.get_diagnostics(app)))
+    return dict(zip(apps, found, strict=True))
+
+
 async def _latest(session: CommandContext, number: int) -> None:
     """Show the diagnoses of all apps, and their last deaths, newest first."""
-    found = []
     apps = await session.client.ask(routes.list_apps())
     warn_of_unreachable(session.output, unreachable_servers(apps), "crashes")
     findings = (await ask_findings(session)).about()
-    diagnostics = {
-        app["name"]: await session.client.ask(routes.get_diagnostics(app["name"]))
-        for app in apps["apps"]
-    }
+    names = [app["name"] for app in apps["apps"]]
+    diagnostics = await _diagnostics_of(session, names)
     if not session.output.json:
         show_diagnoses(session.output, diagnostics)
         _show_findings(session.output, findings, diagnostics)
-    for status in apps["apps"]:
-        name = status["name"]
-        if not session.output.json:
-            _show_alerts(session.output, name, _alerts_in(status))
-        answer = await session.client.ask(routes.list_deaths(name))
-        found += [(death["time"], name, death) for death in answer["deaths"]]
+        for status in apps["apps"]:
+            _show_alerts(session.output, status["name"], _alerts_in(status))
+    answers = await for_each(names, lambda name: session.client.ask(routes.list_deaths(name)))
+    found = [
+        (death["time"], name, death)
+        for name, answer in zip(names, answers, strict=True)
+        for death in answer["deaths"]
+    ]
     found = sorted(found, key=lambda one: one[:2], reverse=True)[:number]
     if session.output.json:
         deaths = [{"app": name, **death} for _, name, death in found]
