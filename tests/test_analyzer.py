@@ -15,7 +15,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.common import landlock
 from ood.common.clock import MonotonicClock
-from ood.detect.analyzer.service import Analyzer
+from ood.detect.analyzer.service import OWN_DIRECTORY_SECONDS, Analyzer
 from ood.detect.request import SOURCES, AnalysisRequest
 from ood.errors import ReleaseError
 from ood.model.document import App, Document
@@ -106,6 +106,22 @@ class AnalyzerTests(TestCase):
         self.assertEqual(self.analyzer.latest("shop", app), facts)
         self.analyzer.converge(Document())
         self.assertIsNone(self.analyzer.latest("shop", app))
+
+    def expire_facts(self):
+        now = self.runner.clock.seconds() + OWN_DIRECTORY_SECONDS
+        self.runner.clock.seconds = lambda: now
+
+    @run
+    async def test_own_directory_is_analysed_again_only_if_its_code_has_changed(self):
+        app = App(cwd=str(self.root / "web"), script="a.js")
+        (self.root / "web/lib").mkdir()
+        (self.root / "web/lib/b.js").write_text("")
+        facts = await self.analyzer.of("shop", app)
+        self.expire_facts()
+        self.assertEqual((await self.analyzer.of("shop", app), self.runner.started), (facts, 1))
+        (self.root / "web/lib/b.js").write_text("process.env.MAIL_TOKEN")
+        await self.analyzer.of("shop", app)
+        self.assertEqual(self.runner.started, 2)
 
     @skipUnless(landlock.version(), "the kernel has no Landlock")
     def test_program_cannot_change_the_files_of_its_own_user(self):

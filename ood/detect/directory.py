@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path
 
 from ood.common import userfiles
@@ -22,12 +22,18 @@ class DiskFiles:
     :param inside_only: ignore files outside the root, as for a release, which must be
         self-contained.
     :param hidden: names of files to ignore.
+    :param on_access: called with each path before it is examined, read or listed.
     """
 
     def __init__(
-        self, path: Path, *, inside_only: bool = False, hidden: Collection[str] = ()
+        self,
+        path: Path,
+        *,
+        inside_only: bool = False,
+        hidden: Collection[str] = (),
+        on_access: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self._hidden = hidden
+        self._hidden, self._on_access = hidden, on_access
         self._path = path
         self._within = os.path.realpath(path) if inside_only else None
 
@@ -75,6 +81,8 @@ class DiskFiles:
 
         for parent, directories, names in os.walk(top, followlinks=True):
             directories[:] = [name for name in directories if is_listed(parent, name)]
+            for name in directories:
+                self._on_access(os.path.join(parent, name))
             below = parent.removeprefix(top).strip("/")
             yield from (os.path.join(below, name) for name in names)
 
@@ -83,6 +91,7 @@ class DiskFiles:
         if "\0" in name or name in self._hidden:
             return None
         path = os.path.join(self._path, name)
+        self._on_access(path)
         if self._within is None:
             return path
         real = os.path.realpath(path)

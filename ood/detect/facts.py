@@ -15,10 +15,18 @@ from ood.detect.schema.facts import ADAPTS, SchemaFacts, StartupFacts
 from ood.detect.variables.facts import VariableFacts
 
 
+class Inputs(msgspec.Struct, frozen=True):
+    """The paths that an analysis has looked at, separated by NUL, and a digest of their state."""
+
+    paths: bytes
+    digest: str
+
+
 class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """Everything that the source analysis has found out about an app, by subject.
 
     :ivar failure: why the source code wasn't read, although it should have been.
+    :ivar inputs: for a running app, what these facts depend on. Only the analyzer sees it.
     """
 
     build: BuildFacts = BuildFacts()
@@ -30,6 +38,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     startup: StartupFacts = StartupFacts()
     runtime: RuntimeFacts = RuntimeFacts()
     failure: str = ""
+    inputs: Inputs | None = None
 
     def with_built(self, built: Facts) -> Facts:
         """Add the facts that depend on the build's output."""

@@ -6,9 +6,12 @@ import resource
 from contextlib import suppress
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from ood.common import landlock
 from ood.detect.analysis import analyse_project
 from ood.detect.analyzer.answer import CPU_SECONDS_MAX, FACTS_BYTES_MAX, MEMORY_BYTES_MAX
+from ood.detect.analyzer.inputs import InputRecorder
 from ood.detect.core.project import BrokenPackageError
 from ood.detect.detection import detectors
 from ood.detect.directory import DiskFiles
@@ -22,11 +25,13 @@ detectors()  # a process on standby loads them while it waits for its request
 def main(request: AnalysisRequest) -> Facts:
     """Sandbox this process, then analyse the requested source code."""
     restrict()
-    files = DiskFiles(
-        Path(request.root), inside_only=request.stage != RUNNING, hidden=request.hidden
-    )
+    root, hidden = Path(request.root), request.hidden
     try:
-        return analyse_project(files, request)
+        if request.stage != RUNNING:
+            return analyse_project(DiskFiles(root, inside_only=True, hidden=hidden), request)
+        recorder = InputRecorder(str(root))
+        facts = analyse_project(DiskFiles(root, hidden=hidden, on_access=recorder.note), request)
+        return replace(facts, inputs=recorder.inputs())
     except BrokenPackageError as error:
         raise HelperProgramError(str(error)) from None
 

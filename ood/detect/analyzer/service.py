@@ -12,13 +12,15 @@ from typing import BinaryIO, NamedTuple
 import msgspec
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.threads import deferToThread
 
 import ood
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.background import Background, wait_shielded
 from ood.detect.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
-from ood.detect.facts import Facts
+from ood.detect.analyzer.inputs import are_unchanged
+from ood.detect.facts import Facts, Inputs
 from ood.detect.request import RUNNING, SERVED, AnalysisRequest, StartScript
 from ood.errors import OodError
 from ood.model.apps.types import STATIC
@@ -29,7 +31,7 @@ from ood.system.accounts import SystemUser, find_account, owner_of
 from ood.system.runner import Runner
 
 OWN_DIRECTORY_SECONDS = 5.0
-"""Lifetime of the facts of an app without a release, whose files may change at any time."""
+"""Time for which an app without a release is assumed unchanged; then its files are compared."""
 OFTEN_EDITED = ("", "package.json", ".env")
 """A change of these, or of the script, ends it at once."""
 STANDBY_SECONDS = 20.0
@@ -41,6 +43,7 @@ class _Remembered(NamedTuple):
     version: object
     expires: float
     facts: Facts
+    inputs: Inputs | None
 
 
 class _Stored(msgspec.Struct, frozen=True):
@@ -114,8 +117,21 @@ class Analyzer:
         """Return the facts of an app as it runs; they are empty if its files can't be read."""
         if facts := self._known(name, app):
             return facts
+        if facts := await self._confirmed(name, app):
+            return facts
         async with self._turn:
             return self._known(name, app) or await self._find(name, app)
+
+    async def _confirmed(self, name: str, app: App) -> Facts | None:
+        """Return the last facts if none of the files that they came from has changed."""
+        last = self._remembered.get(name)
+        if not last or not last.inputs or app.release or last.version != _version(app):
+            return None
+        with suppress(OodError):
+            reader = find_account(app.user, app.group).identity
+            if await deferToThread(are_unchanged, last.inputs, app.cwd, reader):
+                return last.facts
+        return None
 
     def _known(self, name: str, app: App) -> Facts | None:
         last = self._remembered.get(name)
@@ -156,12 +172,14 @@ class Analyzer:
         try:
             facts = await self.analyse(request, find_account(app.user, app.group))
         except OodError as error:
-            facts = Facts(failure=error.message)
+            facts, inputs = Facts(failure=error.message), None
         else:
+            facts, inputs = replace(facts, inputs=None), None if facts.failure else facts.inputs
             if app.release is not None and os.path.isdir(root):
                 self.store(name, app.release, _start(app), facts)
         expires = self._runner.clock.seconds() + OWN_DIRECTORY_SECONDS
-        self._remembered[name] = _Remembered(app.release or app.cwd, version, expires, facts)
+        place = app.release or app.cwd
+        self._remembered[name] = _Remembered(place, version, expires, facts, inputs)
         return facts
 
     async def withheld(self, name: str, app: App) -> Withheld:
@@ -212,4 +230,4 @@ def _version(app: App) -> object:
     for name in (*OFTEN_EDITED, app.script or "") if app.release is None else ():
         with suppress(OSError):
             times.append(userfiles.status(os.path.join(app.cwd, name)).st_mtime_ns)
-    return app.release or app.cwd, _start(app), app.source_analysis, times
+    return app.release or app.cwd, _start(app), app.source_analysis, app.user, app.group, times
