@@ -6,6 +6,7 @@ import glob
 import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import Any
 
 from ood.cli.takeover.nginx.core.directives import Directive
@@ -16,6 +17,8 @@ from ood.errors import ConflictError, Remedy
 MAIN_FILE = "/etc/nginx/nginx.conf"
 INCLUDE_DEPTH_MAX = 16
 """Levels of ``include``; more mean that a file includes itself."""
+REMEMBERED_FILES_MAX = 1024
+"""Parsed files that are kept: a backup reads them all for each app, and each app may have one."""
 
 _ESCAPE = re.compile(r"""\\([\\"'])""")
 
@@ -61,20 +64,25 @@ def _matches(pattern: str) -> list[str]:
 
 def _parse(path: str) -> list[Mapping[str, Any]]:
     """Parse one file, which may be in a user's directory, such as an app's checkout."""
-    import crossplane
-
     try:
-        descriptor = userfiles.open_file(path)
+        result, parsed_as = _parse_content(userfiles.read_file(path, -1))
     except OSError as error:
         raise _unreadable(path, error.strerror or str(error)) from None
-    opened = f"/proc/self/fd/{descriptor}"
-    try:
-        result = crossplane.parse(opened, single=True, check_ctx=False, check_args=False)
-    finally:
-        os.close(descriptor)
     for fault in result["errors"]:
-        raise _unreadable(path, fault["error"].replace(opened, path) or "unexpected end of file")
+        raise _unreadable(path, fault["error"].replace(parsed_as, path) or "unexpected end of file")
     return list(result["config"][0]["parsed"])
+
+
+@lru_cache(maxsize=REMEMBERED_FILES_MAX)
+def _parse_content(content: bytes) -> tuple[Mapping[str, Any], str]:
+    """Return crossplane's result, and the name under which its errors know the file."""
+    import crossplane
+
+    with open(os.memfd_create("nginx.conf"), "wb") as file:  # it only reads from a path
+        file.write(content)
+        file.flush()
+        path = f"/proc/self/fd/{file.fileno()}"
+        return crossplane.parse(path, single=True, check_ctx=False, check_args=False), path
 
 
 def _unreadable(path: str, reason: str) -> ConflictError:

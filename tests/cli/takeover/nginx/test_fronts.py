@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import crossplane
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.takeover.nginx.config import read_config
@@ -60,3 +61,14 @@ class FrontTests(SynchronousTestCase):
         tuned = self.front(f"{WHOLE} ssl_certificate b; access_log off;", "sendfile on;")
         self.assertEqual(self.front(WHOLE), tuned)
         self.assertNotEqual(self.front(f"{WHOLE} deny all;"), tuned)
+
+
+class ReadingTests(SynchronousTestCase):
+    def test_a_file_is_parsed_again_only_if_its_content_has_changed(self) -> None:
+        parse, parsed = crossplane.parse, []
+        self.patch(crossplane, "parse", lambda path, **how: parsed.append(1) or parse(path, **how))
+        file, users = Path(self.mktemp()).absolute(), []
+        for user in ("first", "first", "other"):
+            file.write_text(f"user {user};")
+            users += read_config(str(file)).block[0].args
+        self.assertEqual((users, len(parsed)), (["first", "first", "other"], 2))
