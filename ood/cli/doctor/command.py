@@ -9,6 +9,7 @@ from typing import TypeVar
 from ood.cli.cluster.risks import fetch_risks
 from ood.cli.connection import routes
 from ood.cli.connection.access import ApiError
+from ood.cli.connection.concurrency import for_each
 from ood.cli.connection.requests import Request
 from ood.cli.console.output import Output, adapt_sudo
 from ood.cli.console.text import pluralize
@@ -89,6 +90,8 @@ LABELS = {
 """Display names for checks and kinds of problems; JSON output has the keys."""
 ANSWER_SECONDS = 5.0
 """Timeout for the service's response; a healthy service takes a millisecond."""
+GAPS_SECONDS = 60.0
+"""Timeout for what backups lack, for which the service may first analyse each app's code."""
 
 
 class UnhealthyError(OodError):
@@ -97,40 +100,64 @@ class UnhealthyError(OodError):
     code = "unhealthy"
 
 
+class ServiceQuery:
+    """Fetches the service's state. The service may lack any route but the first two.
+
+    :ivar answers: the responses so far.
+    """
+
+    def __init__(self, session: CommandContext, answers: ServiceAnswers) -> None:
+        self._session, self.answers = session, answers
+
+    async def run(self) -> None:
+        self.answers["version"] = (await self._get(routes.get_version()))["ood"]
+        self.answers["settings"] = await self._get(routes.get_settings())
+        parts = (self._backups, self._apps, self._connections, self._sandbox)
+        with self._session.waiting("checking the apps and their backups"):
+            await for_each(parts, lambda part: part())
+
+    async def _get(self, request: Request[T], seconds: float = ANSWER_SECONDS) -> T:
+        return await self._session.client.ask(request, timeout=seconds)
+
+    async def _apps(self) -> None:
+        answers, is_cluster = self.answers, False
+        with suppress(ApiError):
+            listed = await self._get(routes.list_problems())
+            answers["problems"], answers["advice"] = listed["problems"], listed.get("advice", [])
+        with suppress(ApiError):
+            apps = await self._get(routes.list_apps())
+            answers["apps"], is_cluster = apps["apps"], "machines" in apps
+        with suppress(ApiError):
+            answers["certificates"] = (await self._get(routes.list_certificates()))["certificates"]
+        if is_cluster:
+            answers["cluster"] = await self._get(routes.list_machines())
+            answers["addresses"] = (await self._get(routes.list_addresses()))["addresses"]
+            answers["risks"] = await fetch_risks(self._session)
+
+    async def _backups(self) -> None:
+        answers = self.answers
+        try:
+            answers["backups"] = await self._get(routes.get_backups())
+            answers["gaps"] = (await self._get(routes.list_backup_gaps(), GAPS_SECONDS))["gaps"]
+        except OodError as error:
+            is_unsupported = isinstance(error, ApiError) and "backups" not in answers
+            answers["backups_fault"] = "" if is_unsupported else error.message
+
+    async def _connections(self) -> None:
+        with suppress(OodError):
+            listed = await self._get(routes.list_connections())
+            self.answers["connections"] = listed["connections"]
+
+    async def _sandbox(self) -> None:
+        with suppress(OodError):
+            self.answers["confinement"] = await self._get(routes.get_confinement())
+
+
 def query_service(invocation: Invocation) -> tuple[ServiceAnswers, OodError | None]:
     """Fetch the service's state for ``ood doctor``; return the responses and any error."""
     answers: ServiceAnswers = {}
-
-    async def work(session: CommandContext) -> None:
-
-        async def get(request: Request[T]) -> T:
-            return await session.client.ask(request, timeout=ANSWER_SECONDS)
-
-        is_cluster = False
-        answers["version"] = (await get(routes.get_version()))["ood"]
-        answers["settings"] = await get(routes.get_settings())
-        with suppress(ApiError):  # the service may lack this route, or one of those below
-            listed = await get(routes.list_problems())
-            answers["problems"], answers["advice"] = listed["problems"], listed.get("advice", [])
-        with suppress(ApiError):
-            apps = await get(routes.list_apps())
-            answers["apps"], is_cluster = apps["apps"], "machines" in apps
-        with suppress(ApiError):
-            answers["certificates"] = (await get(routes.list_certificates()))["certificates"]
-        with suppress(OodError):
-            answers["backups"] = await get(routes.get_backups())
-            answers["gaps"] = (await get(routes.list_backup_gaps()))["gaps"]
-        with suppress(OodError):
-            answers["connections"] = (await get(routes.list_connections()))["connections"]
-        with suppress(OodError):
-            answers["confinement"] = await get(routes.get_confinement())
-        if is_cluster:
-            answers["cluster"] = await get(routes.list_machines())
-            answers["addresses"] = (await get(routes.list_addresses()))["addresses"]
-            answers["risks"] = await fetch_risks(session)
-
     try:
-        invocation.run(work)
+        invocation.run(lambda session: ServiceQuery(session, answers).run())
     except OodError as error:
         return {}, error
     return answers, None

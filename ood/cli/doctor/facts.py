@@ -127,6 +127,7 @@ class ServiceAnswers(TypedDict, total=False):
     """The service's responses to ``ood doctor``; a key is absent if its request has failed.
 
     :ivar gaps: the data that backups omit.
+    :ivar backups_fault: why the service hasn't said that.
     :ivar connections: the apps' use of database connections.
     :ivar confinement: the state of the sandbox.
     :ivar addresses: the cluster's floating IPs.
@@ -140,6 +141,7 @@ class ServiceAnswers(TypedDict, total=False):
     certificates: list[responses.CertificateStatus]
     backups: responses.BackupStatus
     gaps: list[responses.DataGap]
+    backups_fault: str
     connections: list[responses.ConnectionUsage]
     confinement: responses.SandboxStatus
     cluster: responses.MachineList
@@ -169,6 +171,7 @@ class MachineFacts:
     :ivar certificates: the certificates, from the service.
     :ivar backups: the state of the backups, from the service; may be empty.
     :ivar gaps: the data that the backups omit.
+    :ivar backups_fault: why those are unknown, if they are.
     :ivar connections: the apps' connections to shared database servers.
     :ivar has_old_redis: whether a Redis that an earlier ood started has no append-only file.
     :ivar sandbox: the active sandbox protections, from the service.
@@ -211,6 +214,7 @@ class MachineFacts:
     certificates: tuple[responses.CertificateStatus, ...] = ()
     backups: responses.BackupStatus | None = None
     gaps: tuple[responses.DataGap, ...] = ()
+    backups_fault: str = ""
     connections: tuple[responses.ConnectionUsage, ...] = ()
     has_old_redis: bool = False
     sandbox: SandboxStatus | None = None

@@ -8,6 +8,7 @@ import pwd
 import resource
 import shutil
 from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from glob import glob
 from ipaddress import ip_address
 from pathlib import Path
@@ -78,10 +79,16 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
     names = public_names(document.apps if document else {})
     document = document and with_local_apps(home, document)
     ports = service_ports(document or Document(), answers.get("settings"))
-    listening = listening_ports()
-    pids = _service_pids(home / ADDRESS_FILE, listening.get(ports["apiPort"])) if answers else ()
     apps = document.apps if document else {}
     runtime = NodeRuntime(versions=home / NODES_DIRECTORY)
+    with ThreadPoolExecutor() as pool:  # for all that waits for a program or reads many files
+        firewalls, unit = pool.submit(read_firewalls), pool.submit(service_unit)
+        node, forwarder = pool.submit(_node, runtime), pool.submit(mail_forwarder)
+        listeners = pool.submit(listening_ports)
+        each_app = pool.submit(_facts_of_apps, home, apps, runtime)
+        resolved = look_up(names)  # the longest wait stays in this thread, where Ctrl-C ends it
+    listening = listeners.result()
+    pids = _service_pids(home / ADDRESS_FILE, listening.get(ports["apiPort"])) if answers else ()
     return MachineFacts(
         home=str(home),
         root=os.geteuid() == 0,
@@ -105,26 +112,27 @@ def gather_facts(home: Path, answers: ServiceAnswers, fault: OodError | None) ->
         connections=tuple(answers.get("connections", ())),
         has_old_redis=has_old_redis(home),
         sandbox=msgspec.convert(answers.get("confinement"), SandboxStatus | None),
-        forwarder=mail_forwarder(),
+        forwarder=forwarder.result(),
         ssh_users=_ssh_users(),
+        backups_fault=answers.get("backups_fault", ""),
         gaps=tuple(answers.get("gaps", ())),
         notify_programs=notify_program_faults(document or Document()),
-        node=_node(runtime),
+        node=node.result(),
         npm=_npm(runtime),
         ports=ports,
         listeners=listening,
-        firewalls=read_firewalls(),
+        firewalls=firewalls.result(),
         first_free_port=_number("/proc/sys/net/ipv4/ip_unprivileged_port_start", 1024),
-        apps={name: app_facts(home, name, app, runtime) for name, app in apps.items()},
+        apps=each_app.result(),
         addresses=frozenset(machine_addresses()),
-        names=look_up(names),
+        names=resolved,
         disks=_disk_space(home),
         open_files=_open_files(pids[0] if pids else os.getpid()),
         owned=file_ownerships(home, PRIVATE_FILES),
         ktls="tls" in _read("/proc/sys/net/ipv4/tcp_available_ulp").split(),
         ip_vs=Path("/proc/net/ip_vs").exists(),
         synchronised=is_synchronised(),
-        unit=service_unit(),
+        unit=unit.result(),
     )
 
 
@@ -297,6 +305,12 @@ def _listener(pid: int | None) -> ListeningPort:
         return ListeningPort(pid, process.name(), process.username())
     except psutil.Error:
         return ListeningPort(pid, "a process", "")
+
+
+def _facts_of_apps(
+    home: Path, apps: Mapping[str, App], runtime: NodeRuntime
+) -> dict[str, AppFacts]:
+    return {name: app_facts(home, name, app, runtime) for name, app in apps.items()}
 
 
 def app_facts(home: Path, name: str, app: App, runtime: NodeRuntime) -> AppFacts:

@@ -328,5 +328,8 @@ def check_backups(facts: MachineFacts) -> Iterator[CheckResult]:
         yield CheckResult(
             WARN, "backup", backup_sentence(facts.backups, facts.now), Remedy("", "sudo ood backup")
         )
+    if facts.backups_fault:
+        text = f"can't check whether the backups are complete: {facts.backups_fault}"
+        yield CheckResult(WARN, "backup", text, Remedy("try again", "sudo ood doctor"))
     for gap in facts.gaps:
         yield CheckResult(WARN, "backup", gap_text(gap), gap["hint"])

@@ -9,8 +9,11 @@ import socket
 from pathlib import Path
 from typing import Any
 
+from treq.testing import StubTreq
+from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.api.site import Api
 from ood.cli.connection.access import not_running_error
 from ood.cli.console.output import Output
 from ood.cli.doctor.command import UnhealthyError, report_findings
@@ -22,10 +25,12 @@ from ood.cli.doctor.gather import (
     public_names,
 )
 from ood.common.home import StateDirectory
-from ood.errors import remedies_of
+from ood.errors import UnavailableError, remedies_of
+from ood.model.data.snapshots import DataGap
 from ood.model.document import App
+from tests.api.test_backups import MemoryBackups
 from tests.cli.doctor.test_checks import HEALTHY
-from tests.cli.support import CliCase
+from tests.cli.support import TOKEN, CliCase
 
 
 class GatherTests(SynchronousTestCase):
@@ -143,6 +148,11 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual((found["."].mode, found["."].ours), (mode, True))
 
 
+class UncheckableBackups(MemoryBackups):
+    def gaps(self) -> Deferred[list[DataGap]]:
+        return fail(UnavailableError("the disk has failed"))
+
+
 class CommandTests(CliCase):
     def setUp(self) -> None:
         super().setUp()
@@ -157,6 +167,11 @@ class CommandTests(CliCase):
         self.assertEqual(result.status, 1)
         self.assertIn("shop.example is online: port 3001 is in use", result.out)
         self.assertIn("→ ood status shop.example", result.out)
+
+    def test_backups_that_could_not_be_checked_are_not_passed_over(self) -> None:
+        self.assertNotIn("can't check whether the backups", self.ood("doctor").out)
+        self.stub = StubTreq(Api(self.controller, TOKEN, backups=UncheckableBackups()).root)
+        self.assertIn("backups are complete: the disk has failed", self.ood("doctor").out)
 
     def test_service_is_down(self) -> None:
         """When the service can't be queried, the other checks still run."""
