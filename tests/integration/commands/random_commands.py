@@ -231,8 +231,7 @@ class Trial:
                 count = site.instances if site.running else 0
                 assert len(serving) == count, f"{site.name}: {len(serving)} workers, not {count}"
             status = get(self._service.http_port, f"{site.name}.localhost").status
-            # When the steady app is the only one, it answers for all hosts.
-            expected = 200 if site.running or not site.there else 503
+            expected = (200 if site.running else 503) if site.there else 404
             assert status == expected, f"{site.name}: answers {status}, not {expected}"
         for load in loads:
             assert not load.failures, f"visitors saw {load.failures[:3]}"

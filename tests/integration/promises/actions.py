@@ -6,6 +6,7 @@ an observation of every site, and judges its own; all other sites must be unchan
 
 from __future__ import annotations
 
+import re
 import shlex
 from collections.abc import Callable, Generator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -36,6 +37,8 @@ T = TypeVar("T")
 RENAMED = "renamed-"
 MANUAL_SHARE = 0.35
 """Share of the untroubled updates that have a manual snapshot instead of their own."""
+OLD_SETTINGS = re.compile(r"no longer in use: site\.json in \S+ \([^)]*\) - .*--accept-loss (\w+)")
+"""The one loss that is accepted: in a directory without git, ood can't know that this is code."""
 
 
 @dataclass
@@ -139,10 +142,13 @@ class Actions:
         self._terminal.require(outcome)
 
     def _deploy(self, fault: str = "", *options: str) -> Outcome:
-        if self._site.shape.directory:  # such a site is built only on request
-            build = ["--build"] if fault == "build" else []
-            return self._run("deploy", self._name, str(self._site.source), *build, *options)
-        return self._run("update", self._name, *options)
+        if not self._site.shape.directory:
+            return self._run("update", self._name, *options)
+        build = ["--build"] if fault == "build" else []  # such a site is built only on request
+        command = ("deploy", self._name, str(self._site.source), *build, *options)
+        outcome = self._run(*command)
+        asked = OLD_SETTINGS.search(outcome.text)
+        return self._run(*command, "--accept-loss", asked[1]) if asked else outcome
 
     def _update_after_manual_snapshot(self) -> Action:
         version = self._site.develop()
