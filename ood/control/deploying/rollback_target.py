@@ -29,7 +29,8 @@ def choose_rollback_release(
         )
     if target is not None and target not in names:
         raise NotFoundError(f"{name} has no release {wanted}", release_hint(name, names))
-    if target == current or (target is None and app.stays_in_checkout):
+    is_own_checkout = target is None and app.stays_in_checkout  # which it never leaves
+    if target == current or is_own_checkout:
         raise ConflictError(f"{name} already runs {wanted}", release_hint(name, names))
     return target
 

@@ -81,7 +81,8 @@ class Rollbacks:
                 wanted = matching_component_release(
                     releases_of(self._deps, name), releases_of(self._deps, component)
                 )
-                if wanted is None and self._app(name).release and self._app(component).release:
+                both_have_releases = self._app(name).release and self._app(component).release
+                if wanted is None and both_have_releases:
                     notes.append(
                         f"{component} was not rolled back: it has no release from that time"
                     )

@@ -120,6 +120,7 @@ class SwitchGate:
             if current and declaration_of(current, key).origin != origin
         }
         is_next_version = self.is_later_version(release)
+        # A setting kept from an earlier release is foreign, unless this source declared it.
         kept = {head_of(key) for key, where in app.origins.items() if where == KEPT}
         foreign |= kept.difference(
             key
@@ -138,7 +139,8 @@ class SwitchGate:
             yield "release_command"
         if is_next_version or "type" in release.config:
             yield "serving"
-        if is_next_version or not new.is_program or (release.node and not release.node.lacking):
+        has_wanted_node = release.node and not release.node.lacking
+        if is_next_version or not new.is_program or has_wanted_node:
             yield "node"
 
     async def check_rollback(self, release: Release | None) -> None:
@@ -213,7 +215,8 @@ class SwitchGate:
 
         async def check(following: App) -> None:
             nonlocal is_checked
-            if is_checked or following.release != release or release == app.release:
+            is_new_worker = following.release == release != app.release
+            if is_checked or not is_new_worker:
                 return
             dropped = await deps.data.dropped_after_start(name, self._app, following)
             may_repeat = is_late and not self._is_repeated
@@ -262,7 +265,7 @@ class SwitchGate:
         deps, name, release = self._deps, self._name, target.name if target else ""
         present, needed = await self.read_columns(), deps.records.columns.of(name, release)
         later = [each for each in self._releases if release < each.name <= self._previous]
-        if needed is None or present is None:
+        if needed is None or present is None:  # so only a recorded loss shows that some are gone
             is_lossy = any(each.tables and each.tables.has_losses for each in later)
             return replace(has, columns=frozenset([UNKNOWN_COLUMNS] * is_lossy)), gets
         # An app may drop whole tables itself, such as partitions.

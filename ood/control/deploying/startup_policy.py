@@ -149,7 +149,8 @@ class StartupSnapshotPolicy:
             return
         expected = may_erase_at_start(app, startup) if app.release else bool(app.snapshot_at_start)
         watch = await self._watch(name, app, False)
-        if watch.before and not (watch.has_rows or watch.faults):  # there is nothing to lose yet
+        is_known_empty = watch.before and not (watch.has_rows or watch.faults)
+        if is_known_empty:  # there is nothing to lose yet
             yield
             return
         # The search for SQLite files is bounded, and may have missed this app's.

@@ -135,7 +135,8 @@ class ReleaseSwitcher:
         name, app, data = self._name, self._app, self._deps.data
         here = app.is_program and self._machines.runs_here(app)
         wrote = await data.written(name, app) if here else WrittenPaths()
-        if here and (app.shared or wrote.persistent or wrote.scattered):
+        has_data = app.shared or wrote.persistent or wrote.scattered
+        if here and has_data:  # it is copied, so nothing may write meanwhile
             await self.check(None, None, is_new=False)
             await self._data.stop()
             async with self._restarting_stopped(None, Verification.SKIP):

@@ -68,7 +68,8 @@ def check_not_rolled_back(deps: Dependencies, name: str, order: DeployOrder, dig
     """
     app = deps.store.document.app(name)
     is_skipped = app.rolled_back.get(digest) == SKIPPED  # a restored app has no verdicts
-    if not (order.if_new and (is_skipped or digest in rolled_back_digests(deps, name))):
+    would_undo = order.if_new and (is_skipped or digest in rolled_back_digests(deps, name))
+    if not would_undo:
         return
     releases = releases_of(deps, name)
     if any(release.current and release.digest == digest for release in releases):
