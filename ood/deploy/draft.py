@@ -430,7 +430,10 @@ class Draft:
             steps, self._runtime, place.base, self._deps.in_thread, own_lock=bool(self._added)
         )
         self._added.update((await self._inherited.fix(fixer)).own_files)
-        steps.reuse.sources = f"{self.digest} {app.deployed}"
+        # A rebuild takes the place of the current release, and so may have its unpinned packages.
+        repeated = self._inherited.current if self._inherited.order.repeat else None
+        previous = repeated.replaced if repeated else app.deployed or ""
+        steps.reuse.sources = f"{self.digest} {previous}"
 
     def _env(self) -> dict[str, str]:
         return {**self._variables.env, **self._databases.provided.env}

@@ -118,6 +118,37 @@ class PackagesTests(ReuseCase):
         self.assert_installed(1)
 
     @run
+    async def test_new_database_reaches_the_build_without_another_installation(self) -> None:
+        self.depend()
+        self.write("site/build.sh", 'echo "$DATABASE_URL" >url')
+        await self.updated()
+        url = "postgres://shop@127.0.0.1/shop"
+        self.app = structs.replace(self.app, env={**self.app.env, "DATABASE_URL": url})
+        release = await self.updated(repeat=True)
+        self.assert_installed(0)
+        self.assertEqual((release / "url").read_text(), f"{url}\n")
+
+    @run
+    async def test_installation_that_gets_the_new_database_is_repeated(self) -> None:
+        self.depend(install='echo "$DATABASE_URL" >url')
+        self.app = structs.replace(self.app, install_env=("DATABASE_URL",))
+        await self.updated(build=False)
+        url = "postgres://shop@127.0.0.1/shop"
+        self.app = structs.replace(self.app, env={**self.app.env, "DATABASE_URL": url})
+        release = await self.updated(repeat=True)
+        self.assertEqual((release / "node_modules/dep/url").read_text(), f"{url}\n")
+
+    @run
+    async def test_rebuild_keeps_packages_that_no_lock_file_pins(self) -> None:
+        self.depend()
+        Path(self.app.cwd, "package-lock.json").unlink()
+        await self.updated(build=False)
+        await self.updated(repeat=True)
+        self.assert_installed(0)
+        await self.updated(build=False)
+        self.assert_installed(1)
+
+    @run
     async def test_variable_that_is_set_after_a_rollback_installs_anew(self) -> None:
         self.depend(install='echo "$npm_config_flavour" >flavour')
         before = self.app

@@ -22,6 +22,7 @@ _FOR_INSTALLING = re.compile(
     r"|SHARP_\w+_LIBVIPS|PRISMA_(CLI_BINARY_TARGETS|SKIP_POSTINSTALL_GENERATE)"
 )
 _DATABASE_URL = re.compile(r"(postgres(?:ql)?|mysql|mariadb|mongodb|rediss?)(?:\+srv)?://")
+_NOWHERE = "installing.invalid/none"
 _REFERENCE = re.compile(r"\$\{(\w+)")
 _URL_PORT = re.compile(r"\b(?:https?|socks\w{0,2}|ssh|git)://[^\s/]*:([0-9]+)(?![^\s/\"'])")
 SETTINGS_FILES = (".npmrc", ".yarnrc", ".yarnrc.yml", "bunfig.toml")
@@ -55,7 +56,12 @@ def install_variables(
     :param required: further variables that an ORM only needs to be set; they get a stand-in, too.
     """
     urls = ((name, _DATABASE_URL.match(value)) for name, value in env.items())
-    stand_ins = {name: "file:/installing.invalid/none" for name in required if name in env}
-    stand_ins |= {name: f"{found[1]}://installing.invalid/none" for name, found in urls if found}
+    stand_ins = {name: f"file:/{_NOWHERE}" for name in required if name in env}
+    stand_ins |= {name: f"{found[1]}://{_NOWHERE}" for name, found in urls if found}
     needed = (name for name in env if name in also or _FOR_INSTALLING.fullmatch(name))
     return stand_ins | {name: env[name] for name in needed}
+
+
+def without_stand_ins(env: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that an installation can learn something from."""
+    return {name: value for name, value in env.items() if not value.endswith(_NOWHERE)}

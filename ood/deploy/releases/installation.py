@@ -12,6 +12,7 @@ from platform import libc_ver
 from shlex import join
 
 from ood.common import userfiles
+from ood.deploy.core.installvariables import without_stand_ins
 from ood.deploy.core.reuse import InstallInputs
 from ood.deploy.planning.advice import explain_command_origin
 from ood.deploy.planning.build import BuildJob, BuildTask
@@ -284,7 +285,9 @@ class Installation:
         facts = (*command, platform(), *libc_ver(), *map(self._identity, programs))
         if self._wraps_neon:  # webpack's cache would keep the unedited driver
             facts += ("neon",)
-        kept = await reuse.packages(recipe.base, facts, self._steps.context.install_env)
+        kept = await reuse.packages(
+            recipe.base, facts, without_stand_ins(self._steps.context.install_env)
+        )
         if kept is None or not self._is_separable(kept.inputs):
             await self._run_install(command, step)
             return
