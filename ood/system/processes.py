@@ -72,6 +72,15 @@ def is_alive(process: Process) -> bool:
     return now is not None and now.started == process.started and not now.zombie
 
 
+def has_busy_thread(pid: int) -> bool:
+    """Whether any thread of a process computes, or waits for a CPU or a disk; True if unknown."""
+    try:
+        stats = [(task / "stat").read_bytes() for task in Path(f"/proc/{pid}/task").iterdir()]
+    except OSError:
+        return True
+    return not all(stat.rpartition(b")")[2].startswith(b" S") for stat in stats)
+
+
 def listening_ports(processes: Iterable[Process]) -> list[int]:
     """Return the TCP ports on which processes listen, as far as ood may see them."""
     return sorted(_ports(processes, psutil.CONN_LISTEN))

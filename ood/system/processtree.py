@@ -118,6 +118,12 @@ class ProcessTree:
             if member.pid not in covered and not member.zombie
         ]
 
+    def runs_only(self, pid: int) -> bool:
+        """Whether there is no process but ``pid``, and the launchers that wait for it."""
+        alive = self.alive()
+        program = signal_targets(alive, self._root)[-1:]
+        return [process.pid for process in program] == [pid] and not self.others({pid})
+
     def send_signal(self, signum: signal.Signals) -> bool:
         """Send a signal to the app's own process; return False if that has no handler.
 

@@ -13,6 +13,7 @@ const directory = '${path.dirname(GUARD)}/';
 for (const name of require('fs').readdirSync(directory)) {
   if (name.endsWith('.cjs') && name !== 'sourcemaps.cjs') require(directory + name);
 }
+require(directory + 'probation.cjs').begin();
 const early = patched();
 require('http').createServer((request, response) => {
   require(directory + 'errors.cjs').capture({ routes: { 'GET /': false }, seconds: 60 });

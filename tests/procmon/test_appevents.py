@@ -79,9 +79,9 @@ class TellingTests(RollTestCase):
         self.successResultOf(done)
         told = [
             ("begun", 0, 2, "starting worker 0"),
-            ("progress", 0, 2, "watching worker 0 for 3 s"),
+            ("progress", 0, 2, "watching worker 0 for up to 3 s"),
             ("progress", 1, 2, "starting worker 1"),
-            ("progress", 1, 2, "watching worker 1 for 1 s"),
+            ("progress", 1, 2, "watching worker 1 for up to 1 s"),
             ("progress", 2, 2, "waiting for old workers to finish"),
             ("ended", 2, 2, ""),
         ]

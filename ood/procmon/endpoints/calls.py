@@ -56,6 +56,10 @@ class PreloadCalls:
             if timer.active():
                 timer.cancel()
 
+    def tell(self, request: msgspec.Struct) -> None:
+        """Send a request whose reply doesn't matter."""
+        self._send(join.encode_ask(secrets.randbits(ID_BITS), request))
+
     def received(self, piece: join.ReplyPiece) -> None:
         call = self._calls.get(piece.id)
         if call is None:

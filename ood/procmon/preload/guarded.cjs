@@ -25,11 +25,30 @@ function guarded(work) {
 const { clearInterval, clearTimeout } = require('timers');
 const { setTimeout: after, setInterval: every, setImmediate: soon } = require('timers');
 
-/** @type {(work: () => void, ms: number) => NodeJS.Timeout} */
-const setTimeout = (work, ms) => after(guarded(work), ms);
-/** @type {(work: () => void, ms: number) => NodeJS.Timeout} */
-const setInterval = (work, ms) => every(guarded(work), ms);
-/** @type {(work: () => void) => NodeJS.Immediate} */
-const setImmediate = (work) => soon(guarded(work));
+/** @type {WeakSet<object>} */
+const timers = new WeakSet();
 
-module.exports = { clearInterval, clearTimeout, guarded, setImmediate, setInterval, setTimeout };
+/** @type {<T extends object>(timer: T) => T} */
+const own = (timer) => {
+  timers.add(timer);
+  return timer;
+};
+/** @type {(timer: object) => boolean} */
+const isOwnTimer = (timer) => timers.has(timer);
+
+/** @type {(work: () => void, ms: number) => NodeJS.Timeout} */
+const setTimeout = (work, ms) => own(after(guarded(work), ms));
+/** @type {(work: () => void, ms: number) => NodeJS.Timeout} */
+const setInterval = (work, ms) => own(every(guarded(work), ms));
+/** @type {(work: () => void) => NodeJS.Immediate} */
+const setImmediate = (work) => own(soon(guarded(work)));
+
+module.exports = {
+  clearInterval,
+  clearTimeout,
+  guarded,
+  isOwnTimer,
+  setImmediate,
+  setInterval,
+  setTimeout,
+};

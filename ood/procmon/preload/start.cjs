@@ -18,6 +18,11 @@ function hasStartedThreads() {
   return threads > 0;
 }
 
+/** Whether a module of the app was preloaded before the guard, which then can't know what it has begun. */
+function hasAppCodeRun() {
+  return Object.keys(require.cache).some((file) => !file.startsWith(`${__dirname}/`));
+}
+
 function start(env) {
   process.on('worker', (worker) => {
     if (!worker || worker.constructor.name !== 'InternalWorker') threads++;
@@ -25,10 +30,12 @@ function start(env) {
   const node = internals.load();
   let member = null;
   const ports = new OwnPorts(node, env);
+  if (env.OOD_PROBATION && !hasAppCodeRun()) require('./probation.cjs').begin();
   const stopWatching = watchConnections();
   const join = () => {
     if (member === null) {
       stopWatching();
+      delete env.OOD_PROBATION; // it isn't meant for the app's later children
       member = new (require('./member.cjs').Member)(node, servers, env);
       ports.hosts = member.hosts;
     }

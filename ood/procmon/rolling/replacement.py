@@ -12,14 +12,18 @@ from ood.procmon.workers.worker import Worker, WorkerOwner
 class ReplacementWorker(WorkerOwner):
     """Starts and holds a new worker, which gets no requests until it takes an old one's place.
 
+    :param observed: whether its probation may end early.
     :ivar worker: None after its end, or once it was taken.
     :ivar death: how it died, if it did.
     :ivar was_online: whether it had responded before that.
     """
 
-    def __init__(self, launcher: Launcher, instance: int, settings: App) -> None:
+    def __init__(
+        self, launcher: Launcher, instance: int, settings: App, *, observed: bool = False
+    ) -> None:
         self._app = launcher.app
         self._launcher = launcher
+        self._is_observed = observed
         self._failure: WorkerError | None = None
         self.instance = instance
         self.settings = settings
@@ -32,7 +36,9 @@ class ReplacementWorker(WorkerOwner):
         return self.worker is not None and self.worker.state == "online"
 
     def start(self) -> None:
-        self.worker = self._launcher.launch(self.instance, self.settings, self, held=True)
+        self.worker = self._launcher.launch(
+            self.instance, self.settings, self, held=True, observed=self._is_observed
+        )
 
     def take(self) -> Worker:
         """Hand the worker over to the caller.

@@ -1,5 +1,7 @@
 """A rolling restart: the first new worker is watched, then the others start together.
 
+They get a head start once the first is seen to have finished starting, but serve only after it.
+
 A new worker answers before the old one drains, unless the two can't run side by side. If a
 database is short of connections, the new worker gets requests only once the old one has exited.
 """
@@ -8,7 +10,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from shlex import quote
 from typing import Any
 
@@ -26,6 +28,7 @@ from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.crashes.history import early_death_error
 from ood.procmon.datafiles import FileUseReport
 from ood.procmon.rolling import overlap
+from ood.procmon.rolling.probation import watch_probation
 from ood.procmon.rolling.proven_settings import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.rolling.replacement import ReplacementWorker
 from ood.procmon.rolling.verifier import WorkerVerifier
@@ -36,6 +39,8 @@ from ood.system.machine import ONE_MORE, Headroom, headroom
 
 PROBATION_SECONDS_MAX = 10.0
 """Longest time that a new worker is watched, whatever minUptime is."""
+DEFAULT_MIN_UPTIME_MS = App().min_uptime
+"""With a longer minUptime, which the user has asked for, no probation ends early."""
 DRAIN_RESERVE_SECONDS = 5.0
 """How long a draining worker still takes up headroom. Its last requests may last until
 ``killTimeout``, but need few resources.
@@ -85,6 +90,7 @@ class RollingRestart:
         self._early_death_seconds = self._app.settings.min_uptime / 1000 if dying else LOOP_SECONDS
         self._done: dict[Slot, tuple[Worker | None, App]] = {}  # with the previous settings
         self._draining: dict[Worker, float] = {}
+        self._ahead: dict[Slot, ReplacementWorker] = {}  # started before their turn; also pending
         self._stopped: WorkerError | None = None
         self._phase = ""
         self._lacks_connections = False
@@ -98,7 +104,8 @@ class RollingRestart:
         """
         self._phase = "begun"
         try:
-            with self._verifier.active():
+            with self._verifier.active(), ExitStack() as stack:
+                stack.callback(self._drop_head_starts)
                 await self._replace_all()
         except OodError:
             await self._roll_back()
@@ -125,7 +132,7 @@ class RollingRestart:
             await self._replace_next(remaining[0], FIRST_PROBATION_SECONDS)
             remaining = self._remaining()
         before = {slot: self._settings_of(slot) for slot in remaining}
-        activity = f"replacing {len(remaining)} workers"
+        activity = f"replacing {len(remaining)} worker{'' if len(remaining) == 1 else 's'}"
 
         def on_replaced(slot: Slot) -> None:
             self._done[slot] = slot.worker, before[slot]
@@ -161,11 +168,12 @@ class RollingRestart:
         on_replaced: Callable[[Slot], None],
     ) -> None:
         """Replace several workers at once, if there are resources; skip those that fail."""
-        if len(targets) < 2 or not all(map(self._overlaps, targets.values())):
-            return
         limits = self._headroom()
+        are_several = min(len(targets), limits.extra) > 1
+        if not (are_several or self._ahead) or not all(map(self._overlaps, targets.values())):
+            return
         await self._check_connections()
-        if limits.extra < 2 or self._lacks_connections:
+        if self._lacks_connections:
             return
         self._report_progress(activity)
         failed: list[OodError] = []  # then no others start: the cause may be their number
@@ -174,12 +182,14 @@ class RollingRestart:
             return bool(failed) or self._abort_reason() is not None
 
         async def replace(slot: Slot, target: App) -> None:
-            await self._until(lambda: aborted() or self._has_headroom(limits))
+            await self._until(
+                lambda: aborted() or slot in self._ahead or self._has_headroom(limits)
+            )
             if aborted():
                 return
             try:
                 if self._has_slot(slot):
-                    new = ReplacementWorker(self._launcher, slot.instance, target)
+                    new = self._ahead.pop(slot, None) or self._replacement(slot, target, probation)
                     await self._start_first(slot, new, probation, quiet=True)
             except OodError as error:
                 failed.append(error)
@@ -189,6 +199,7 @@ class RollingRestart:
         work: list[Deferred[Any]] = [
             Deferred.fromCoroutine(replace(*item)) for item in targets.items()
         ]
+        self._drop_head_starts()  # for slots that are gone
         for _, result in await DeferredList(work, consumeErrors=True):
             if isinstance(result, Failure):  # it was cancelled
                 result.raiseException()
@@ -222,24 +233,56 @@ class RollingRestart:
                 slot.proven = old
                 self._app.log(f"worker {slot.instance} could not be restored: {error.message}")
 
+    # -- head starts
+
+    async def _start_others(self, first: ReplacementWorker) -> None:
+        """Start the workers that follow the first one, as far as there are resources."""
+        others = [slot for slot in self._remaining() if slot.instance != first.instance]
+        if not others or self._done or len(self.pending) > 1:
+            return
+        await self._check_connections()
+        if self._lacks_connections or not self._overlaps(self._target) or not first.is_online:
+            return
+        limits = self._headroom()
+        with suppress(OodError):  # the start is repeated in its turn
+            for slot in others:
+                if self._has_headroom(limits) and self._abort_reason() is None:
+                    new = self._replacement(slot, self._target, self._probation_seconds())
+                    new.start()
+                    self._ahead[slot] = new
+                    self.pending.append(new)
+
+    def _drop_head_starts(self) -> None:
+        while self._ahead:
+            _, new = self._ahead.popitem()
+            self.pending.remove(new)
+            new.drop("it is no longer needed")
+
     # -- one worker
+
+    def _replacement(self, slot: Slot, target: App, probation: float) -> ReplacementWorker:
+        min_uptime = max(self._app.settings.min_uptime, target.min_uptime)
+        observed = probation > 0 and min_uptime <= DEFAULT_MIN_UPTIME_MS
+        return ReplacementWorker(self._launcher, slot.instance, target, observed=observed)
 
     async def _replace(self, slot: Slot, target: App, probation: float) -> None:
         """Put a new worker into ``slot``, once there are resources for one.
 
         If it dies because the old worker holds an exclusive resource, the old one is stopped first.
 
-        :param probation: seconds that the worker has to stay up, if possible without requests.
+        :param probation: seconds that the worker has to stay up, unless it settles sooner; if
+            possible without requests.
         :raises OodError: that failed; the old worker serves, or another one with its settings.
         """
         app = self._app
+        self._drop_head_starts()
         await self._until(lambda: self._has_headroom(ONE_MORE))
         await app.data_files.inspect(target)
         self._check_may_leave(self._settings_of(slot))
         if not self._overlaps(target):
             await self._stop_first(slot, target, probation)
             return
-        new = ReplacementWorker(self._launcher, slot.instance, target)
+        new = self._replacement(slot, target, probation)
         try:
             await self._start_first(slot, new, probation)
             return
@@ -395,6 +438,7 @@ class RollingRestart:
 
         If the new one dies within ``probation`` seconds, the previous settings are restored.
         """
+        self._drop_head_starts()
         app, before = self._app, slot.proven or target
         ending = self._settings_of(slot) if slot.worker is None else slot.worker.settings
         await self._until(lambda: self._verifier.has_baseline)
@@ -406,9 +450,7 @@ class RollingRestart:
             try:
                 self._check_may_leave(ending)
                 await self._hand_over(ending, target)
-                fresh = await self._start(
-                    ReplacementWorker(self._launcher, slot.instance, target), 0
-                )
+                fresh = await self._start(self._replacement(slot, target, probation), 0)
             except BaseException:
                 if self._has_slot(slot):
                     await self._empty(slot, drain=False)
@@ -417,8 +459,10 @@ class RollingRestart:
         if not self._put(slot, fresh):
             return
         if probation:
-            self._report_progress(f"watching worker {slot.instance} for {probation:g} s")
-        if await self._until(lambda: slot.worker is not fresh, probation) and self._has_slot(slot):
+            self._report_progress(f"watching worker {slot.instance} for up to {probation:g} s")
+            deadline = self._clock.seconds() + probation
+            await watch_probation(fresh, deadline, lambda: slot.worker is not fresh)
+        if slot.worker is not fresh and self._has_slot(slot):
             error = self._died_soon(fresh, math.inf)
             if needs_new_workers(before, target):
                 await self._empty(slot, drain=False)
@@ -430,7 +474,7 @@ class RollingRestart:
     async def _start(
         self, new: ReplacementWorker, probation: float, *, quiet: bool = False
     ) -> Worker:
-        """Start a new worker; return it once it has lasted ``probation`` seconds, and is verified.
+        """Start a new worker; return it once it has passed its probation, and is verified.
 
         :raises OodError: it failed, and is stopped.
         """
@@ -438,21 +482,27 @@ class RollingRestart:
         def failed() -> bool:
             return new.worker is None or self._abort_reason() is not None
 
-        self._raise_if_aborted()
-        self.pending.append(new)
+        has_head_start = new in self.pending
+        if not has_head_start:
+            self.pending.append(new)
         try:
-            new.start()
+            self._raise_if_aborted()
+            if not has_head_start:
+                new.start()
             if not quiet:
                 self._report_progress(f"starting worker {new.instance}")
             # The worker's own limits end a start before this does.
             await self._until(
                 lambda: new.is_online or failed(), start_timeout_seconds(new.settings)
             )
-            if probation and new.is_online:
+            if probation and new.worker is not None and new.is_online:
                 if not quiet:
-                    self._report_progress(f"watching worker {new.instance} for {probation:g} s")
+                    self._report_progress(
+                        f"watching worker {new.instance} for up to {probation:g} s"
+                    )
                 # Without any request: many apps listen before they can survive one.
-                await self._until(failed, probation)
+                deadline = new.worker.answered + probation
+                await watch_probation(new.worker, deadline, failed, lambda: self._start_others(new))
             if self._verifier.is_active and new.worker is not None and new.is_online:
                 if not quiet:
                     self._report_progress(VERIFYING)

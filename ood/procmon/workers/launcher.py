@@ -177,11 +177,18 @@ class Launcher:
     # -- new workers
 
     def launch(
-        self, instance: int, settings: App, owner: WorkerOwner, *, held: bool = False
+        self,
+        instance: int,
+        settings: App,
+        owner: WorkerOwner,
+        *,
+        held: bool = False,
+        observed: bool = False,
     ) -> Worker:
         """Start a worker with ``settings``.
 
         :param held: whether it gets no requests yet, even if it is online.
+        :param observed: whether it keeps track of its work, so that its probation can end early.
         :raises OodError: it can't be started; no process is left.
         """
         if held and (awaited := self.app.awaited):  # slots and jobs wait by themselves
@@ -189,7 +196,7 @@ class Launcher:
         self.serial += 1
         record = self._record(instance, settings, held=held)
         try:
-            worker = self._spawn(record, owner)
+            worker = self._spawn(record, owner, observed=observed)
         except OSError as error:
             raise WorkerError(
                 f"can't create a process: {error}", Remedy("see", "ulimit -a")
@@ -264,7 +271,7 @@ class Launcher:
         numbers = chain([instance], count(self.app.wanted))
         return next(number for number in numbers if number not in taken)
 
-    def _spawn(self, record: SavedWorker, owner: WorkerOwner) -> Worker:
+    def _spawn(self, record: SavedWorker, owner: WorkerOwner, *, observed: bool) -> Worker:
         context, settings = self.app.context, record.app
         listener = self._join_listener(settings)
         resolved = self._resolve(settings, self._node_directory() if record.task else "")
@@ -275,6 +282,8 @@ class Launcher:
         env = self._environment(record, resolved, listener)
         if record.task:
             env = self._command_defaults(settings) | env
+        if observed and record.mode == "guard":
+            env["OOD_PROBATION"] = "1"
         root = RootProcess(context.clock)
         subject = context.sandboxer.firewall_subject(record.name, settings, record.own_port)
         if record.mode == "guard":

@@ -21,6 +21,8 @@ requests.
 """
 DEREGISTER_SECONDS = 2.0
 """Time for the proxy to learn that a worker drains, and to stop sending connections."""
+DEREGISTER_POLL_SECONDS = 0.005
+"""The proxy usually takes about this long, and an update waits for it."""
 LEAVE_SECONDS = 1.0
 """Time for the preload module to close servers and send close frames, even on a busy machine."""
 POLL_SECONDS = 0.05
@@ -56,7 +58,11 @@ async def drain_worker(
 
     await serve_sticky_clients(app, endpoints, exited, deadline)
     deregistered_by = min(deadline, clock.seconds() + DEREGISTER_SECONDS)
-    await until(lambda: not any(endpoint.backend.givers for endpoint in endpoints), deregistered_by)
+    await app.changes.until(
+        lambda: exited() or not any(endpoint.backend.givers for endpoint in endpoints),
+        deregistered_by,
+        DEREGISTER_POLL_SECONDS,
+    )
     for endpoint in endpoints:
         endpoint.drain()
     if await until(lambda: all(endpoint.drained for endpoint in endpoints), deadline):

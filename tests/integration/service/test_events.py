@@ -130,7 +130,7 @@ class LiveTests(SynchronousTestCase):
         seen = [(data["data"], number) for _, data, number in self._until(events)]
         phases = ["begun", "progress", "progress", "progress", "ended"]
         self.assertEqual([data["phase"] for data, _ in seen], phases)
-        self.assertEqual(seen[1][0]["doing"], "watching worker 0 for 3 s")
+        self.assertEqual(seen[1][0]["doing"], "watching worker 0 for up to 3 s")
         self.assertEqual(seen[2][0]["doing"], "verifying the home page")
         again = self.ask("GET", "/api/v1/events?kinds=restart", **shown, Last_Event_ID=seen[0][1])
         missed = self.events(again)

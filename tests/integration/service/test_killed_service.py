@@ -168,6 +168,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.service.ood("init", "site", *options)
         self.service.ood("deploy", "site")
         self.service.ood("start", "site")
+        self.slow_restarts_down()
         before = set(self.pids())
         (source / "server.js").write_text(RELEASE.format(2))
         with self.begun("deploy", "site"):
@@ -181,6 +182,10 @@ class KilledServiceTests(SynchronousTestCase):
             ),
             "all run the first release",
         )
+
+    def slow_restarts_down(self) -> None:
+        """Leave time for a kill between the first worker's replacement and the others'."""
+        self.service.ood("config", "-a", "site", "-s", "minUptime", "2s")
 
     def begun(self, *command: str) -> subprocess.Popen[bytes]:
         """Start an ``ood`` command in the background."""
@@ -197,6 +202,7 @@ class KilledServiceTests(SynchronousTestCase):
         Idle connections that were moving between workers are lost with the edges.
         """
         self.service.add_script("site", SERVER, "--instances", "3")
+        self.slow_restarts_down()
         load = Load(self.service.http_port, 0, SHORT)
         load.start()
         try:
