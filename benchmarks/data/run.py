@@ -89,7 +89,7 @@ def database(store: str, scales: Sequence[float]) -> None:
                 row("first update, s", first.seconds, twin.first.seconds, "twin")
                 row("  slowest read, s", first.read_wait, twin.first.read_wait, "twin")
                 settle()
-                files = (service.home / "copies" / app.name).rglob("*")
+                files = (service.home / "copies" / app.name).glob("[!.]*/**/*")
                 kept = sum(file.lstat().st_size for file in files)
                 row("its snapshot, MB", kept / MB, size / MB, "data")
                 twin.compare(app)

@@ -562,7 +562,7 @@ class IAppSnapshots(ISnapshotBase):
     def copying_ahead(app: str) -> AbstractAsyncContextManager[None]:
         """Copy an app's files in the background, so that :meth:`take` only adds the difference.
 
-        It never fails. What no snapshot has used by the end of the block is discarded.
+        It never fails. By the end of the block, files that no snapshot has are discarded.
         """
 
     def take(

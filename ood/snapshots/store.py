@@ -2,7 +2,7 @@
 
 ==============================  ===============================================
 ``copies/APP/NAME/``            a saved app, with its label in ``copy.json``
-``copies/APP/.draft-NAME/``     files copied ahead, while the app still runs
+``copies/APP/.draft-NAME/``     files for the next snapshot: copied ahead, or a spare
 ``copies/APP/.former.json``     the last settings of a deleted or moved app
 ``copies/APP/.visited.json``    those of an earlier app of that name, if only it had visitors
 ``copies/APP/.uncopied``        a migration has failed without a snapshot
@@ -35,8 +35,8 @@ from ood.model.document import App, to_plain
 from ood.model.schema.checks import parse_document
 from ood.snapshots.background_job import SnapshotJob
 from ood.snapshots.copying import tree_jobs
+from ood.snapshots.copying.file_index import INDEX
 from ood.snapshots.copying.tree_copier import NoRoomError
-from ood.snapshots.copying.unchanged_files import INDEX
 from ood.snapshots.core.retention import snapshots_to_keep
 from ood.snapshots.saved_app import SavedAppDirectory
 from ood.text.jsontext import parse_json
@@ -65,6 +65,8 @@ class SnapshotStore:
     :param background: runs the removals.
     :ivar directory: contains the snapshots by app and name.
     :ivar drafts: the jobs that copy files for a snapshot while an update is still building, by app.
+    :ivar spares: by snapshot, the job that links its files into a draft for the app's next update.
+        A spare goes with its snapshot, and with the service: it isn't trusted after a crash.
     :ivar dumps: the dumps that run in the background, by snapshot, oldest first.
     """
 
@@ -79,6 +81,7 @@ class SnapshotStore:
         background: Background,
     ) -> None:
         self.drafts: dict[str, SnapshotJob] = {}
+        self.spares: dict[Path, SnapshotJob] = {}
         self.dumps: dict[Path, SnapshotJob] = {}
         self._store, self._in_thread, self._background = store, in_thread, background
         self._used: list[Path] = []
@@ -176,6 +179,46 @@ class SnapshotStore:
         """Return a new directory for files that are copied ahead."""
         return SavedAppDirectory(self.directory / app / f"{DRAFT}-{self.next_name()}")
 
+    def cut_short(self, draft: SavedAppDirectory) -> None:
+        """Have the job that copies ahead leave the rest to the snapshot."""
+        with suppress(OSError):  # it just takes longer
+            self._of(draft.path.parent.name)
+            draft.path.mkdir(exist_ok=True, mode=0o700)
+            (draft.path / tree_jobs.DUE).touch()
+
+    def recycle(self, app: str) -> SavedAppDirectory:
+        """Turn an expired snapshot into a draft, or else return a new one; needs the app's lock."""
+        draft = self.draft(app)
+        for path, snapshot in self._expendable(app, disk_is_full=False).items():
+            if not snapshot.partial:
+                self.discard_spare(path)
+                self.invalidate(path)
+                path.rename(draft.path)
+                break
+        return draft
+
+    def has_spare(self, app: str) -> bool:
+        return any(path.parent.name == app for path in self.spares)
+
+    def take_spare(self, app: str) -> SnapshotJob | None:
+        """Return the job of an app's spare, whose directory then counts as an ordinary draft."""
+        path = next((path for path in self.spares if path.parent.name == app), None)
+        return None if path is None else self.spares.pop(path)
+
+    async def stop_spare(self, app: str) -> None:
+        if job := self.take_spare(app):
+            await job.stop()
+
+    def discard_spare(self, snapshot: Path) -> None:
+        """Discard the spare of a snapshot, which would keep its files on the disk."""
+
+        async def discard(job: SnapshotJob) -> None:
+            await job.stop()
+            self.discard(job.saved.path)
+
+        if job := self.spares.pop(snapshot, None):
+            self._background.run(f"removing the spare of {snapshot}", discard(job))
+
     @staticmethod
     def adopt(draft: SavedAppDirectory, snapshot: SavedAppDirectory, trees: Iterable[str]) -> None:
         """Move trees from a draft into a snapshot, where they have to be brought up to date."""
@@ -195,7 +238,7 @@ class SnapshotStore:
                 self._used.remove(path)
 
     def is_used(self, path: Path) -> bool:
-        return path in self._used
+        return path in self._used or any(job.saved.path == path for job in self.spares.values())
 
     async def wait_for_dumps(self, app: str, running_max: int = 0) -> None:
         """Wait until at most ``running_max`` of an app's snapshots are in progress."""
@@ -207,6 +250,7 @@ class SnapshotStore:
         return [job for path, job in self.dumps.items() if path.parent.name == app]
 
     async def stop_jobs(self, app: str) -> None:
+        await self.stop_spare(app)
         for job in filter(None, (self.drafts.get(app), *self._dumps_of(app))):
             await job.stop()
 
@@ -226,9 +270,15 @@ class SnapshotStore:
         self.discard_remains(app)
 
     def discard_remains(self, app: str) -> None:
-        for path in (*self._paths(app), *(self.directory / app).glob(f"{DRAFT}*")):
+        for path in self._paths(app):
             # One that can't be read now may be of a newer ood, or readable again later.
             if not os.path.lexists(path / "site.json") and not self.is_used(path):
+                self.discard(path)
+        self.discard_drafts(app)
+
+    def discard_drafts(self, app: str) -> None:
+        for path in [*(self.directory / app).glob(f"{DRAFT}*")]:
+            if not self.is_used(path):
                 self.discard(path)
 
     def _expendable(self, name: str, *, disk_is_full: bool) -> dict[Path, Snapshot]:
@@ -295,6 +345,7 @@ class SnapshotStore:
 
     def discard(self, path: Path) -> None:
         """Remove a snapshot from the list at once, and from the disk in the background."""
+        self.discard_spare(path)
         if path not in self._discarded and os.path.lexists(path):
             was_complete = (path / "site.json").exists()
             self.invalidate(path)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import fcntl
+import json
 import os
 import shutil
 import socket
@@ -20,10 +21,11 @@ from unittest import skipUnless
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.userfiles import identity_of
+from ood.common.userfiles import READ_ONLY_MODE, identity_of
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import ASIDE, SQLITE_HEADER
 from ood.snapshots.copying import sqlite, suspend
+from ood.snapshots.copying.file_index import FileIndex
 from ood.snapshots.copying.tree_copier import (
     ReadAccess,
     TreeCopier,
@@ -31,7 +33,7 @@ from ood.snapshots.copying.tree_copier import (
     UnreadableFilesError,
     check_sqlite_copies,
 )
-from ood.snapshots.copying.unchanged_files import FileIndex, ReusableFiles
+from ood.snapshots.copying.unchanged_files import ReusableFiles
 from ood.snapshots.replaceable_directory import open_app_directory
 from ood.system import live_copy
 from tests.support.ood import wait_until
@@ -54,12 +56,16 @@ def copy_tree(
     ahead: bool = False,
 ) -> EarlierCopy:
     """Make a copy, or bring it up to date."""
-    shared = ReusableFiles([earlier.directory] if earlier else [])
-    work = TreeCopier(reader, earlier=shared, before=FileIndex.read(str(target)), ahead=ahead)
     target.mkdir(exist_ok=True)
-    with open_app_directory(str(source)) as directory:
+    with (
+        FileIndex.edit(str(target)) as index,
+        closing(ReusableFiles([earlier.directory] if earlier else [])) as shared,
+        open_app_directory(str(source)) as directory,
+    ):
+        work = TreeCopier(reader, earlier=shared, index=index, ahead=ahead)
         work.copy(directory, str(target), str(source))
-    work.index.write(str(target))
+        index.commit()
+        index.publish(str(target))
     return EarlierCopy(str(target), work.summary)
 
 
@@ -297,6 +303,36 @@ def content(top: Path) -> dict[str, object]:
     return found
 
 
+def tick(top: Path) -> None:
+    """Wait until the kernel's coarse clock gives a change another ctime."""
+    top.touch()
+    before = top.stat().st_ctime_ns
+    while top.stat().st_ctime_ns == before:
+        top.touch()
+
+
+def change_at_random(random: Random, site: Path) -> None:
+    for _ in range(12):
+        one, other = (site.joinpath(*random.choices("abc", k=random.randint(1, 2))) for _ in "12")
+        action, *arguments = random.choice(
+            [
+                *[(one.write_text, random.choice("xy"))] * 3,
+                (os.mkdir, one),
+                (os.unlink, one),
+                (shutil.rmtree, one),
+                (os.rename, one, other),
+                (shutil.copy2, one, other),
+                (os.link, os.path.realpath(one), other),
+                (os.symlink, f"{site}/missing/{other.name}", one),
+                (os.chmod, one, random.choice((0o700, 0o755))),
+                (os.utime, one, (1, 1)),
+            ]
+        )
+        with contextlib.suppress(OSError):
+            action(*arguments)
+    tick(site.parent)
+
+
 class DifferenceTests(CopyingCase):
     """A copy that is made ahead, and brought up to date later."""
 
@@ -304,42 +340,12 @@ class DifferenceTests(CopyingCase):
         super().setUp()
         self.patch(live_copy, "CHANGING_SECONDS", 0)
 
-    def tick(self) -> None:
-        """Wait until the kernel's coarse clock gives a change another ctime."""
-        self.top.touch()
-        before = self.top.stat().st_ctime_ns
-        while self.top.stat().st_ctime_ns == before:
-            self.top.touch()
-
-    def change(self, random: Random) -> None:
-        for _ in range(12):
-            one, other = (
-                self.site.joinpath(*random.choices("abc", k=random.randint(1, 2))) for _ in "12"
-            )
-            action, *arguments = random.choice(
-                [
-                    *[(one.write_text, random.choice("xy"))] * 3,
-                    (os.mkdir, one),
-                    (os.unlink, one),
-                    (shutil.rmtree, one),
-                    (os.rename, one, other),
-                    (shutil.copy2, one, other),
-                    (os.link, os.path.realpath(one), other),
-                    (os.symlink, f"{self.top}/missing/{other.name}", one),
-                    (os.chmod, one, random.choice((0o700, 0o755))),
-                    (os.utime, one, (1, 1)),
-                ]
-            )
-            with contextlib.suppress(OSError):
-                action(*arguments)
-        self.tick()
-
     def test_copy_equals_the_original_after_any_changes_and_earlier_ones_stay(self) -> None:
         random, earlier, expected = Random(1), None, {}
         for name in map(str, range(60)):
-            self.change(random)
+            change_at_random(random, self.site)
             self.copy(name, earlier, ahead=True)
-            self.change(random)
+            change_at_random(random, self.site)
             earlier = self.copy(name, earlier)
             expected[name] = content(self.site)
             inodes = {path.stat().st_ino for path in self.site.rglob("*") if path.is_file()}
@@ -371,6 +377,35 @@ class DifferenceTests(CopyingCase):
         (self.copies / "1.json").write_text('{"versions": {"a%20b": [1, 2]}}')
         self.copy("2", first)
         self.assertTrue((self.copies / "2/a b").samefile(self.copies / "1/a b"))
+
+    def test_files_of_a_snapshot_with_a_json_index_are_not_read_again(self) -> None:
+        (photo := self.site / "photo").write_text("photo")
+        first, status, copy = self.copy(), photo.stat(), self.copies / "1/photo"
+        copy.write_text("marked")
+        version = [status.st_ino, status.st_dev, status.st_size, status.st_ctime_ns]
+        index = [{"photo": [version, copy.stat().st_ino]}, {}]
+        (self.copies / "1.index").write_text(json.dumps(index))
+        self.copy("2", first)
+        self.assertTrue((self.copies / "2/photo").samefile(copy))
+
+    @skipUnless(os.geteuid() == 0, "only root has read-only releases")
+    def test_packages_may_be_writable_in_one_pass_and_read_only_in_the_next(self) -> None:
+        (package := self.site / "node_modules/left").mkdir(parents=True)
+        os.chown(self.site, 0, SITE)
+        for number, mode in enumerate((0o755, READ_ONLY_MODE, 0o755)):
+            self.site.chmod(mode)
+            for file in package.iterdir():
+                file.unlink()
+            (package / f"{number}.js").touch()
+            self.copy()
+            self.assertEqual(content(self.copies / "1"), content(self.site))
+
+    def test_damaged_index_of_the_earlier_copy_is_ignored(self) -> None:
+        (self.site / "photo").write_text("photo")
+        first = self.copy()
+        (self.copies / "1.index").write_bytes(SQLITE_HEADER + b"and no more" * 1000)
+        self.copy("2", first)
+        self.assertEqual(content(self.copies / "2"), content(self.site))
 
     def test_rows_that_only_the_log_has_got_since_are_included(self) -> None:
         file = self.site / "notes.db"

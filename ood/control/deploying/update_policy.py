@@ -119,6 +119,7 @@ class UpdateSnapshotPolicy:
         """
         if self._is_due(risk):
             announce()
+            await self.copy_ahead(risk)  # however late, it begins with the last snapshot's files
             # Until its end is known, as after a power failure, the update counts as failed.
             self._occasion = self._snapshots.occasion(
                 "the unfinished update", apps=self._wanted, kind=FAILED

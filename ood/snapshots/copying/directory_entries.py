@@ -4,12 +4,19 @@ from __future__ import annotations
 
 import os
 import stat
+from collections.abc import Collection, Iterable
 from contextlib import nullcontext
 from dataclasses import dataclass
+from threading import Event
 from typing import NamedTuple
 
 from ood.common import userfiles
 from ood.snapshots.copying import sqlite
+from ood.system.programs.child import check_interrupted
+
+_DATABASE_ENDS = tuple(
+    os.fsencode(f"{end}/") for end in (*sqlite.SIDECAR_SUFFIXES, "/CURRENT", "/data.mdb")
+)
 
 
 class DirectoryListing(NamedTuple):
@@ -17,6 +24,7 @@ class DirectoryListing(NamedTuple):
 
     :ivar source: the open directory; ``target`` is the path of its copy.
     :ivar prefix: the directory's path in the copied tree, with a trailing slash; empty at the top.
+    :ivar names: its entries, except for those that are known to be unchanged.
     :ivar grouped: SQLite databases and their -wal, -shm or -journal files, which are copied
         together.
     :ivar done: the names that need no more work.
@@ -30,14 +38,21 @@ class DirectoryListing(NamedTuple):
     done: set[str]
 
     @classmethod
-    def read(cls, source: int, target: str, prefix: str, done: set[str]) -> DirectoryListing:
-        names = frozenset(os.listdir(source))
+    def of(
+        cls, source: int, target: str, prefix: str, names: Iterable[str], done: set[str]
+    ) -> DirectoryListing:
+        names = frozenset(names)
         sidecars = [name for name in names if name.endswith(sqlite.SIDECAR_SUFFIXES)]
         grouped = frozenset((*sidecars, *(name.rpartition("-")[0] for name in sidecars)))
         return cls(source, target, prefix, names, grouped, done)
 
     def reread(self) -> DirectoryListing:
-        return self.read(self.source, self.target, self.prefix, self.done)
+        def is_unchanged(name: str) -> bool:
+            return name not in self.done and os.path.lexists(f"{self.target}/{name}")
+
+        with os.scandir(self.source) as entries:
+            names = (entry.name for entry in entries if not is_unchanged(entry.name))
+            return self.of(self.source, self.target, self.prefix, names, self.done)
 
 
 @dataclass(slots=True)
@@ -84,6 +99,31 @@ def open_entry(
     except OSError:
         os.close(fd)
         raise
+
+
+def is_multifile_database(names: Collection[str]) -> bool:
+    """Whether a directory contains a database whose files must be copied at the same moment.
+
+    :param names: names in the directory; detects LevelDB, RocksDB and LMDB.
+    """
+    logged = "CURRENT" in names and any(name.startswith("MANIFEST-") for name in names)
+    return logged or "data.mdb" in names
+
+
+def may_have_database(joined: bytes) -> bool:
+    """Whether names, separated by slashes, suggest such a database, or SQLite's sidecar files."""
+    return any(map((b"/%b/" % joined).__contains__, _DATABASE_ENDS))
+
+
+def remove_entry(path: str, interrupt: Event) -> bool:
+    """Remove an entry of a copy; return whether it was a directory."""
+    try:
+        os.unlink(path)
+    except IsADirectoryError:
+        userfiles.remove_tree(path, interrupt)
+        check_interrupted(interrupt)
+        return True
+    return False
 
 
 def lstat_or_none(directory: int, name: str) -> os.stat_result | None:

@@ -24,17 +24,15 @@ from ood.snapshots.copying.directory_entries import (
     open_entry,
     printable_path,
 )
+from ood.snapshots.copying.file_index import FileIndex, FileRecord, version_to_record
+from ood.snapshots.copying.metadata import Owner, copy_metadata
 from ood.snapshots.copying.sqlite import DamagedDatabaseError, UnreadableDatabaseError
 from ood.snapshots.copying.suspend import suspend_processes
-from ood.snapshots.copying.unchanged_files import FileIndex, ReusableFiles, version_to_record
+from ood.snapshots.copying.unchanged_files import ReusableFiles
 from ood.system.elf import is_program
 from ood.system.filecopy import link_open_file
 from ood.system.live_copy import CHANGING_SECONDS, NEW_FILE_FLAGS, FileCopier, seconds_since
 from ood.system.readonly import is_read_only_file
-
-Owner = tuple[int, int]
-"""IDs of a user and a group."""
-
 
 IDLE_SECONDS = 60.0
 """Time without a write after which a database is copied ahead, as it is unlikely to change."""
@@ -100,7 +98,7 @@ class RegularFileCopier:
     :param reader: the permissions and processes of the app that uses the files; None if only ood's
         user can have changed them, and nobody writes to them.
     :param earlier: an earlier snapshot, from which unchanged files are hard-linked.
-    :param before: the index of what the target contains already.
+    :param index: the index of the target, which is kept up to date.
     :param interrupt: set to interrupt copying.
     :param owner: returns the new owner and group of a file.
     :param spent: whether the original files may be moved into the copy, because they aren't needed
@@ -109,6 +107,7 @@ class RegularFileCopier:
     :param excluded: relative paths to skip, unless they are symlinks.
     :param ahead: whether this is a preliminary pass, which must not disturb the app. It skips
         databases that are in use, and leaves half of the free space to the build.
+    :param is_cut_short: whether such a pass should leave the remaining directories to the next.
     :param is_stored: whether a file with this path and status is saved elsewhere, and is skipped.
     :param written: called with each file and directory that has to be synced.
     """
@@ -118,24 +117,26 @@ class RegularFileCopier:
         reader: ReadAccess | None,
         *,
         earlier: ReusableFiles | None = None,
-        before: FileIndex | None = None,
+        index: FileIndex | None = None,
         interrupt: Event | None = None,
         owner: Callable[[int, int], Owner] = same_owner,
         spent: bool = False,
         left_out: Collection[str] = (),
         excluded: Collection[str] = (),
         ahead: bool = False,
+        is_cut_short: Callable[[], bool] = lambda: False,
         is_stored: Callable[[str, os.stat_result], bool] | None = None,
         written: Callable[[str], None] = lambda _: None,
         meter: ProgressMeter | None = None,
     ) -> None:
-        self.summary, self.index = TreeSummary(), FileIndex()
+        self.summary = TreeSummary()
         self._reader = reader
-        self._earlier, self._before = earlier or ReusableFiles(), before or FileIndex()
+        self._earlier, self._index = earlier or ReusableFiles(), index or FileIndex()
+        self._databases: dict[str, tuple[str, bool]] = {}  # checksum, and whether SQLite copied it
         self._owner = owner
         self._spent = spent and reader is None  # an app could swap a file before it is linked
         self._left_out, self._excluded = left_out, excluded
-        self._ahead = ahead
+        self._ahead, self._is_cut_short = ahead, is_cut_short
         self._is_stored = is_stored
         self._written = written
         self._meter = meter or ProgressMeter("")
@@ -177,7 +178,8 @@ class RegularFileCopier:
         inode = self._earlier.link_equal(source, status, entry.path, target)
         if inode is None:
             status, inode = self._copy_content(source, target, status)
-        self.index.files[entry.path] = version, inode
+        if self._reader is not None:
+            self._index.add(FileRecord(entry.path, entry.status.st_ino, version, inode))
         self._count(entry.directory, entry.name, status, target)
 
     def _database(self, entry: OpenEntry, source: int, target: str, *, is_alone: bool) -> None:
@@ -191,9 +193,10 @@ class RegularFileCopier:
             if self._ahead:
                 return
             self._copy_at_rest(entry, source, target)
+        copied = self._databases[entry.path] = sqlite.digest(target), is_online_copy
         if is_alone and not any(os.path.lexists(target + end) for end in sqlite.SIDECAR_SUFFIXES):
-            self.index.files[entry.path] = version, os.lstat(target).st_ino
-        self.index.databases[entry.path] = sqlite.digest(target), is_online_copy
+            inode = os.lstat(target).st_ino
+            self._index.add(FileRecord(entry.path, status.st_ino, version, inode, *copied))
         self._count(entry.directory, entry.name, status, None)
 
     def _copy_content(
@@ -292,17 +295,8 @@ class RegularFileCopier:
     def _copy_metadata(self, target: str | int, status: os.stat_result) -> None:
         """Give ``target`` the owner, mode and times of the original."""
         self._record_owner(status)
-        is_open = isinstance(target, int)
-        if self._root and status.st_mode & stat.S_ISGID:
-            # Without CAP_FSETID, chmod sets that bit only for root's group; chown then keeps it.
-            os.chown(target, -1, os.getegid(), follow_symlinks=is_open)
-        if not stat.S_ISLNK(status.st_mode):
-            os.chmod(target, _mode(status.st_mode, root=self._root))
-        if self._root:
-            uid, gid = self._owner(status.st_uid, status.st_gid)
-            os.chown(target, uid, gid, follow_symlinks=is_open)
-        times = (status.st_atime_ns, status.st_mtime_ns)
-        os.utime(target, ns=times, follow_symlinks=is_open)
+        owner = self._owner(status.st_uid, status.st_gid) if self._root else None
+        copy_metadata(target, status, owner)
 
     def _record_owner(self, status: os.stat_result) -> None:
         self.summary.users.add(status.st_uid)
@@ -321,7 +315,7 @@ class RegularFileCopier:
         summary.size += status.st_size
         summary.has_programs = summary.has_programs or is_program(name, directory, status.st_mode)
         self._record_owner(status)
-        self._advance(status)
+        self._advance(status.st_size)
         if status.st_nlink > 1 and target is not None:
             self._links[_identity(status)] = target
 
@@ -329,9 +323,9 @@ class RegularFileCopier:
         """Return the copy that a file has under another of its names."""
         return self._links.get(_identity(status)) if status.st_nlink > 1 else None
 
-    def _advance(self, status: os.stat_result) -> None:
-        self._meter.files += 1
-        self._meter.bytes = self._metered = self._metered + status.st_size
+    def _advance(self, size: int, files: int = 1) -> None:
+        self._meter.files += files
+        self._meter.bytes = self._metered = self._metered + size
 
     def _reached(self, offset: int) -> None:
         self._meter.bytes = self._metered + offset
@@ -362,13 +356,3 @@ def _is_database(file: int) -> bool:
 def _identity(status: os.stat_result) -> tuple[int, ...]:
     """Return what hard links have in common; a new file may get the inode of a removed one."""
     return status.st_dev, status.st_ino, status.st_mtime_ns, status.st_size
-
-
-def _mode(mode: int, *, root: bool) -> int:
-    """Return a copy's mode, without the setuid bit.
-
-    Only root can change the content of a directory that its owner has made read-only.
-    """
-    if stat.S_ISDIR(mode):
-        return mode & 0o3777 if root else mode & 0o3777 | 0o700
-    return mode & 0o777

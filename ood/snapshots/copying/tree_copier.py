@@ -17,17 +17,21 @@ from ood.common.atomic import FULL_ERRORS, unreserved_bytes
 from ood.errors import OodError, UnavailableError
 from ood.model.data.persistent_files import PACKAGES
 from ood.snapshots.copying import acls, sqlite
+from ood.snapshots.copying.directory_changes import ChunkRecord, DirectoryChanges
 from ood.snapshots.copying.directory_entries import (
     DirectoryListing,
     OpenEntry,
+    is_multifile_database,
     lstat_or_none,
     open_entry,
     printable_path,
+    remove_entry,
 )
+from ood.snapshots.copying.file_index import FileRecord, version_of
+from ood.snapshots.copying.metadata import Owner, comparable_metadata
 from ood.snapshots.copying.outside_links import outside_link_target
-from ood.snapshots.copying.regular_files import Owner, ReadAccess, RegularFileCopier, TreeSummary
+from ood.snapshots.copying.regular_files import ReadAccess, RegularFileCopier, TreeSummary
 from ood.snapshots.copying.sqlite import DamagedDatabaseError
-from ood.snapshots.copying.unchanged_files import FileIndex, comparable_metadata, version_of
 from ood.system.programs.child import check_interrupted
 
 __all__ = ["Owner", "ReadAccess", "TreeCopier", "TreeSummary"]
@@ -78,20 +82,20 @@ class TreeCopier(RegularFileCopier):
         self._read_only_for = (
             top.st_gid if is_kept and userfiles.is_read_only_release(top) else None
         )
-        self._earlier.begin_tree()
-        if self._reader is not None and not self._ahead:
+        self._earlier.begin_tree(self._index)
+        if self._reader is not None:
             self.summary.acls = {}
             self._record_acls(source, "", ["."])
         try:
             if self._ahead:
                 self._files.spared = max(unreserved_bytes(os.statvfs(target)), 0) / 2
-            self._directory(source, target, "", os.listdir(target))
+            self._directory(source, target, "", is_new=True)
         except OSError as error:
             if error.errno in FULL_ERRORS:
                 reason = f"there isn't enough disk space to copy {shown}"
                 raise NoRoomError(reason, "free some space, then try again", 0) from None
             raise UnreadableFilesError(f"{shown} can't be copied: {error}") from None
-        for path, (digest, is_online_copy) in self.index.databases.items():
+        for path, (digest, is_online_copy) in self._databases.items():
             self.summary.digests[quote_path(path)] = digest
             if is_online_copy:
                 self.summary.databases[quote_path(path)] = {}
@@ -103,48 +107,97 @@ class TreeCopier(RegularFileCopier):
                 f"in {shown} {named}", "remove them, or make the app's user their owner"
             )
 
-    def _directory(self, source: int, target: str, path: str, held: Collection[str] = ()) -> None:
+    def _directory(self, source: int, target: str, path: str, *, is_new: bool) -> None:
         """Copy the content of a directory, then its owner, mode and times.
 
-        :param held: the names that ``target`` has from an earlier pass.
+        :param is_new: whether ``target`` may have just been created.
         """
         if path.count("/") > DEPTH_MAX:
             self._problem(path, "directories are nested too deeply")
             return
-        listing = DirectoryListing.read(
-            source, target, f"{path}/" if path else "", set(self._left_out)
-        )
-        outdated = [name for name in held if not self._keep(listing, name)]
-        for name in outdated:
-            self._remove(f"{target}/{name}")
-        is_changed = not held or bool(outdated) or not listing.names <= listing.done
+        if self._is_cut_short():
+            self._written(target)
+            return
+        prefix = f"{path}/" if path else ""
+        self._earlier.begin_directory(prefix)
+        changes = self._find_changes(source, target, prefix)
+        listing = DirectoryListing.of(source, target, prefix, changes.names, set(self._left_out))
+        is_changed = self._remove_outdated(listing, changes.held) or is_new
+        is_changed = is_changed or not listing.names <= listing.done
         seen = listing.names
         for _ in range(LISTINGS_MAX):
             if self._copy_entries(listing):
                 break
             listing = listing.reread()
             seen |= listing.names
-        if self._reader is not None and not self._ahead and is_multifile_database(seen):
+        is_database = self._reader is not None and not self._ahead and is_multifile_database(seen)
+        if is_database:
             is_changed = True
             with self._app_paused():
-                self._refresh(listing.reread())
-        self._record_acls(source, listing.prefix, seen)
+                self._refresh(listing)
+        self._record_acls(source, prefix, seen)
+        changes.record(listing.done, self._is_plain)
+        if is_database:  # it may have appeared since the first listing
+            self._index.remove_chunks(prefix)
         status = os.fstat(source)
         self._record_owner(status)
         if is_changed or comparable_metadata(os.lstat(target)) != comparable_metadata(status):
             self._copy_metadata(target, status)
             self._written(target)
 
+    def _find_changes(self, source: int, target: str, prefix: str) -> DirectoryChanges:
+        changes = DirectoryChanges(self._index, source, target, prefix)
+        are_packages = self._reader is not None and self._are_packages(prefix)
+        if are_packages:
+            self._index.remove_chunks(prefix)  # from when the release was writable
+        if are_packages or self._reader is None or self._is_stored:
+            changes.list_all()
+            return changes
+        excluded = [path.removeprefix(prefix) for path in self._excluded if path.startswith(prefix)]
+        for chunk in changes.find_unchanged(excluded, ahead=self._ahead):
+            check_interrupted(self._interrupt)
+            self._count_chunk(chunk)
+        return changes
+
+    def _count_chunk(self, chunk: ChunkRecord) -> None:
+        summary = self.summary
+        summary.files += chunk.files
+        summary.size += chunk.size
+        summary.users |= chunk.users
+        summary.groups |= chunk.groups
+        summary.has_programs |= chunk.has_programs
+        self._advance(chunk.size, chunk.files)
+
+    def _is_plain(self, path: str) -> bool:
+        has_acl = self.summary.acls and quote_path(path) in self.summary.acls
+        return not has_acl and path not in self._databases
+
+    def _are_packages(self, prefix: str) -> bool:
+        """Whether a directory has read-only packages, which are many, and have no ACLs."""
+        return self._read_only_for is not None and f"{PACKAGES}/" in prefix
+
     def _record_acls(self, directory: int, prefix: str, names: Iterable[str]) -> None:
         summary = self.summary
-        are_packages = self._read_only_for is not None and f"{PACKAGES}/" in prefix
-        if summary.acls is None or are_packages:  # these are many, and ood has set their modes
+        if summary.acls is None or self._are_packages(prefix):
             return
         for name in names:
             if found := acls.read_acls(f"/proc/self/fd/{directory}/{name}"):
                 summary.acls[quote_path(prefix + name)] = found
                 summary.users |= acls.named_ids(found, acls.USER)
                 summary.groups |= acls.named_ids(found, acls.GROUP)
+
+    def _remove_outdated(self, listing: DirectoryListing, held: Iterable[str]) -> bool:
+        """Keep or remove entries from an earlier pass; return whether any was removed."""
+        has_removed = False
+        # Those that are gone come first: a subdirectory may need their files.
+        for name in sorted(held, key=listing.names.__contains__):
+            if not self._keep(listing, name):
+                has_removed = True
+                if remove_entry(f"{listing.target}/{name}", self._interrupt):
+                    self._index.remove_directory(listing.prefix + name)
+                else:
+                    self._index.remove_file(listing.prefix + name)
+        return has_removed
 
     def _keep(self, listing: DirectoryListing, name: str) -> bool:
         """Keep an entry from an earlier pass if it is still right; return whether it is."""
@@ -168,12 +221,11 @@ class TreeCopier(RegularFileCopier):
         path, target = listing.prefix + name, f"{listing.target}/{name}"
         if (first := self._first_link(status)) is not None:
             return os.path.samestat(os.lstat(first), os.lstat(target))
-        if (record := self._before.files.get(path)) is not None:
-            if record[0] != version_of(status) or not self._earlier.claim(record[1], status.st_ino):
+        if not (self._is_read_only(status) and os.path.samestat(status, os.lstat(target))):
+            record = self._index.at(path)
+            if record is None or record.version != version_of(status):
                 return False
-            self._inherit(listing, name, self._before, path)
-        elif not (self._is_read_only(status) and os.path.samestat(status, os.lstat(target))):
-            return False
+            self._inherit(listing, name, record)
         self._count(listing.source, name, status, target)
         return True
 
@@ -188,13 +240,6 @@ class TreeCopier(RegularFileCopier):
         self._record_link(entry)
         self._record_owner(status)
         return os.readlink(target) == os.readlink("", dir_fd=entry.fd)
-
-    def _remove(self, target: str) -> None:
-        try:
-            os.unlink(target)
-        except IsADirectoryError:
-            userfiles.remove_tree(target, self._interrupt)
-            check_interrupted(self._interrupt)
 
     def _copy_entries(self, listing: DirectoryListing) -> bool:
         """Copy the entries that aren't done.
@@ -231,24 +276,24 @@ class TreeCopier(RegularFileCopier):
             and self._is_stored(path, status)
         ):
             self._record_owner(status)
-            self._advance(status)
+            self._advance(status.st_size)
             return True
-        if (found := self._earlier.link_unchanged(status, target)) is None:
+        if (record := self._earlier.link_unchanged(status, target)) is None:
             return False
-        self._inherit(listing, name, *found)
+        self._index.add(record._replace(path=path))
+        self._inherit(listing, name, record)
         self._count(listing.source, name, status, target)
         return True
 
-    def _inherit(self, listing: DirectoryListing, name: str, index: FileIndex, path: str) -> None:
-        """Take over what another index says about the file that it has at ``path``."""
-        self.index.files[listing.prefix + name] = index.files[path]
-        if path in index.databases:
-            self.index.databases[listing.prefix + name] = index.databases[path]
+    def _inherit(self, listing: DirectoryListing, name: str, record: FileRecord) -> None:
+        """Take over the checksum of an unchanged database."""
+        if record.digest:
+            self._databases[listing.prefix + name] = record.digest, record.is_online_copy
             listing.done.update(name + end for end in sqlite.SIDECAR_SUFFIXES)  # any would be newer
 
     def _refresh(self, listing: DirectoryListing) -> None:
         """Recopy a directory's files that have changed since, while the app is paused."""
-        removed, databases = set(), self.index.databases
+        removed, databases = set(), self._databases
         for name in os.listdir(listing.target):
             path, target = listing.prefix + name, f"{listing.target}/{name}"
             copy, status = os.lstat(target), lstat_or_none(listing.source, name)
@@ -256,17 +301,19 @@ class TreeCopier(RegularFileCopier):
                 continue
             if name.endswith(sqlite.SIDECAR_SUFFIXES) and path.rpartition("-")[0] in databases:
                 continue
-            version, _ = self.index.files.get(path, (None, 0))
-            if status and (version == version_of(status) or os.path.samestat(status, copy)):
+            record = self._index.at(path)
+            is_same_version = status and record and record.version == version_of(status)
+            if is_same_version or (status and os.path.samestat(status, copy)):
                 continue
             os.unlink(target)
             removed.add(target)
             listing.done.discard(name)
-            if self.index.files.pop(path, None):
+            if record is not None:
+                self._index.remove_file(path)
                 self.summary.files -= 1
                 self.summary.size -= copy.st_size
         self._links = {file: copy for file, copy in self._links.items() if copy not in removed}
-        self._copy_entries(listing)
+        self._copy_entries(listing.reread())
 
     def _entry(self, entry: OpenEntry, target: str) -> Collection[str]:
         """Copy an entry of any type; return the names of other entries that this covers."""
@@ -295,7 +342,7 @@ class TreeCopier(RegularFileCopier):
         try:
             if not exists:
                 os.mkdir(target, 0o700)
-            self._directory(source, target, entry.path, os.listdir(target) if exists else ())
+            self._directory(source, target, entry.path, is_new=not exists)
         finally:
             os.close(source)
         return True
@@ -345,12 +392,3 @@ def saved_acls(recorded: TreeSummary, owner: Callable[[int, int], Owner]) -> dic
 def quote_path(path: str) -> str:
     """Quote a path, which may contain arbitrary bytes, for JSON."""
     return quote_from_bytes(os.fsencode(path))
-
-
-def is_multifile_database(names: Collection[str]) -> bool:
-    """Whether a directory contains a database whose files must be copied at the same moment.
-
-    :param names: names in the directory; detects LevelDB, RocksDB and LMDB.
-    """
-    logged = "CURRENT" in names and any(name.startswith("MANIFEST-") for name in names)
-    return logged or "data.mdb" in names

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
@@ -23,6 +23,8 @@ from ood.common.userfiles import DIRECTORY_FLAGS, remove_tree
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import STAGING
 from ood.snapshots.copying.backed_up_files import BackedUpFiles
+from ood.snapshots.copying.file_index import INDEX, UNFINISHED, FileIndex
+from ood.snapshots.copying.mirror import mirror_trees
 from ood.snapshots.copying.regular_files import same_owner
 from ood.snapshots.copying.tree_copier import (
     DEPTH_MAX,
@@ -33,16 +35,18 @@ from ood.snapshots.copying.tree_copier import (
     TreeCopier,
     TreeSummary,
 )
-from ood.snapshots.copying.unchanged_files import INDEX, FileIndex, ReusableFiles
+from ood.snapshots.copying.unchanged_files import ReusableFiles
 from ood.system.filecopy import SyncBatch
 from ood.system.programs.child import Work, run_in_child
 
 SMALL_ENTRIES_MAX = 2000
 """Entries that are handled without a child process, whose start would take as long."""
-SMALL_INDEX_BYTES_MAX = 300_000
-"""Size of the index of that many files."""
+SMALL_INDEX_BYTES_MAX = 1_000_000
+"""Size of the earlier and the new index of that many files."""
 ESTIMATE_AFTER_SECONDS = 4.0
 """Duration from which the time left is worth a walk of its own."""
+DUE = "due"
+"""A file in the target that ends a preliminary pass early, because the final one is waiting."""
 
 T = TypeVar("T")
 
@@ -92,39 +96,46 @@ class SaveTreesJob:
         return _run(self._save, sources, interrupt, meter, is_large=is_large)
 
     def _save(self, interrupt: Event, meter: ProgressMeter) -> list[SkippedFilesError]:
-        earlier, unsynced = ReusableFiles(self.earlier), SyncBatch(self.target)
-        skipped, indexes = [], {}
-        for tree in self.trees:
-            copy = str(self.target / tree.name)
-            os.makedirs(copy, 0o700, exist_ok=True)
-            before = FileIndex.read(copy)
-            Path(copy + INDEX).unlink(missing_ok=True)
-            with BackedUpFiles(self.stored, tree.name, self.target) as stored:
-                work = TreeCopier(
-                    tree.reader,
-                    earlier=earlier,
-                    before=before,
-                    interrupt=interrupt,
-                    left_out=(STAGING,),  # at any depth: another app may be inside this one
-                    excluded=tree.excluded,
-                    ahead=self.ahead,
-                    is_stored=stored.take if self.stored else None,
-                    written=unsynced.add,
-                    meter=meter,
-                )
-                try:
-                    work.copy(tree.source, copy, tree.shown)
-                except SkippedFilesError as error:
-                    skipped.append(error)
-                except NoRoomError as error:
-                    error.needed = 0 if self.stored or self.ahead else self._growth()
-                    raise
-            replace_file(Path(f"{copy}.json"), msgspec.json.encode(work.summary), durable=False)
-            indexes[copy] = work.index
-        if self.stored is None:
-            unsynced.sync()
-            for copy, index in indexes.items():
-                index.write(copy)
+        unsynced, skipped = SyncBatch(self.target), []
+        copies = [str(self.target / tree.name) for tree in self.trees]
+        with ExitStack() as stack:
+            indexes = [stack.enter_context(FileIndex.edit(copy)) for copy in copies]
+            earlier = stack.enter_context(closing(ReusableFiles(self.earlier, indexes)))
+            copier = partial(
+                TreeCopier, earlier=earlier, interrupt=interrupt, written=unsynced.add, meter=meter
+            )
+            for tree, copy, index in zip(self.trees, copies, indexes, strict=True):
+                skipped += self._save_tree(tree, copy, partial(copier, index=index))
+                index.commit()
+                unsynced.add(copy + UNFINISHED)
+            if self.stored is None:
+                unsynced.sync()
+                for copy in copies:
+                    FileIndex.publish(copy)
+        return skipped
+
+    def _save_tree(
+        self, tree: LiveTree, copy: str, copier: Callable[..., TreeCopier]
+    ) -> list[SkippedFilesError]:
+        os.makedirs(copy, 0o700, exist_ok=True)
+        skipped, due = [], str(self.target / DUE)
+        with BackedUpFiles(self.stored, tree.name, self.target) as stored:
+            work = copier(
+                tree.reader,
+                left_out=(STAGING,),  # at any depth: another app may be inside this one
+                excluded=tree.excluded,
+                ahead=self.ahead,
+                is_cut_short=lambda: self.ahead and os.access(due, os.F_OK),
+                is_stored=stored.take if self.stored else None,
+            )
+            try:
+                work.copy(tree.source, copy, tree.shown)
+            except SkippedFilesError as error:
+                skipped.append(error)
+            except NoRoomError as error:
+                error.needed = 0 if self.stored or self.ahead else self._growth()
+                raise
+        replace_file(Path(f"{copy}.json"), msgspec.json.encode(work.summary), durable=False)
         return skipped
 
     def _growth(self) -> int:
@@ -172,6 +183,11 @@ def _copy(
     work = copier(interrupt=interrupt, meter=meter)
     work.copy(*places)
     return work.summary
+
+
+def mirror(snapshot: Path, draft: Path, trees: Collection[str], interrupt: Event) -> None:
+    """Give a draft hard links to a snapshot's files; see :func:`mirror_trees`."""
+    run_in_child(partial(mirror_trees, snapshot, draft, trees), interrupt, ProgressMeter(""))
 
 
 def remove(path: Path | str, interrupt: Event, fds: Collection[int] = ()) -> None:

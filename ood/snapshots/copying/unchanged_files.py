@@ -1,80 +1,16 @@
-"""Finds the files of which a copy exists already, so that they are neither read nor stored again.
-
-A file is unchanged if its inode, ctime and size are, wherever it has moved. The mtime proves
-nothing, because programs can set it: npm gives all unpacked files the same one.
-"""
+"""Finds files of which an earlier snapshot has a copy, so that they aren't stored again."""
 
 from __future__ import annotations
 
-import json
 import os
-from collections.abc import Sequence
+import sqlite3
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
 from functools import cached_property
-from pathlib import Path
-from urllib.parse import unquote_to_bytes
 
-import msgspec
-
-from ood.common.atomic import replace_file
+from ood.snapshots.copying.file_index import FileIndex, FileRecord, version_of
+from ood.snapshots.copying.metadata import comparable_metadata
 from ood.system.filecopy import have_same_content, link_open_file
-from ood.system.live_copy import is_recent_timestamp
-
-INDEX = ".index"
-"""Suffix of the file beside the copy of a tree that holds its index."""
-
-Version = list[int]
-"""Inode, device, size and ctime of an original. Only the inode if no later status may match it."""
-IndexRecord = tuple[Version, int]
-"""The version of an original, and the inode of its copy."""
-
-
-def version_of(status: os.stat_result) -> Version:
-    """Return a file's inode, device, size and ctime, which show whether it has changed."""
-    return [status.st_ino, status.st_dev, status.st_size, status.st_ctime_ns]
-
-
-def version_to_record(status: os.stat_result) -> Version:
-    """Return the fingerprint by which a later snapshot recognises a file as unchanged.
-
-    A file that has only just changed gets one that never matches.
-    """
-    return [status.st_ino] if is_recent_timestamp(status.st_ctime) else version_of(status)
-
-
-@dataclass
-class FileIndex:
-    """An index of a copied tree's files, with the version of each original.
-
-    The next snapshot uses it to skip unchanged files. Losing it only costs time and space.
-
-    :ivar files: by path, the original's fingerprint and the copy's inode. Read-only files are
-        omitted, as are all but one name of a hard-linked file.
-    :ivar databases: by path, the checksum of a database, and whether SQLite has made the copy.
-    """
-
-    files: dict[str, IndexRecord] = field(default_factory=dict)
-    databases: dict[str, tuple[str, bool]] = field(default_factory=dict)
-
-    @classmethod
-    def read(cls, copy: str) -> FileIndex:
-        # msgspec is faster, but only json preserves names that aren't UTF-8.
-        for decode in (msgspec.json.decode, json.loads):  # noqa: TID251 - our record
-            with suppress(OSError, ValueError, msgspec.DecodeError):
-                return cls(*decode(Path(copy + INDEX).read_bytes()))
-        with suppress(OSError, ValueError, KeyError):  # older snapshots have this instead
-            old = json.loads(Path(f"{copy}.json").read_bytes())["versions"]  # noqa: TID251
-            return cls({os.fsdecode(unquote_to_bytes(key)): (old[key][:1], 0) for key in old})
-        return cls()
-
-    def write(self, copy: str) -> None:
-        """Store the index. The files must be on disk, because it vouches for them after a crash."""
-        try:
-            text = msgspec.json.encode([self.files, self.databases])
-        except UnicodeEncodeError:
-            text = json.dumps([self.files, self.databases]).encode()
-        replace_file(Path(copy + INDEX), text, durable=False)
 
 
 class ReusableFiles:
@@ -83,78 +19,82 @@ class ReusableFiles:
     That snapshot may be removed at any time.
 
     :param trees: the paths of that snapshot's directory trees.
+    :param filled: the indexes of all trees that get the links.
     """
 
-    def __init__(self, trees: Sequence[str] = ()) -> None:
-        self._trees = trees
+    def __init__(self, trees: Sequence[str] = (), filled: Collection[FileIndex] = ()) -> None:
+        self._trees, self._filled = trees, filled
         self.exist = bool(trees)
-        self._claims: dict[int, tuple[int, int]] = {}
-        self._pass = 0
+        self._current = FileIndex()
+        self._visited: set[str] = set()
 
     @cached_property
     def _indexes(self) -> dict[str, FileIndex]:
-        return {tree: FileIndex.read(tree) for tree in self._trees}
+        return {tree: FileIndex.read(tree) for tree in self._trees if os.path.isdir(tree)}
 
-    @cached_property
-    def _by_inode(self) -> dict[int, tuple[str, str]]:
-        return {
-            version[0]: (tree, path)
-            for tree, index in self._indexes.items()
-            for path, (version, _) in index.files.items()
-        }
+    def close(self) -> None:
+        for index in vars(self).get("_indexes", {}).values():
+            index.close()
 
-    def begin_tree(self) -> None:
-        self._pass += 1
+    def begin_tree(self, index: FileIndex) -> None:
+        self._current, self._visited = index, set()
 
-    def claim(self, copy: int, original: int) -> bool:
+    def begin_directory(self, prefix: str) -> None:
+        if self.exist:
+            self._visited.add(prefix)
+
+    def _claim(self, copy: int, original: int) -> bool:
         """Reserve a copy for an original, both given by inode; return whether it was available.
 
-        If two files shared a copy, a restore would make them hard links of each other.
+        If two files shared a copy, a restore would make them hard links of each other. A directory
+        that has yet to be brought up to date loses its claim: the file has probably moved.
         """
-        other = self._claims.get(copy)
-        if other is not None and (other[0] != original or other[1] == self._pass):
+        others = (index.of_copy(copy) for index in self._filled if index is not self._current)
+        if any(other is not None and other.original != original for other in others):
             return False
-        self._claims[copy] = original, self._pass
+        if (holder := self._current.of_copy(copy)) is not None:
+            prefix = holder.path[: holder.path.rfind("/") + 1]
+            if prefix in self._visited:
+                return False
+            self._current.remove_file(holder.path)
+            self._current.remove_chunks(prefix)
         return True
 
-    def link_unchanged(self, status: os.stat_result, target: str) -> tuple[FileIndex, str] | None:
-        """Hard-link the copy of an unchanged file; return the index that lists it, and its path."""
-        if (found := self._by_inode.get(status.st_ino)) is None:
-            return None
-        tree, path = found
-        version, copy = self._indexes[tree].files[path]
-        if version != version_of(status) or not self.claim(copy, status.st_ino):
-            return None
-        try:
-            os.link(f"{tree}/{path}", target, follow_symlinks=False)
-        except OSError:  # it has too many links, or is gone
-            return None
-        return self._indexes[tree], path
+    def _search(
+        self, find: Callable[[FileIndex], FileRecord | None]
+    ) -> Iterator[tuple[str, FileRecord]]:
+        """Yield the paths and records of the earlier copies that a search finds."""
+        for tree, index in self._indexes.items():
+            with suppress(sqlite3.Error):  # it is damaged, or gone
+                if (record := find(index)) is not None:
+                    yield f"{tree}/{record.path}", record
+
+    def link_unchanged(self, status: os.stat_result, target: str) -> FileRecord | None:
+        """Hard-link the copy of an unchanged file; return its record in the earlier snapshot."""
+        for path, record in self._search(lambda index: index.of_original(status.st_ino)):
+            if record.version == version_of(status) and self._claim(record.copy, status.st_ino):
+                with suppress(OSError):  # it has too many links, or is gone
+                    os.link(path, target, follow_symlinks=False)
+                    return record
+        return None
 
     def link_equal(self, source: int, status: os.stat_result, path: str, target: str) -> int | None:
         """Hard-link a copy with the same content and metadata; return its inode.
 
         This finds a file that was renamed or linked, and a package's file in another release.
         """
-        candidates = [self._by_inode[status.st_ino]] if status.st_ino in self._by_inode else []
-        for tree, index in self._indexes.items():
-            if path in index.files and (tree, path) not in candidates:
-                candidates.append((tree, path))
-        for found in candidates:
-            with suppress(OSError), open("/".join(found), "rb", buffering=0) as file:
+        by_inode = self._search(lambda index: index.of_original(status.st_ino))
+        by_path = self._search(lambda index: index.at(path))
+        for found in dict((*by_inode, *by_path)):
+            with suppress(OSError), open(found, "rb", buffering=0) as file:
                 copy = os.fstat(file.fileno())
                 if (
                     comparable_metadata(copy) == comparable_metadata(status)
                     and copy.st_size == status.st_size
                     and have_same_content(source, file.fileno())
                     and os.fstat(source).st_ctime_ns == status.st_ctime_ns
-                    and self.claim(copy.st_ino, status.st_ino)
+                    and self._claim(copy.st_ino, status.st_ino)
                 ):
                     link_open_file(file.fileno(), target)
                     return copy.st_ino
         return None
-
-
-def comparable_metadata(status: os.stat_result) -> tuple[int, ...]:
-    """Return the mode, owner, group and mtime, which a copy shares with its original."""
-    return status.st_mode, status.st_uid, status.st_gid, status.st_mtime_ns

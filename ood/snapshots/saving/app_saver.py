@@ -38,9 +38,9 @@ from ood.persistent_files import parking
 from ood.persistent_files.release_tree import ensure_manifest
 from ood.snapshots import referenced_files
 from ood.snapshots.app_secrets import AppSecrets
+from ood.snapshots.copying.file_index import INDEX
 from ood.snapshots.copying.tree_copier import NoRoomError, ReadAccess, SkippedFilesError
 from ood.snapshots.copying.tree_jobs import LiveTree, SaveTreesJob
-from ood.snapshots.copying.unchanged_files import INDEX
 from ood.snapshots.interruption import Interruption
 from ood.snapshots.inventory import (
     CWD,

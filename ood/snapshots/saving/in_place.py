@@ -31,7 +31,8 @@ from ood.snapshots.copying.backed_up_files import (
     read_file_list,
     write_file_list,
 )
-from ood.snapshots.copying.tree_copier import DEPTH_MAX, is_multifile_database
+from ood.snapshots.copying.directory_entries import is_multifile_database
+from ood.snapshots.copying.tree_copier import DEPTH_MAX
 from ood.system.elf import is_program
 from ood.system.live_copy import is_recent_timestamp
 from ood.system.nofollow import link_to

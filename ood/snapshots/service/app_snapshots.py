@@ -118,6 +118,7 @@ class AppSnapshots(SnapshotTaker):
                 raise ConflictError(
                     f"a restore of {name} is unfinished", Remedy("see", "ood problems")
                 )
+            await self._snapshots.stop_spare(name)  # the block may move its directory
             yield
 
     async def suspend(self, name: str) -> None:

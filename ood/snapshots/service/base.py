@@ -193,7 +193,8 @@ class SnapshotServiceBase(TaskService):
 
     def stopService(self) -> Deferred[None]:
         """Stop copying; return a Deferred that fires when it has stopped."""
-        jobs = (*self._snapshots.drafts.values(), *self._snapshots.dumps.values())
+        snapshots = self._snapshots
+        jobs = (*snapshots.drafts.values(), *snapshots.spares.values(), *snapshots.dumps.values())
         for event in (self._interrupt, *self._saving.values(), *(job.interrupt for job in jobs)):
             event.set()
         stopped, recovered = super().stopService(), self._recovery.stop()

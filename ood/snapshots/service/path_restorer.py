@@ -21,7 +21,8 @@ from ood.model.document import App
 from ood.model.values import placeholders
 from ood.persistent_files.release_tree import AppFiles, format_paths
 from ood.snapshots.copying import sqlite
-from ood.snapshots.copying.tree_copier import is_multifile_database, quote_path
+from ood.snapshots.copying.directory_entries import is_multifile_database
+from ood.snapshots.copying.tree_copier import quote_path
 from ood.snapshots.inventory import CWD, DATA, RELEASE, app_trees
 from ood.snapshots.restoring.path_swap import PathSwap
 from ood.snapshots.saved_app import OwnerMap, SavedAppDirectory

@@ -1,6 +1,9 @@
 """Takes snapshots so that an update waits as little as possible.
 
 Files are copied into a draft while the release builds, and the snapshot only adds the difference.
+If they are many, that draft begins as a *spare*, which got hard links to the last snapshot's files
+when the last update was over.
+
 A dump may finish in the background. Until it has, the snapshot on disk has a gap in its place, so
 it never passes for whole, however ood ends.
 """
@@ -24,11 +27,12 @@ from ood.common.userfiles import is_directory
 from ood.errors import ConflictError, OodError
 from ood.model.data.dumps import DumpOptions
 from ood.model.data.engines import POSTGRES
-from ood.model.data.snapshots import DataGap, Snapshot, SnapshotOccasion
+from ood.model.data.snapshots import MANUAL, REPLACED, DataGap, Snapshot, SnapshotOccasion
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.snapshots.background_job import SnapshotJob
-from ood.snapshots.inventory import Inventory, borrowed_database_gaps
+from ood.snapshots.copying import tree_jobs
+from ood.snapshots.inventory import TREES, Inventory, borrowed_database_gaps
 from ood.snapshots.restoring.undo_snapshots import describe_pending
 from ood.snapshots.saved_app import SavedAppDirectory, SavedAppInfo
 from ood.snapshots.service.base import SnapshotServiceBase, shielded
@@ -38,6 +42,8 @@ BACKGROUND_DUMPS_MAX = 2
 """Dumps of one app that may run at once: a quick fix needn't wait, but they can't pile up."""
 DUMP_GROWTH_MAX = 2
 """Free space that a background dump needs, relative to the previous dump. It can't be repeated."""
+SPARE_FILES_MIN = 2000
+"""Files from which a spare is worth it: fewer are linked within a few hundredths of a second."""
 
 
 class SnapshotTaker(SnapshotServiceBase):
@@ -63,19 +69,56 @@ class SnapshotTaker(SnapshotServiceBase):
         if name in drafts or not self.running:
             yield
             return
-        job = drafts[name] = SnapshotJob(self._snapshots.draft(name))
+        spare = self._snapshots.take_spare(name)
+        job = drafts[name] = SnapshotJob(spare.saved if spare else self._snapshots.draft(name))
+        if spare is not None:
+            job.interrupt = spare.interrupt
         try:
             with self._snapshots.using(job.saved.path):
-                self._background.run(f"copying {name}", job.run(self._copy_ahead(name, job)))
+                work = self._copy_ahead(name, job, spare)
+                self._background.run(f"copying {name}", job.run(work))
                 yield
         finally:
             try:
                 await job.stop()
             finally:
                 del drafts[name]
-                self._snapshots.discard(job.saved.path)
+                is_unused = any(job.saved.tree(tree).exists() for tree in TREES)
+                if is_unused and (snapshot := self._needing_spare(name)):
+                    self._begin_spare(snapshot, job.saved)
+                else:
+                    self._snapshots.discard(job.saved.path)
 
-    async def _copy_ahead(self, name: str, job: SnapshotJob) -> None:
+    def _needing_spare(self, name: str) -> SavedAppDirectory | None:
+        """Return an app's newest snapshot, if the app should get a spare of it."""
+        if not self.running or self._snapshots.has_spare(name):
+            return None
+        newest = self._snapshots.newest_files(name)
+        return newest if newest and newest.read_info().files >= SPARE_FILES_MIN else None
+
+    def _begin_spare(self, snapshot: SavedAppDirectory, draft: SavedAppDirectory) -> None:
+        job = self._snapshots.spares[snapshot.path] = SnapshotJob(draft)
+        # It outlives the command, as a dump does.
+        Context().run(
+            self._background.run, f"linking {snapshot.path}", job.run(self._link(snapshot, job))
+        )
+
+    async def _link(self, snapshot: SavedAppDirectory, job: SnapshotJob) -> None:
+        try:
+            with self._snapshots.using(job.saved.path):
+                await self._in_thread(
+                    tree_jobs.mirror, snapshot.path, job.saved.path, TREES, job.interrupt
+                )
+            snapshot.read_info()  # it is whole unless its removal has begun
+            job.set_ready()
+        except (OodError, OSError):  # the next update links the files itself
+            self._snapshots.discard_spare(snapshot.path)
+
+    async def _copy_ahead(self, name: str, job: SnapshotJob, spare: SnapshotJob | None) -> None:
+        if spare is not None:
+            await spare.ended()
+            if not spare.is_ready:
+                return
         try:
             app = self._store.document.app(name)
             await self._saver.write_trees(
@@ -102,8 +145,9 @@ class SnapshotTaker(SnapshotServiceBase):
         whole: bool = True,
         wait: bool = True,
     ) -> Snapshot:
-        if name in self._snapshots.drafts:
-            await self._snapshots.drafts[name].ended()
+        if (job := self._snapshots.drafts.get(name)) is not None:
+            self._snapshots.cut_short(job.saved)
+            await job.ended()
         wait = wait or bool((deleted or self._store.document.app(name)).wait_for_dump)
         self._interrupt_backup(name)
         async with self._locked(name, dumps_max=0 if wait else BACKGROUND_DUMPS_MAX - 1):
@@ -250,6 +294,9 @@ class SnapshotTaker(SnapshotServiceBase):
     async def conclude(self, name: str, occasion: SnapshotOccasion) -> None:
         async with self._locks[name]:
             self._snapshots.label(self._snapshots.find(name, occasion.name), occasion)
+            is_update = occasion.kind not in {MANUAL, REPLACED}
+            if is_update and (snapshot := self._needing_spare(name)):
+                self._begin_spare(snapshot, self._snapshots.recycle(name))
             self._snapshots.prune(name)
 
     def mark_next_doubtful(self, app: str) -> None:
@@ -262,6 +309,8 @@ class SnapshotTaker(SnapshotServiceBase):
         if path in self._snapshots.dumps:
             await self._snapshots.dumps[path].stop()
             self._require_unused(app, path)
+        self._snapshots.discard_spare(path)
+        self._snapshots.discard_drafts(app)
         self._snapshots.invalidate(path)
         await self._in_thread(self._snapshots.remove, path)
         if (work := self._undos.pending.read(app)) and work.copy == str(path):
