@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterable
 from functools import cached_property
 
 from ood.model.data.persistent_files import MANIFESTS, PACKAGES
@@ -26,6 +27,8 @@ ASSETS = frozenset({"assets", "media", "public", "static", "upload", "uploads"})
 SETTINGS = "config"
 """Directory from which frameworks load scripts, even if the release has none there."""
 
+_REQUIRED = LOADABLE | {".json"}
+_INDEXES = MODULES | {".json"}
 _CONFIGURATION = re.compile(
     "|".join(
         (
@@ -61,50 +64,44 @@ class CodeLoadPaths:
         self._shipped = shipped
 
     @cached_property
-    def _index(self) -> _Index:
-        """The index of the release's modules.
+    def _held(self) -> set[str]:
+        return directories_with_files(self._shipped)
 
-        Built on demand: it covers all packages, and most releases have nothing to judge.
-        """
-        return _Index(self._shipped)
+    @cached_property
+    def _with_code(self) -> set[str]:
+        """The directories above scripts and package manifests."""
+        ends = (*LOADABLE, "/package.json")
+        return directories_with_files(path for path in self._shipped if path.endswith(ends))
+
+    def _has(self, stem: str, suffixes: Iterable[str]) -> bool:
+        return any(stem + suffix in self._shipped for suffix in suffixes)
+
+    def _is_package(self, path: str, suffixes: Iterable[str]) -> bool:
+        """Whether ``path`` is a directory with a manifest, or an index with one of ``suffixes``."""
+        if path not in self._held:
+            return False
+        return f"{path}/package.json" in self._shipped or self._has(f"{path}/index", suffixes)
+
+    def _is_module(self, path: str) -> bool:
+        """Whether ``require`` finds something at a path without a suffix."""
+        return self._has(path, _REQUIRED) or self._is_package(path, _REQUIRED)
+
+    def _is_behind_json(self, stem: str) -> bool:
+        """Whether ``require`` would try ``.json`` before what it finds at ``stem`` now."""
+        is_index = posixpath.basename(stem) == "index" and self._has(stem, _INDEXES)
+        is_found = is_index or f"{stem}.node" in self._shipped or self._is_package(stem, _INDEXES)
+        return is_found and f"{stem}.js" not in self._shipped
 
     def __contains__(self, path: object) -> bool:
-        return isinstance(path, str) and self._index.includes(path)
-
-
-class _Index:
-    def __init__(self, shipped: Files) -> None:
-        self._shipped = shipped
-        self._held = directories_with_files(shipped)
-        self._modules: set[str] = set()  # paths as ``require`` takes them, without a suffix
-        self._behind_json: set[str] = set()  # those for which it tries ``.json`` first
-        code = []
-        for path in shipped:
-            stem, suffix = posixpath.splitext(path)
-            directory, _, name = stem.rpartition("/")
-            if suffix not in LOADABLE and suffix != ".json":
-                continue
-            is_manifest = name + suffix == "package.json"
-            is_index = name == "index" and (suffix in MODULES or suffix == ".json")
-            self._modules.add(stem)
-            if is_manifest or name == "index":
-                self._modules.add(directory)
-            if is_manifest or is_index:
-                self._behind_json.add(directory)
-            if suffix == ".node" or is_index:
-                self._behind_json.add(stem)
-            if is_manifest or suffix in LOADABLE:
-                code.append(path)
-        self._code = directories_with_files(code)
-
-    def includes(self, path: str) -> bool:
         """Whether a file at ``path`` could be loaded as code or package settings.
 
         :param path: ends with a slash if it is a directory.
         """
+        if not isinstance(path, str):
+            return False
         entry = path if path in self._shipped else outermost_new(path, self._held)
         directory, _, name = entry.rpartition("/")
-        has_code = directory in self._code or posixpath.basename(directory) == SETTINGS
+        has_code = directory in self._with_code or posixpath.basename(directory) == SETTINGS
         if has_code and _CONFIGURATION.fullmatch(name):
             return True
         if entry in self._shipped or entry in self._held:
@@ -114,9 +111,9 @@ class _Index:
         if entry != path or not name:  # Node prefers any shipped file to a directory
             return False
         stem, suffix = posixpath.splitext(entry)
-        if entry in self._modules:
+        if self._is_module(entry):
             return True
         if suffix == ".json":
-            return stem in self._behind_json and f"{stem}.js" not in self._shipped
+            return self._is_behind_json(stem)
         is_scanned = has_code and ASSETS.isdisjoint(directory.split("/"))
-        return suffix in LOADABLE and (is_scanned or stem in self._modules)
+        return suffix in LOADABLE and (is_scanned or self._is_module(stem))
