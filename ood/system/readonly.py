@@ -40,7 +40,7 @@ STAGING_PREFIX = ".sealing-"
 """Prefix of the directories in which new files wait, beside an app's ``releases``."""
 REPLACED_SUFFIX = ".replaced"
 """Suffix of such a directory once it holds only the replaced files, and is to be removed."""
-REMOVED_FILES_MAX = 1000
+REMOVED_FILES_MAX = 50
 """Replaced files that a deployment removes itself: some disks take a millisecond to free each."""
 ROOT = Owner(0, 0)
 SPACE_CHECK_BYTES = 1 << 20
@@ -292,20 +292,26 @@ def make_read_only(
                 read_only.add(entry.path)
             if entry.path in read_only:
                 read_only.add(entry.path.rpartition("/")[0])
-                is_done = is_new and stat.S_ISREG(entry.status.st_mode)
-                if entry.status.st_uid == owner.uid and not is_done:
+                if entry.status.st_uid == owner.uid and not is_new:
                     changing.add(entry.path)
+                elif entry.status.st_uid == owner.uid and not stat.S_ISREG(entry.status.st_mode):
+                    _give_to_root(entry, owner)
         replacements.flush()
         replacements.check_closed(owner)
         release.set_top(Owner(owner.uid, owner.gid), DIRECTORY_MODE | stat.S_ISVTX)
-        for entry in release.entries(only=changing):
+        for entry in release.entries(only=changing) if changing else ():
             if stat.S_ISREG(entry.status.st_mode):
                 replacements.put(entry)
             else:
-                mode = 0o750 if PACKAGES in entry.path.split("/") else 0o1770
-                entry.give(owner.uid, Owner(0, owner.gid), mode | entry.status.st_mode & _OTHERS)
+                _give_to_root(entry, owner)
     record_programs(release, executables)
     release.set_top(Owner(0, owner.gid), userfiles.READ_ONLY_MODE)
+
+
+def _give_to_root(entry: TreeEntry, owner: SystemUser) -> None:
+    """Take a link or a directory from the app, which can still add files unless it has packages."""
+    mode = 0o750 if PACKAGES in entry.path.split("/") else 0o1770
+    entry.give(owner.uid, Owner(0, owner.gid), mode | entry.status.st_mode & _OTHERS)
 
 
 def record_programs(release: UserTree, executables: Collection[str] | None = None) -> None:
