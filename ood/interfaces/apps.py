@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
-from contextlib import AbstractAsyncContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager
 from signal import Signals
 from typing import TYPE_CHECKING, TypeVar
 
@@ -296,6 +296,9 @@ class INodeVersions(Interface):
 
 class IAppData(Interface):
     """An app's user, and its data directory, which outlive its releases."""
+
+    def sharing_inventory(name: str) -> AbstractContextManager[None]:
+        """Let the steps within the block, such as a deployment's, share their listings."""
 
     def make_user(name: str, user: str | None = None) -> Deferred[str]:
         """Return the system user for the app ``name``; create it if necessary.

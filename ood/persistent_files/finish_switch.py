@@ -24,6 +24,7 @@ from ood.errors import ReleaseError, WorkerError
 from ood.model.document import App
 from ood.persistent_files import env_files, own_directory, parking
 from ood.persistent_files.handover import file_handover, written_files
+from ood.persistent_files.inventory import Inventory
 from ood.persistent_files.records import read_pending_switch
 from ood.persistent_files.release_tree import AppFiles, ReleaseTree, directories_in_use
 from ood.persistent_files.source_change import SourceChange
@@ -32,7 +33,6 @@ from ood.system import processes
 from ood.system.accounts import find_account
 from ood.system.processes import Process
 from ood.system.processtree import KILLED_SECONDS
-from ood.system.programs import offloading
 
 PASS_SECONDS = 3.0
 """Interval between passes while workers linger: each reads the names of a whole release."""
@@ -68,7 +68,7 @@ class _Pass:
 class LateWriteCollector:
     """Brings files that old workers write after a deployment into the current release.
 
-    :param apps: the directory with all apps' releases and data.
+    :param inventory: returns the inventory for an app's next step.
     :param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
     :param commanded: returns the releases of an app in which commands such as ``ood run`` are
         running.
@@ -79,13 +79,13 @@ class LateWriteCollector:
 
     def __init__(
         self,
-        apps: Path,
+        inventory: Callable[[str], Inventory],
         clock: IReactorTime,
         in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
         commanded: Callable[[str], Sequence[str]],
         named: Callable[[str, App], Collection[str]],
     ) -> None:
-        self._apps = apps
+        self._inventory = inventory
         self._clock = clock
         self._in_thread = in_thread
         self._commanded = commanded
@@ -119,13 +119,14 @@ class LateWriteCollector:
 
         This blocks, because a worker that read the older files would overwrite the newer ones.
         """
-        home = self._apps / name
+        inventory = self._inventory(name)
+        home = inventory.home
         with log_on_error(f"can't gather the files of {name}", OSError):
             if app.running and app.release and read_pending_switch(home).releases:
-                with AppFiles.of(home, app) as app_files:
+                with inventory.files_of(app) as app_files:
                     if _processes_in(app_files, home / "releases"):
                         return
-                _gather(home, app, None, (), self._named(name, app), tell=False)
+                _gather(inventory, app, None, (), self._named(name, app), tell=False)
 
     async def catch_up(self, name: str, app: App) -> None:
         await self.pause(name)
@@ -164,9 +165,10 @@ class LateWriteCollector:
 
     async def _has_changed(self, name: str, app: App, last: _Pass) -> bool:
         """Whether a command has created, renamed or deleted files since the last pass."""
+        home = self._inventory(name).home
 
         def read_times() -> Sequence[int | None]:
-            with AppFiles.of(self._apps / name, app) as app_files:
+            with AppFiles.of(home, app) as app_files:
                 return _directory_times(app_files, last.commanded)
 
         with suppress(ReleaseError, WorkerError):  # the next pass reports it
@@ -179,13 +181,13 @@ class LateWriteCollector:
         :param tell: whether the admin gets the notes; otherwise they wait for a later pass.
         """
         done: _Pass
-        home, commanded = self._apps / name, frozenset(self._commanded(name)) - {app.release}
-        work = partial(_gather, home, app, before, commanded, self._named(name, app), tell=tell)
-        trees = directories_in_use(
-            home, [before] if before and before.release != app.release else []
-        )
+        inventory, commanded = self._inventory(name), {*self._commanded(name)} - {app.release}
+        arguments = app, before, commanded, self._named(name, app)
+        replaced = [before] if before and before.release != app.release else []
+        trees = directories_in_use(inventory.home, replaced)
         try:
-            done = await self._in_thread(lambda: offloading.run_in_child_if_large(work, trees))
+            step = partial(_gather, tell=tell)
+            done = await self._in_thread(partial(inventory.run, step, arguments, trees))
         except (ReleaseError, WorkerError) as error:
             done = _Pass([f"{error.message}; the files stay there until the next deployment"])
         for note in done.notes:
@@ -194,7 +196,7 @@ class LateWriteCollector:
 
 
 def _gather(
-    home: Path,
+    inventory: Inventory,
     app: App,
     before: App | None,
     commanded: Collection[str],
@@ -202,9 +204,10 @@ def _gather(
     *,
     tell: bool,
 ) -> _Pass:
+    home = inventory.home
     if not home.is_dir() or (before is None and _has_never_run_here(home, app)):
         return _Pass()
-    with AppFiles.of(home, app, named) as app_files:
+    with inventory.files_of(app, named) as app_files:
         pending, earlier = app_files.pending, set(app_files.pending.notes)
         if before is not None and before.release not in {None, app.release}:
             app_files.note_replaced(before)
@@ -221,13 +224,16 @@ def _gather(
                 lingering += _leave_directory(before.cwd, current, app.shared)
             if pending.releases:
                 lingering += _gather_into(current, app, commanded)
-            if pending.is_switching and app.is_program and not (pending.releases or lingering):
+            is_alone = not (pending.releases or lingering)
+            if pending.is_switching and app.is_program and is_alone:
                 is_postponed = not file_handover.complete_handover(app_files.current(app))
         elif app.release is None and app.is_program and before is not None and before.release:
             lingering += _leave_releases(app_files)
-        others = pending.releases.keys() - {pending.replaced, *pending.superseded}
-        stayed = before is not None and before.release == app.release
-        failed = bool(lingering and others and app.release is not None and stayed)
+        never_current = pending.releases.keys() - {pending.replaced, *pending.superseded}
+        has_stayed = (
+            app.release is not None and before is not None and before.release == app.release
+        )
+        failed = bool(lingering and never_current and has_stayed)
         notes = app_files.take_notes()
         if not tell:
             pending.notes, notes = notes, [note for note in notes if note not in earlier]
@@ -270,9 +276,8 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
                     app_files.release(name, directory), has_failed=not replaced
                 )
             source = app_files.release(name, directory)
-            running = _processes_in(
-                app_files, source.tree.path
-            )  # first: they may end during the scan
+            # This comes first, because they may end during the scan.
+            running = _processes_in(app_files, source.tree.path)
             lingering += running
             ended = not running and name not in commanded
             source.adopt(current)
@@ -323,9 +328,7 @@ def _leave_directory(cwd: str, current: ReleaseTree, shared: Collection[str]) ->
 def _processes_in(app_files: AppFiles, directory: Path) -> list[Process]:
     """Return the processes of the app's user whose working directory is in ``directory``."""
     found = []
-    with acting_as(
-        app_files.account.identity
-    ):  # the service may not inspect other users' processes
+    with acting_as(app_files.account.identity):  # the service may not inspect others' processes
         top = os.path.realpath(directory)
         for process in processes.read_table().values():
             with suppress(OSError):

@@ -47,6 +47,7 @@ from ood.persistent_files.records import (
 )
 from ood.system.accounts import SystemUser, find_account, owner_of
 from ood.system.executables import identify_executable
+from ood.system.listing import DirectoryCache
 from ood.system.mounts import missing_mounts, mounts_below
 from ood.system.usertree import DIRECTORY_MODE, MOVING, UserTree, change_owner
 
@@ -108,10 +109,12 @@ class AppFiles:
     :ivar sandboxed: whether the app is kept from adding to the code of its releases.
     :ivar named: the paths in its data directory that settings name.
     :ivar unsaved: the paths in ``backupExclude``, which may be missing after a restore.
+    :ivar cache: what earlier steps have read of its releases.
     """
 
     def __init__(self, home: Path, account: SystemUser, stack: ExitStack) -> None:
         self.home = home
+        self.cache: DirectoryCache | None = None
         self.account = account
         self.sandboxed = False
         self.named: Collection[str] = ()
@@ -123,10 +126,12 @@ class AppFiles:
 
     @classmethod
     @contextmanager
-    def of(cls, home: Path, app: App, named: Collection[str] = ()) -> Iterator[AppFiles]:
+    def of(
+        cls, home: Path, app: App, named: Collection[str] = (), cache: DirectoryCache | None = None
+    ) -> Iterator[AppFiles]:
         """Open an app's files like :meth:`opened`, taking user and options from its settings."""
         with cls.opened(home, find_account(app.user, app.group)) as app_files:
-            app_files.sandboxed, app_files.named = app.confine, named
+            app_files.sandboxed, app_files.named, app_files.cache = app.confine, named, cache
             app_files.unsaved = {path.rstrip("/") for path in app.backup_exclude}
             yield app_files
 
@@ -218,9 +223,9 @@ class AppFiles:
         assert app.release is not None
         release = self.release(app.release, app.directory)
         earlier = release.prepared_directory
-        if earlier == app.directory or (
-            path_below(app.directory, earlier) and app.directory in release.shipped_directories
-        ):
+        is_inside = earlier != app.directory and path_below(app.directory, earlier)
+        is_correction = is_inside and app.directory in release.shipped_directories
+        if earlier == app.directory or is_correction:
             return release
         return ReleaseTree(self, release.tree, earlier)
 
@@ -402,7 +407,8 @@ class ReleaseTree:
 
     @cached_property
     def _entries(self) -> Files:
-        files, staged = self.tree.files(self.unlisted, self._executables.add), f"{STAGING}/"
+        files = self.tree.files(self.unlisted, self._executables.add, self.app_files.cache)
+        staged = f"{STAGING}/"
         return {
             path: version
             for path, version in files.items()

@@ -14,8 +14,8 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -34,7 +34,6 @@ from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.data.persistent_files import (
     ASIDE,
-    UNWATCHED,
     DroppedFiles,
     Storage,
     WorkerFiles,
@@ -45,6 +44,7 @@ from ood.model.document import App
 from ood.persistent_files import owners, parking, records, switch_steps
 from ood.persistent_files.finish_switch import LateWriteCollector
 from ood.persistent_files.handover import written_files
+from ood.persistent_files.inventory import Inventory
 from ood.persistent_files.release_tree import AppFiles, create_data_directory, directories_in_use
 from ood.persistent_files.storage import find_storage
 from ood.system.accounts import find_account, owner_of
@@ -92,7 +92,10 @@ class AppData(Service):
         self._read_only_locks: dict[str, DeferredLock] = defaultdict(DeferredLock)
         self._configured = configured
         self._starts = starts
-        self._collector = LateWriteCollector(apps, clock, self._do, commanded, self._named)
+        self._inventories: dict[str, Inventory] = {}
+        self._collector = LateWriteCollector(
+            self._inventory, clock, self._do, commanded, self._named
+        )
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -123,6 +126,17 @@ class AppData(Service):
         return found
 
     # -- IAppData
+
+    @contextmanager
+    def sharing_inventory(self, name: str) -> Iterator[None]:
+        if name in self._inventories:
+            yield
+            return
+        self._inventories[name] = Inventory(self._apps / name, is_shared=True)
+        try:
+            yield
+        finally:
+            _ = self._do(self._inventories.pop(name).close)
 
     def make_user(self, name: str, user: str | None = None) -> Deferred[str]:
         home = data_directory(str(self._apps), name)
@@ -293,24 +307,23 @@ class AppData(Service):
         own, others = (msgspec.json.encode(each).decode() for each in (app, self._configured()))
         return parking.paths_named_in_settings(self._apps / name, own, others)
 
+    def _inventory(self, name: str) -> Inventory:
+        return self._inventories.get(name) or Inventory(self._apps / name)
+
     def _run(
         self, job: Callable[..., Any], name: str, *arguments: object, moving: App | None = None
     ) -> Deferred[Any]:
-        """Run a job that lists the files of the apps among its ``arguments``.
+        """Run a step that lists the files of the apps among its ``arguments``.
 
-        :param moving: the app whose large persistent directories the job doesn't list.
+        :param moving: the app whose large persistent directories the step doesn't list.
         """
-        home = self._apps / name
+        home, inventory = self._apps / name, self._inventory(name)
         trees = directories_in_use(home, [app for app in arguments if isinstance(app, App)])
 
         def work() -> Any:
             if self._starts is not None and home.is_dir():
                 self._starts(name).copy_to(home / records.STARTS)
-            unlisted = {*UNWATCHED}
-            if moving is not None and moving.release is not None:
-                with suppress(OSError, WorkerError), AppFiles.of(home, moving) as app_files:
-                    unlisted |= parking.large_directories(app_files.release(moving.release))
-            return offloading.run_in_child_if_large(partial(job, home, *arguments), trees, unlisted)
+            return inventory.run(job, arguments, trees, moving)
 
         return self._do(work)
 

@@ -6,7 +6,7 @@ If an app has no database, its files are its database.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -23,6 +23,7 @@ from ood.model.data.persistent_files import (
 )
 from ood.model.deployment.release import temporary_directory
 from ood.model.document import App
+from ood.persistent_files import parking
 from ood.persistent_files.core.file_changes import (
     PLACEHOLDERS,
     SQLITE_SIDECARS,
@@ -33,6 +34,7 @@ from ood.persistent_files.release_tree import CACHE_SIGNATURE, CACHE_TAG, AppFil
 from ood.system.accounts import find_account
 from ood.system.open_files import is_connected_to, writable_files
 from ood.system.redaction import is_env_file
+from ood.system.usertree import UserTree
 
 ENTRIES_MAX = 20_000
 """Entries of a release, and of the data directory, to look at: about half a second each."""
@@ -92,16 +94,30 @@ def _persistent_files(home: Path, app: App, workers: WorkerFiles) -> Iterator[st
             yield from (os.path.join(app.cwd, path) for path in relative)
         elif app_files.has_release(app.release):
             release = app_files.current(app)
-            listed = (path for path, _ in islice(release.tree.scan(UNLISTED), ENTRIES_MAX))
+            large = parking.large_directories(release)
+            for directory in large:  # all in it is data, so names are enough
+                if UNLISTED.isdisjoint(directory.split("/")):
+                    yield from _files_below(release.tree, directory, UNLISTED)
+            listed = (path for path, _ in islice(release.tree.scan(UNLISTED | large), ENTRIES_MAX))
             release.limit_to({*listed, *(path for path in relative if ".." not in path.split("/"))})
             linked = {key.partition("/")[0] for key in release.links.values()}
             yield from (f"{release.tree.path}/{path}" for path in release.changes.data)
         if (home / "data").is_dir():
             # It is the app's home, where tools and ood itself have hidden files.
             hidden = {name for name in app_files.data.names(".") if name.startswith(".")} - linked
-            for path, entry in islice(app_files.data.scan(UNLISTED | hidden), ENTRIES_MAX):
-                if path not in hidden and entry.is_file(follow_symlinks=False):
-                    yield f"{app_files.data.path}/{path}"
+            own = {f"{app_files.data.path}/{name}" for name in hidden}
+            yield from {*_files_below(app_files.data, "", UNLISTED | hidden)} - own
+
+
+def _files_below(tree: UserTree, directory: str, unlisted: Collection[str]) -> Iterator[str]:
+    with (
+        suppress(FileNotFoundError, NotADirectoryError),
+        UserTree(tree.path, tree.owner, directory) as inner,
+    ):
+        top = str(inner.path)
+        for path, entry in islice(inner.scan(unlisted), ENTRIES_MAX):
+            if entry.is_file(follow_symlinks=False):
+                yield f"{top}/{path}"
 
 
 class _Places:

@@ -20,6 +20,7 @@ from ood.persistent_files.directory_return import DirectoryReturn
 from ood.persistent_files.handover import abandoned_logs, written_files
 from ood.persistent_files.handover.committed_files import CommittedFiles
 from ood.persistent_files.handover.file_handover import FileHandover, complete_handover
+from ood.persistent_files.inventory import Inventory
 from ood.persistent_files.late_files import LateFiles
 from ood.persistent_files.release_command import attachment, created_files
 from ood.persistent_files.release_tree import (
@@ -32,12 +33,9 @@ from ood.persistent_files.succession import Succession
 from ood.system.accounts import find_account
 
 
-def find_written_paths(home: Path, app: App) -> WrittenPaths:
-    """Return the paths in the current release that the app wrote and that should persist.
-
-    :param home: the app's directory in the state directory, ``apps/APP``.
-    """
-    with AppFiles.of(home, app) as app_files:
+def find_written_paths(inventory: Inventory, app: App) -> WrittenPaths:
+    """Return the paths in the current release that the app wrote and that should persist."""
+    with inventory.files_of(app) as app_files:
         if app.release is None or not app_files.has_release(app.release):
             return WrittenPaths()
         release = app_files.current(app)
@@ -59,20 +57,21 @@ def adopt_edited_env_files(home: Path, app: App) -> None:
             env_files.adopt_replaced_links(app_files.release(str(app.release), app.directory))
 
 
-def prepare_build(home: Path, app: App, following: App, release: Release) -> None:
+def prepare_build(inventory: Inventory, app: App, following: App, release: Release) -> None:
     """Add an app's env files and its administrator's edits to freshly fetched sources."""
-    adopt_edited_env_files(home, app)
-    with AppFiles.of(home, app) as app_files:
+    adopt_edited_env_files(inventory.home, app)
+    with inventory.files_of(app) as app_files:
         Succession(app_files, app, following, release).prepare_build()
 
 
 def find_dropped_files(
-    home: Path, app: App, following: App, release: Release | None, is_built: bool
+    inventory: Inventory, app: App, following: App, release: Release | None, is_built: bool
 ) -> Sequence[DroppedFiles]:
     """Return what an app would lose with a release, or else in its own directory."""
-    if not (home / "releases").is_dir():  # as on another cluster member
+    if not (inventory.home / "releases").is_dir():  # as on another cluster member
         return []
-    with AppFiles.of(home, app) as app_files:
+    inventory.look_for_edits()
+    with inventory.files_of(app) as app_files:
         if app_files.has_release(following.release):
             return [*Succession(app_files, app, following, release).dropped(is_built=is_built)]
         if following.release or not app_files.has_release(app.release):
@@ -80,8 +79,10 @@ def find_dropped_files(
         return [*DirectoryReturn(app_files.current(app), app.cwd).dropped()]
 
 
-def find_dropped_after_start(home: Path, app: App, following: App) -> Sequence[DroppedFiles]:
-    with AppFiles.of(home, app) as app_files:
+def find_dropped_after_start(
+    inventory: Inventory, app: App, following: App
+) -> Sequence[DroppedFiles]:
+    with inventory.files_of(app) as app_files:
         if not app_files.has_release(following.release):
             return []
         return Succession(app_files, app, following, None).dropped_after_start()
@@ -114,9 +115,11 @@ def note_unasked_files(home: Path, app: App) -> None:
             withheld.note_unasked_files(app_files, app)
 
 
-def adopt_data(home: Path, app: App, following: App, release: Release | None) -> Sequence[str]:
+def adopt_data(
+    inventory: Inventory, app: App, following: App, release: Release | None
+) -> Sequence[str]:
     """Count the data that is mixed with an app's code as its own; return new persistent paths."""
-    with AppFiles.of(home, app) as app_files:
+    with inventory.files_of(app) as app_files:
         if not app_files.has_release(following.release):
             return []
         found = Succession(app_files, app, following, release).adopt_data()
@@ -124,34 +127,34 @@ def adopt_data(home: Path, app: App, following: App, release: Release | None) ->
     return [path for path in outermost_paths(found) if not is_within(path, persistent)]
 
 
-def copy_to_own_directory(home: Path, app: App) -> None:
+def copy_to_own_directory(inventory: Inventory, app: App) -> None:
     """Bring a stopped app's own directory up to date with the data of its release."""
-    with AppFiles.of(home, app) as app_files:
+    with inventory.files_of(app) as app_files:
         if app_files.has_release(app.release):
             DirectoryReturn(app_files.current(app), app.cwd).copy()
 
 
-def copy_late_files(home: Path, app: App, before: App) -> None:
+def copy_late_files(inventory: Inventory, app: App, before: App) -> None:
     """Copy into the new release the files that the app wrote in ``cwd`` during the build.
 
-    :param home: the app's directory in the state directory, ``apps/APP``.
     :param before: the app's previous settings, under which it ran in its own directory ``cwd``.
     """
-    with AppFiles.of(home, app) as app_files:
+    with inventory.files_of(app) as app_files:
         new = app_files.release(str(app.release), app.directory)
         own_directory.copy_late_writes(new, before.cwd, app.shared, started=False)
 
 
-def attach_app_files(home: Path, app: App, before: App, release: str, directory: str) -> None:
+def attach_app_files(
+    inventory: Inventory, app: App, before: App, release: str, directory: str
+) -> None:
     """Link an app's persistent files into a new release, for its release command.
 
     Most of them are first moved or copied to the data directory.
 
-    :param home: the app's directory in the state directory, ``apps/APP``.
     :param before: the app's settings before the deployment.
     :param directory: the app's subdirectory in the release.
     """
-    with AppFiles.of(home, app) as app_files:
+    with inventory.files_of(app) as app_files:
         new = app_files.release(release, directory)
         if app.release is None and app.cwd:
             keys = attachment.copy_from_own_directory(new, app)
@@ -160,58 +163,49 @@ def attach_app_files(home: Path, app: App, before: App, release: str, directory:
         attachment.link_app_files(new, keys, app)
 
 
-def detach_app_files(home: Path, app: App, release: str, directory: str) -> None:
+def detach_app_files(inventory: Inventory, app: App, release: str, directory: str) -> None:
     """Unlink an app's persistent files from a new release, after its release command.
 
     The app keeps any new versions that the command wrote over the links.
 
-    :param home: the app's directory in the state directory, ``apps/APP``.
     :param directory: the app's subdirectory in the release.
     """
-    with AppFiles.of(home, app) as app_files:
+    with inventory.files_of(app) as app_files:
         attachment.unlink_app_files(app_files.release(release, directory), app)
 
 
-def apply_replacements(home: Path, app: App, release: str, directory: str) -> None:
+def apply_replacements(inventory: Inventory, app: App, release: str, directory: str) -> None:
     """Give the app the persistent files that its release command has replaced.
 
     The previous versions go to ``.set-aside``.
 
-    :param home: the app's directory in the state directory, ``apps/APP``.
     :param directory: the app's subdirectory in the release.
     """
-    with AppFiles.of(home, app) as app_files:
+    with inventory.files_of(app) as app_files:
         attachment.apply_replacements(app_files.release(release, directory), app)
 
 
 def hand_over_files(
-    home: Path, app: App, before: App | None, named: Collection[str], overlaps: bool
+    inventory: Inventory, app: App, before: App | None, named: Collection[str], overlaps: bool
 ) -> None:
     """Give an app's new release its persistent files, before the new workers start.
 
-    :param home: the app's directory in the state directory, ``apps/APP``.
     :param before: the app's settings before the deployment, if any.
     :param named: paths that must stay in the data directory, because settings refer to them there.
     :param overlaps: whether old and new workers will run at the same time.
     """
     assert app.release is not None, "only releases share data"
-    create_data_directory(home, find_account(app.user, app.group))
-    with AppFiles.of(home, app, named) as app_files:
-        if (
-            before is not None
-            and app_files.has_release(before.release)
-            and not app_files.pending.releases
-        ):
-            complete_handover(
-                app_files.current(before)
-            )  # earlier versions left all persistent paths parked
+    create_data_directory(inventory.home, find_account(app.user, app.group))
+    with inventory.files_of(app, named) as app_files:
+        is_repeated = app.release in app_files.pending.releases  # then visitors may be waiting
+        if not is_repeated:
+            inventory.look_for_edits()
+        is_last_switch_over = not app_files.pending.releases
+        if before is not None and app_files.has_release(before.release) and is_last_switch_over:
+            # Earlier versions left all persistent paths parked.
+            complete_handover(app_files.current(before))
         new = app_files.release(app.release, app.directory)
-        if not new.has_manifest or new.created_record.exists():
-            new.handover.created = _created_files(new, before)
-        if not new.has_manifest and not new.was_a_directory:
-            new.write_manifest(new.files)
-        if not new.has_handover:
-            edits.record_originals(new, static=not app.is_program)
+        _record_own_files(new, app, before)
         if before is not None:
             edits.EditCarrier(new).carry(Succession(app_files, before, app, None).edits)
             if not app.is_program:
@@ -244,6 +238,16 @@ def hand_over_files(
         committed.report()
         if old is not None:
             abandoned_logs.report_abandoned_logs(old)
+
+
+def _record_own_files(new: ReleaseTree, app: App, before: App | None) -> None:
+    """Note what a release came with, before it first gets any of the app's files."""
+    if not new.has_manifest or new.created_record.exists():
+        new.handover.created = _created_files(new, before)
+    if not new.has_manifest and not new.was_a_directory:
+        new.write_manifest(new.files)
+    if not new.has_handover:
+        edits.record_originals(new, static=not app.is_program)
 
 
 def _created_files(new: ReleaseTree, before: App | None) -> list[str]:

@@ -1,6 +1,6 @@
 """Reads open directories that an app may be changing, and never follows a link.
 
-Every update lists releases several times, so these loops make as few calls as they can.
+A release may have 100,000 files, so these loops make as few calls as they can.
 """
 
 from __future__ import annotations
@@ -11,12 +11,17 @@ import stat
 import zlib
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import islice
+from time import time_ns
 
 from ood.common.userfiles import DIRECTORY_FLAGS, PATH_FLAGS
 from ood.model.data.persistent_files import FileVersion
 
 UNREACHABLE = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL})
 """Errors that mean that a path is missing, behind a link, or of the wrong kind."""
+TICK_NS = 50_000_000
+"""Age from which a directory's next change gets another ctime: five of Linux's longest ticks."""
 
 
 @contextmanager
@@ -78,51 +83,147 @@ def file_version(directory: int, name: str, status: os.stat_result) -> FileVersi
     return None
 
 
-class FileListing:
-    """A recursive listing of an open directory's files, links and empty directories.
+@dataclass
+class _Files:
+    """Versions of files and links by path, and those of the files that have an execute bit."""
 
-    :param top: the directory's descriptor.
-    :param closed: directories to list as if they were empty: names, or paths that end in a slash.
-    :param on_executable: called with the path of each file that has an execute bit.
-    :ivar files: each entry's modification time and size, by relative path.
+    versions: dict[str, FileVersion] = field(default_factory=dict)
+    executables: list[str] = field(default_factory=list)
+
+
+@dataclass
+class _Directory:
+    """The names in a directory, as of its ``status``.
+
+    :ivar others: the entries that aren't directories.
+    :ivar read_only: what only root can change of those; None until they have been examined.
+    :ivar writable: the names of the rest.
     """
 
-    def __init__(
-        self, top: int, closed: Collection[str], on_executable: Callable[[str], None]
-    ) -> None:
-        self._closed, self._on_executable = closed, on_executable
-        self.files: dict[str, FileVersion] = {}
-        self._add(top, ".", "")
+    status: os.stat_result
+    directories: list[str] = field(default_factory=list)
+    others: list[str] = field(default_factory=list)
+    read_only: _Files | None = None
+    writable: list[str] = field(default_factory=list)
 
-    def _add(self, parent: int, directory: str, prefix: str) -> None:
-        with _entered(parent, directory) as handle:
+
+class DirectoryCache:
+    """Lists directory trees, and reads again only what may have changed since.
+
+    A directory's names hold while its ctime does, which no app can set. Its files are examined each
+    time, unless both they and the directory are root's and read-only, as a release's packages are.
+    """
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[int, int, str], _Directory] = {}
+
+    def recheck_read_only_files(self) -> None:
+        """Have the next listing examine all files, since root may have edited one in place."""
+        for directory in self._known.values():
+            directory.read_only = None
+
+    def has_more_than(self, count: int, top: int, closed: Collection[str]) -> bool:
+        """Whether a tree has more than ``count`` entries. The names read serve later listings."""
+        for _, _, directory in self._walk(top, ".", "", closed, count + 1):
+            count -= len(directory.directories) + len(directory.others)
+            if count < 0:
+                return True
+        return False
+
+    def files(
+        self, top: int, closed: Collection[str], on_executable: Callable[[str], None], uid: int
+    ) -> dict[str, FileVersion]:
+        """Return the version of each file, link and empty directory of a tree, by relative path.
+
+        :param top: the tree's descriptor.
+        :param closed: directories to list as if they were empty: names, or paths with a slash.
+        :param on_executable: called with the path of each file that has an execute bit.
+        :param uid: the app's user; if that is root, nothing is read-only.
+        """
+        found = _Files()
+        for handle, prefix, directory in self._walk(top, ".", "", closed, None):
+            if prefix and not (directory.directories or directory.others):
+                found.versions[prefix] = (directory.status.st_mtime_ns, 0)
+            elif uid == 0 or not _is_roots_alone(directory.status):
+                _examine(handle, prefix, directory.others, found, found)
+            else:
+                _add_read_only_directory(handle, prefix, directory, found)
+        for path in found.executables:
+            on_executable(path)
+        return found.versions
+
+    def _walk(
+        self, parent: int, name: str, prefix: str, closed: Collection[str], limit: int | None
+    ) -> Iterator[tuple[int, str, _Directory]]:
+        """Yield descriptor, path and names of each directory, before those inside it."""
+        with _entered(parent, name) as handle:
             if handle is None:
                 return
-            is_closed = directory in self._closed or prefix in self._closed
-            names = [] if is_closed else os.listdir(handle)
-            if prefix and not names:
-                self.files[prefix] = (os.fstat(handle).st_mtime_ns, 0)
-            for name in self._add_files(handle, names, prefix):
-                self._add(handle, name, f"{prefix}{name}/")
+            is_closed = name in closed or prefix in closed
+            directory = (
+                _Directory(os.fstat(handle)) if is_closed else self._read(handle, prefix, limit)
+            )
+            yield handle, prefix, directory
+            for inner in directory.directories:
+                yield from self._walk(handle, inner, f"{prefix}{inner}/", closed, limit)
 
-    def _add_files(self, handle: int, names: list[str], prefix: str) -> list[str]:
-        """Record the files and links among ``names``; return the subdirectories' names."""
-        directories = []
-        for name in names:
-            try:
-                status = os.lstat(name, dir_fd=handle)
-                found = file_version(handle, name, status)
-            except OSError as error:
-                if error.errno not in UNREACHABLE:
-                    raise
-                continue
-            if found is not None:
-                self.files[prefix + name] = found
-                if status.st_mode & 0o111 and stat.S_ISREG(status.st_mode):
-                    self._on_executable(prefix + name)
-            elif stat.S_ISDIR(status.st_mode):
-                directories.append(name)
-        return directories
+    def _read(self, handle: int, prefix: str, limit: int | None) -> _Directory:
+        """Return the names in a directory, but no more than ``limit`` new ones."""
+        now_ns, status = time_ns(), os.fstat(handle)
+        key = status.st_dev, status.st_ino, prefix
+        known = self._known.get(key)
+        if known is not None and known.status.st_ctime_ns == status.st_ctime_ns:
+            return known
+        directory = _Directory(status)
+        with os.scandir(handle) as entries:
+            for entry in islice(entries, limit):
+                is_directory = entry.is_dir(follow_symlinks=False)
+                (directory.directories if is_directory else directory.others).append(entry.name)
+        is_whole = len(directory.directories) + len(directory.others) != limit
+        if is_whole and _will_show_change(status.st_ctime_ns, now_ns):
+            self._known[key] = directory
+        return directory
+
+
+def _will_show_change(ctime_ns: int, now_ns: int) -> bool:
+    """Whether a change from now on gets another ctime. Some file systems count whole seconds."""
+    return ctime_ns + TICK_NS < now_ns and ctime_ns % 10**9 != 0
+
+
+def _is_roots_alone(status: os.stat_result) -> bool:
+    """Whether only root can change a file or directory; the group's bits include its ACL."""
+    return status.st_uid == 0 and not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)
+
+
+def _add_read_only_directory(handle: int, prefix: str, directory: _Directory, to: _Files) -> None:
+    if directory.read_only is None:
+        read_only = _Files()
+        _examine(handle, prefix, directory.others, read_only, to)
+        directory.writable = [n for n in directory.others if prefix + n not in read_only.versions]
+        directory.read_only = read_only
+    else:
+        _examine(handle, prefix, directory.writable, to, to)
+    to.versions |= directory.read_only.versions
+    to.executables += directory.read_only.executables
+
+
+def _examine(
+    handle: int, prefix: str, names: list[str], read_only: _Files, writable: _Files
+) -> None:
+    """Add each of a directory's files and links to ``read_only`` or ``writable``."""
+    for name in names:
+        try:
+            status = os.lstat(name, dir_fd=handle)
+            version = file_version(handle, name, status)
+        except OSError as error:
+            if error.errno not in UNREACHABLE:
+                raise
+            continue
+        if version is not None:
+            files = read_only if _is_roots_alone(status) else writable
+            files.versions[prefix + name] = version
+            if status.st_mode & 0o111 and stat.S_ISREG(status.st_mode):
+                files.executables.append(prefix + name)
 
 
 def scan(

@@ -234,15 +234,20 @@ class UserTree:
                 yield top
 
     def files(
-        self, closed: Collection[str] = (), on_executable: Callable[[str], None] = lambda _: None
+        self,
+        closed: Collection[str] = (),
+        on_executable: Callable[[str], None] = lambda _: None,
+        cache: listing.DirectoryCache | None = None,
     ) -> dict[str, FileVersion]:
         """Return all files, links and empty directories.
 
         :param closed: directories to list as if they were empty: names, or paths with a slash.
         :param on_executable: called with each file that has an execute bit.
+        :param cache: what earlier listings have read.
         :raises OSError: a directory can't be read.
         """
-        return listing.FileListing(self._handle, closed, on_executable).files
+        cache = cache or listing.DirectoryCache()
+        return cache.files(self._handle, closed, on_executable, self.owner.uid)
 
     def scan(self, closed: Collection[str] = ()) -> Iterator[tuple[str, os.DirEntry[str]]]:
         """Yield all entries with their paths; this reads only directories, and keeps no list."""

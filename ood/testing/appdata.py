@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, nullcontext
 
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
@@ -32,6 +32,9 @@ class MemoryAppData:
         self.owners: dict[str, str | None] = {}
         self.wrote = WrittenPaths()
         self.shared: dict[str, tuple[str, ...]] = {}
+
+    def sharing_inventory(self, name: str) -> AbstractContextManager[None]:
+        return nullcontext()
 
     def make_user(self, name: str, user: str | None = None) -> Deferred[str]:
         return succeed(self.users.setdefault(name, user or f"ood-{name.partition('.')[0]}"))

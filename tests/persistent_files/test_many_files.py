@@ -5,8 +5,11 @@ from __future__ import annotations
 import os
 from functools import partial
 
+from ood.model.data.persistent_files import WorkerFiles
 from ood.persistent_files import parking
 from ood.persistent_files.handover import file_handover
+from ood.persistent_files.storage import find_storage
+from ood.system import listing
 from ood.system.programs import offloading
 from ood.system.usertree import UserTree
 from tests.persistent_files.test_handover import MANY, HandoverCase, put, save
@@ -41,9 +44,27 @@ class ManyFilesTests(HandoverCase):
         self.patch(parking, "LINKED_ENTRIES_MAX", 50)
         put(self.update(), UPLOADS[0])
         put(self.update(), *UPLOADS)
-        self.patch(offloading, "run_in_child", lambda *_: self.fail("a child was started"))
+        self.patch(offloading, "run_in", lambda *_: self.fail("a child was started"))
         self.update()
         self.assert_has(*UPLOADS)
+
+    def test_uploads_are_not_examined_to_find_storage_or_to_remove_a_release(self) -> None:
+        self.patch(parking, "LINKED_ENTRIES_MAX", 50)
+        self.patch(offloading, "ENTRIES_MAX", 10 * len(UPLOADS))
+        put(self.update(), *UPLOADS)
+        self.update()
+        put(self.path(1), "late.txt")
+        examined, file_version = set[str](), listing.file_version
+
+        def recording(directory, name, status):
+            examined.add(name)
+            return file_version(directory, name, status)
+
+        self.patch(listing, "file_version", recording)
+        storage = find_storage(self.apps / "shop", self.app, WorkerFiles(), has_server=False)
+        self.remove(1)
+        self.assertEqual(storage.file, UPLOADS[0])
+        self.assertEqual(examined & {"0", "late.txt"}, {"late.txt"})
 
     def test_errors_and_death_of_the_child_are_raised(self) -> None:
         put(self.update(), *UPLOADS)

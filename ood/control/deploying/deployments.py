@@ -187,6 +187,7 @@ class Deployments:
             publishing_outcome(deps, name, "deploy", "deployment", order=order),
             correcting_source(name, app, order),
             retried_by(deps, name, part.retry, "restart", "deploy", "update"),
+            deps.data.sharing_inventory(name),
         ):
             target = ExistingAppTarget(
                 name=name,

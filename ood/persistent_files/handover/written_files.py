@@ -241,6 +241,8 @@ def set_aside_unique_files(home: Path, name: str, saved: Path | None = None) -> 
             for path in (home / "releases").iterdir()
             if path.name != name and path.is_dir()
         ]
+        for other in others:  # only what they came with matters
+            other.unlisted = parking.large_directories(other)
         try:
             for path in sorted(release.changes.files):
                 if release.is_settled(path) or release.has_passed_on(path, release, path):

@@ -15,7 +15,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Callable, Collection
-from contextlib import suppress
+from contextlib import closing, suppress
 from threading import Event, Lock, Thread
 from typing import NoReturn, TypeVar, cast
 
@@ -54,9 +54,18 @@ def run_in_child(
     :param meter: updated with the child's progress.
     :param fds: the descriptors that ``work`` uses.
     """
-    with (
-        suppress(EOFError, BrokenPipeError, pickle.UnpicklingError),
-        subprocess.Popen(  # noqa: S603 - our own program
+    with closing(Child(fds)) as child:
+        return child.run(work, interrupt, meter)
+
+
+class Child:
+    """A child process that runs one piece of work after another, until it is closed.
+
+    :param fds: the descriptors that the work uses.
+    """
+
+    def __init__(self, fds: Collection[int] = ()) -> None:
+        self._process = subprocess.Popen(  # noqa: S603 - our own program
             module_argv(__name__),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -64,41 +73,69 @@ def run_in_child(
             env=SYSTEM_ENVIRONMENT,
             pass_fds=tuple(fds),
             start_new_session=True,
-        ) as child,
-    ):
-        assert child.stdin is not None and child.stdout is not None
-        pickle.dump((work, meter), child.stdin)
-        child.stdin.flush()
-        while isinstance(message := pickle.load(child.stdout), ProgressMeter):  # noqa: S301
-            vars(meter).update(vars(message))
-            check_interrupted(interrupt)
-        if isinstance(message, Exception):
-            raise message
-        return cast("T", message)
-    raise UnavailableError("the process that copies files exited unexpectedly", "try again")
+        )
+
+    @property
+    def is_alive(self) -> bool:
+        return self._process.poll() is None
+
+    def run(self, work: Work[T], interrupt: Event, meter: ProgressMeter) -> T:
+        """Like :func:`run_in_child`. After an :class:`UnavailableError`, close the child."""
+        requests, replies = self._process.stdin, self._process.stdout
+        assert requests is not None and replies is not None
+        with suppress(EOFError, BrokenPipeError, pickle.UnpicklingError):
+            pickle.dump((work, meter), requests)
+            requests.flush()
+            while isinstance(message := pickle.load(replies), ProgressMeter):  # noqa: S301
+                vars(meter).update(vars(message))
+                check_interrupted(interrupt)
+            if isinstance(message, Exception):
+                raise message
+            return cast("T", message)
+        raise UnavailableError("the process that copies files exited unexpectedly", "try again")
+
+    def close(self) -> None:
+        """End the process, even in the middle of its work, and wait for that."""
+        with suppress(BrokenPipeError), self._process:
+            pass
 
 
 def main() -> NoReturn:
-    """Run the pickled work from stdin, and write its progress and result to stdout."""
+    """Run each pickled piece of work from stdin, and write its progress and result to stdout."""
     gc.disable()  # indexes have many objects, and no cycles
-    work, meter = pickle.load(sys.stdin.buffer)  # noqa: S301
-    sending = Lock()
+    while True:
+        try:
+            work, meter = pickle.load(sys.stdin.buffer)  # noqa: S301
+        except EOFError:
+            os._exit(0)
+        _serve(work, meter)
 
-    def send(message: object) -> None:
-        with sending, suppress(BrokenPipeError):
-            sys.stdout.buffer.write(pickle.dumps(message))
-            sys.stdout.buffer.flush()
+
+def _serve(work: Work[object], meter: ProgressMeter) -> None:
+    sending, done = Lock(), Event()
 
     def report() -> None:
-        while not select.select([sys.stdin], [], [], REPORT_SECONDS)[0]:
-            send(meter)
-        os.killpg(os.getpid(), signal.SIGKILL)
+        while True:
+            is_closed = select.select([sys.stdin], [], [], REPORT_SECONDS)[0]
+            with sending:
+                if done.is_set():  # any input is the next piece of work
+                    return
+                if is_closed:
+                    os.killpg(os.getpid(), signal.SIGKILL)
+                _send(meter)
 
     Thread(target=report, daemon=True).start()
     try:
         result = work(Event(), meter)
     except (OodError, OSError) as error:
         result = error
-    send(meter)
-    send(result)
-    os._exit(0)
+    with sending:
+        done.set()
+        _send(meter)
+        _send(result)
+
+
+def _send(message: object) -> None:
+    with suppress(BrokenPipeError):
+        sys.stdout.buffer.write(pickle.dumps(message))
+        sys.stdout.buffer.flush()

@@ -7,20 +7,20 @@ process would take longer than the work.
 from __future__ import annotations
 
 import errno
+import os
 from collections.abc import Callable, Collection, Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
-from itertools import islice
 from pathlib import Path
 from threading import Event
 from typing import TypeVar
 
 from ood.common.progress import ProgressMeter
+from ood.common.userfiles import DIRECTORY_FLAGS
 from ood.errors import UnavailableError
 from ood.model.data.persistent_files import UNWATCHED
-from ood.system.accounts import find_account
-from ood.system.programs.child import run_in_child
-from ood.system.usertree import UserTree
+from ood.system.listing import DirectoryCache
+from ood.system.programs.child import Child
 
 ENTRIES_MAX = 10_000
 """Entries of a tree that the service lists itself: about 5 MB."""
@@ -37,22 +37,29 @@ def run_in_child_if_large(
     :param trees: the directories that it lists.
     :param uncounted: directories whose files don't count: names, or paths that end in a slash.
     """
-    return _in_child(work) if any(_is_large(tree, uncounted) for tree in trees) else work()
+    if not any(is_large(tree, uncounted, DirectoryCache()) for tree in trees):
+        return work()
+    with closing(Child()) as child:
+        return run_in(child, work)
 
 
-def _is_large(directory: Path, uncounted: Collection[str]) -> bool:
-    with (
-        suppress(OSError),
-        UserTree(directory, find_account(None, None)) as tree,
-    ):  # the work reports errors
-        return any(islice(tree.scan(uncounted), ENTRIES_MAX, None))
+def is_large(directory: Path, uncounted: Collection[str], cache: DirectoryCache) -> bool:
+    """Whether a tree has too many entries for the service to list; ``cache`` gets their names."""
+    with suppress(OSError):  # the work reports errors
+        top = os.open(directory, DIRECTORY_FLAGS)
+        try:
+            return cache.has_more_than(ENTRIES_MAX, top, uncounted)
+        finally:
+            os.close(top)
     return False
 
 
-def _in_child(work: Callable[[], T]) -> T:
+def run_in(child: Child, work: Callable[[], T]) -> T:
+    """Run ``work`` in ``child``. If that dies, callers recover as they do from a disk error."""
     try:
-        return run_in_child(partial(_unmetered, work), Event(), ProgressMeter(""))
-    except UnavailableError as error:  # callers recover as they do from a disk error
+        return child.run(partial(_unmetered, work), Event(), ProgressMeter(""))
+    except UnavailableError as error:
+        child.close()
         raise OSError(errno.EIO, error.message) from None
 
 
