@@ -70,7 +70,6 @@ T = TypeVar("T")
 
 TIDY_SECONDS = 3600.0
 """Interval between cleanups of the remains of failed builds."""
-CLEANING_UP = "removing the unfinished release"
 ONCE_MORE = "the build failed with cached files: retrying without them"
 
 
@@ -166,7 +165,8 @@ class ReleaseStore(TaskService):
         return super().stopService()
 
     def _tidy(self) -> None:
-        self._tasks.run("removing unused files", self._unfinished.tidy())
+        if self.running:  # else the next start does it
+            self._tasks.run("removing unused files", self._unfinished.tidy())
 
     # -- IReleases
 
@@ -227,9 +227,9 @@ class ReleaseStore(TaskService):
         """Return all releases with any file on this machine, newest first."""
         return releases.newest_first(self._files.entries(name))
 
-    def remove(self, name: str, release: str) -> Deferred[None]:
+    def remove(self, name: str, release: str, *, later: bool = False) -> Deferred[None]:
         """Remove a release; anything that can't be removed now is removed with the next one."""
-        return self.tracked(lambda: self._remove(name, release))
+        return self.tracked(lambda: (self._discard if later else self._remove)(name, release))
 
     def prune(self, name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
         """Remove the oldest releases, and remains of incomplete ones; their space is freed soon."""
@@ -361,12 +361,11 @@ class ReleaseStore(TaskService):
             if record is not None and self.others is not None:
                 await self.others.publish(name, app, record, progress)
         except BaseException as error:
-            if isinstance(error, TokenRefusedError) and app.release and order.source == app.source:
+            is_update = app.release and order.source == app.source
+            if isinstance(error, TokenRefusedError) and is_update:
                 error.offer_replacement(name, then_update=True)
-            if isinstance(error, ReleaseError):
-                progress(CLEANING_UP, "")
             with suppress(OodError):  # the rest is incomplete, and removed with the next one
-                await run_shielded(self._remove(name, release))
+                await run_shielded(self._discard(name, release))
             if isinstance(error, ReleaseError):
                 await _after_failure(steps, error)
             raise
@@ -432,9 +431,16 @@ class ReleaseStore(TaskService):
             await self.others.withdraw(name, release)
         await self._files.remove(self._runner, name, release, later=later)
 
+    async def _discard(self, name: str, release: str) -> None:
+        """Remove a release, and free its space in the background."""
+        await self._remove(name, release, later=True)
+        self._discard_remains(name)
+
     async def _abandon(self, name: str) -> None:
         await self._unfinished.keep(name)
+        self._unfinished.take_away(name)
         await self._remove_all(name)
+        self._tidy()
 
     async def _purge(self, name: str) -> None:
         await self._unfinished.discard(name)

@@ -241,8 +241,11 @@ class IReleases(Interface):
     def listed(name: str, current: str | None) -> list[Release]:
         """Return the complete releases of an app, newest first."""
 
-    def remove(name: str, release: str) -> Deferred[None]:
-        """Remove a release that failed to start."""
+    def remove(name: str, release: str, *, later: bool = False) -> Deferred[None]:
+        """Remove a release.
+
+        :param later: whether its space is freed in the background, so that nobody waits for that.
+        """
 
     def prune(name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
         """Remove the oldest releases, never the current one or those in ``spared``."""

@@ -146,7 +146,7 @@ class MemoryReleases:
             for one in self._made.get(name, ())
         ]
 
-    def remove(self, name: str, release: str) -> Deferred[None]:
+    def remove(self, name: str, release: str, *, later: bool = False) -> Deferred[None]:
         self._made[name] = [one for one in self._made[name] if one.name != release]
         rmtree(release_directory(self._apps, name, release))
         return succeed(None)

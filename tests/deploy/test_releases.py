@@ -30,7 +30,7 @@ from zope.interface.verify import verifyObject
 
 from ood.common.clock import MonotonicClock
 from ood.deploy.releases import failed_build_cache, steps
-from ood.deploy.store import CLEANING_UP, ReleaseStore
+from ood.deploy.store import ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
 from ood.model.data.persistent_files import DOWNLOADS
@@ -401,7 +401,7 @@ class MakingTests(ReleasesCase):
         error = await self.refused(ReleaseError, source="npm:half")
         self.assertIn("a package, or this version of it, is not in the registry", error.message)
         steps = [step for step, line in self.progress if not line]
-        self.assertEqual(steps, ["looking for half@latest", "resolving dependencies", CLEANING_UP])
+        self.assertEqual(steps, ["looking for half@latest", "resolving dependencies"])
 
     @run
     async def test_packages_in_conflict(self) -> None:
@@ -964,7 +964,7 @@ class KeepingTests(ReleasesCase):
         try:
             await self.build(build=True)
         except ReleaseError:
-            self.assertEqual(os.listdir(self.apps / ".unfinished"), [])
+            self.assertEqual([*self.apps.glob(".unfinished/*")], [])
         else:
             raise AssertionError("it was made")
 
@@ -983,6 +983,25 @@ class KeepingTests(ReleasesCase):
         self.assertEqual(directories, kept)
         while any(self.apps.glob("app/.*.replaced")):  # their space is freed in the background
             await deferLater(reactor, 0.05)
+
+    @run
+    async def test_failed_build_is_reported_before_its_files_are_removed(self) -> None:
+        self.app = structs.replace(self.app, build_command="false")
+        await self.refused(ReleaseError)
+        self.assertEqual(len([*self.apps.glob("app/.*.replaced")]), 1)
+        while any(self.apps.glob("app/.*.replaced")):
+            await deferLater(reactor, 0.01)
+
+    @run
+    async def test_files_of_an_abandoned_app_are_removed_later_even_after_a_restart(self) -> None:
+        self.write("apps/app/data/file", "")
+        await self.releases.abandon("app")
+        self.assertEqual(os.listdir(self.apps), [".unfinished"])
+        await self.releases.stopService()
+        self.write("apps/.unfinished/.app-0000/data/file", "")
+        self.releases.startService()
+        while os.listdir(self.apps):
+            await deferLater(reactor, 0.01)
 
     @run
     async def test_start_removes_what_an_interrupted_cleanup_has_left(self) -> None:

@@ -177,7 +177,7 @@ class ExistingAppTarget:
             yield
         except BaseException:
             with warn_on_error("can't remove the failed release", self.progress.note):
-                await releases.remove(self.name, release.name)
+                await releases.remove(self.name, release.name, later=True)
             raise
         self.progress.step(REMOVING)
         with warn_on_error("can't remove old releases", self.progress.note):

@@ -3,6 +3,7 @@
 ==============================================  =========================================
 ``apps/.unfinished/APP/reuse/``                 see :mod:`.reuse`
 ``apps/.unfinished/APP/cache/``                 its downloads
+``apps/.unfinished/.*``                         anything that is being removed
 ==============================================  =========================================
 
 Only root may enter ``apps/.unfinished``. The user of a failed new app is removed, and another
@@ -13,6 +14,7 @@ are given to the next attempt's user before they are moved to it.
 from __future__ import annotations
 
 import os
+import secrets
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,7 +22,7 @@ from ood.common.atomic import unreserved_bytes
 from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.deploy.releases import reuse
-from ood.deploy.releases.files import remove_tree
+from ood.deploy.releases.files import can_remove_later, remove_tree
 from ood.errors import ReleaseError
 from ood.system.accounts import SystemUser
 from ood.system.readonly import REPLACED_SUFFIX, STAGING_PREFIX
@@ -60,7 +62,14 @@ class FailedBuildCache:
                 await remove_tree(self._runner, self._directory / name / kind)
                 with suppress(OSError):  # they only save time
                     directory.rename(self._make(name) / kind)
-        await self.tidy()
+
+    def take_away(self, name: str) -> None:
+        """Move the rest of an app's files to where :meth:`tidy` removes them, if they can wait."""
+        home = self._apps / name
+        with suppress(OSError):
+            if can_remove_later(home):
+                self._directory.mkdir(exist_ok=True, mode=0o700)
+                home.rename(self._directory / f".{name}-{secrets.token_hex(4)}")
 
     def _make(self, name: str) -> Path:
         directory = self._directory / name
@@ -95,14 +104,18 @@ class FailedBuildCache:
         for path in self._apps.glob(f"*/{STAGING_PREFIX}*"):  # left by a crash
             if path.suffix == REPLACED_SUFFIX or _changed(path) < oldest:
                 await self._remove(path)
+        for path in [*self._directory.glob(".*")]:
+            await self._remove(path)
         try:
-            kept = sorted(self._directory.iterdir(), key=_changed, reverse=True)
+            kept = sorted(self._directory.glob("[!.]*"), key=_changed, reverse=True)
             has_room = unreserved_bytes(os.statvfs(self._directory)) > 0
         except OSError:
             return
         for number, path in enumerate(kept):
             if number >= KEPT_MAX or _changed(path) < oldest or not has_room:
                 await self._remove(path)
+        with suppress(OSError):  # it isn't empty
+            self._directory.rmdir()
 
     async def _remove(self, directory: Path) -> None:
         """Remove a directory, first hiding it from any build that starts meanwhile."""

@@ -24,7 +24,7 @@ from shlex import quote
 import msgspec
 
 from ood.common import userfiles
-from ood.common.atomic import replace_file, write_error_remedy
+from ood.common.atomic import replace_file, unreserved_bytes, write_error_remedy
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.releases import newest_first
 from ood.deploy.releases.protection import protect_code
@@ -227,11 +227,18 @@ class ReleaseFiles:
         except OSError as error:
             reason = f"release {release} can't be removed: {error.strerror}"
             raise ReleaseError(reason, "is the disk read-only?") from None
-        if later and not mounts_below(directory):
+        if later and can_remove_later(directory):
             away = f"{readonly.STAGING_PREFIX}{release}{readonly.REPLACED_SUFFIX}"
             with suppress(OSError):
                 directory.rename(self.apps / name / away)
         await remove_tree(runner, directory)
+
+
+def can_remove_later(directory: Path) -> bool:
+    """Whether a directory may be moved away for now: it has no mounts, and its disk has room."""
+    with suppress(OSError):
+        return unreserved_bytes(os.statvfs(directory)) > 0 and not mounts_below(directory)
+    return False
 
 
 async def remove_tree(runner: Runner, path: Path) -> None:

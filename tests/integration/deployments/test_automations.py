@@ -52,7 +52,7 @@ class AutomationTests(RepositoryCase):
         self.service.ood("config", "-a", NAME, "-s", "buildCommand", "node --check server.js")
         self.commit("bad", "}")
         failed = self.service.run("update", NAME)
-        self.assertIn("removing the unfinished release", failed.stdout + failed.stderr)
+        self.assertIn("SyntaxError", failed.stdout + failed.stderr)
         self.assertEqual(self.listed(), [])
         self.assertIn("SyntaxError", self.listed("advice")[0]["cause"])
         url = f"http://127.0.0.1:{self.service.http_port}{urlsplit(hook['url']).path}"
