@@ -473,7 +473,10 @@ class Draft:
             steps.begin("making the release read-only")
             static = self._build.found.get("type") == STATIC
             make_read_only = partial(
-                deps.files.make_read_only, static=static, packages=steps.reuse.package_trees
+                deps.files.make_read_only,
+                static=static,
+                packages=steps.reuse.package_trees,
+                has_linked_packages=steps.reuse.has_links,
             )
             await wait_shielded(
                 deps.in_thread(make_read_only, name, self._target.name, steps.context.account)

@@ -29,6 +29,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.releases import newest_first
 from ood.deploy.releases.protection import protect_code
 from ood.errors import ConflictError, ReleaseError, Remedy
+from ood.model.data.persistent_files import UNWATCHED
 from ood.model.deployment.release import FACTS, Release, data_directory, release_directory
 from ood.system import readonly
 from ood.system.accounts import SystemUser, blocking_path, describe_permissions, find_account
@@ -177,11 +178,13 @@ class ReleaseFiles:
         static: bool,
         shipped: set[str] | None = None,
         packages: Sequence[Path] = (),
+        has_linked_packages: bool = False,
     ) -> None:
         """Make a release read-only, sharing files with the newest other one. This blocks.
 
         :param shipped: its files, apart from the app's data; None if it has never run.
         :param packages: more trees to share files with.
+        :param has_linked_packages: whether its packages are read-only already, and so little work.
         :raises ConflictError: the app is writing to its code.
         :raises ReleaseError: that failed.
         """
@@ -191,7 +194,7 @@ class ReleaseFiles:
         path = self.directory(name, release)
         work = partial(protect_code, path, account, shipped, like, static=static, is_new=is_new)
         try:
-            run_in_child_if_large(work, [path], uncounted=())
+            run_in_child_if_large(work, [path], UNWATCHED if has_linked_packages else ())
         except readonly.HeldOpenError as error:
             reason = (
                 f"can't make the code of {name} read-only: the app has {error.args[0]!r} open for "
