@@ -38,6 +38,7 @@ OWN_FILES: Mapping[str, str] = {
     "ood/control/housekeeping/storage.py": "ood's home",
     "ood/control/settings/users.py": "looks at modes only",
     "ood/snapshots/*.py": "copies are root's; in sites' directories by open ones",
+    "ood/detect/analyzer/inputs.py": "acts as the user of the analysis",
     "ood/detect/analyzer/service.py": "facts and the names of releases are root's",
     "ood/detect/directory.py": "tells whether a path, read with userfiles, lies in a release",
     "ood/persistent_files/*.py": "below ood's home; in trees of apps by open directories",
