@@ -76,7 +76,7 @@ class KilledServiceTests(SynchronousTestCase):
 
     def ask(self, name: str) -> Any:
         """Return the JSON that an app responds with, usually its pids."""
-        return json.loads(get(self.service.http_port, name).body)
+        return json.loads(get(self.service.http_port, f"{name}.localhost").body)
 
     def kill(self) -> None:
         self.service.kill()
