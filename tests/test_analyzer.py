@@ -16,7 +16,7 @@ from twisted.trial.unittest import TestCase
 from ood.common import landlock
 from ood.common.clock import MonotonicClock
 from ood.detect.analyzer.service import OWN_DIRECTORY_SECONDS, Analyzer
-from ood.detect.request import SOURCES, AnalysisRequest
+from ood.detect.request import BUILT, SOURCES, AnalysisRequest
 from ood.errors import ReleaseError
 from ood.model.document import App, Document
 from ood.system.accounts import find_account
@@ -63,15 +63,20 @@ class AnalyzerTests(TestCase):
         self.assertIn("killed by SIGKILL", facts.failure)
 
     @run
-    async def test_process_on_standby_answers(self):
-        async with self.analyzer.prestart(str(self.root), find_account(None, None)):
+    async def test_sources_and_build_each_find_a_process_waiting(self):
+        account = find_account(None, None)
+        async with self.analyzer.prestart(str(self.root), account, at_once=True):
+            self.assertEqual(self.runner.started, 1)
             facts = await self.analyse()
-        self.assertEqual((facts.build.directory, self.runner.started), ("web", 1))
+            self.assertEqual((facts.build.directory, self.runner.started), ("web", 2))
+            built = AnalysisRequest(stage=BUILT, root=str(self.root), app="shop")
+            await self.analyzer.analyse(built, account)
+        self.assertEqual(self.runner.started, 2)
 
     @run
     async def test_process_that_dies_on_standby_is_replaced(self):
         self.runner.victims = 1
-        async with self.analyzer.prestart(str(self.root), find_account(None, None)):
+        async with self.analyzer.prestart(str(self.root), find_account(None, None), at_once=True):
             with contextlib.suppress(ChildProcessError):
                 os.waitid(os.P_PID, self.runner.pid, os.WEXITED | os.WNOWAIT)
             facts = await self.analyse()
@@ -79,7 +84,7 @@ class AnalyzerTests(TestCase):
 
     @run
     async def test_unused_process_ends_with_its_standby(self):
-        async with self.analyzer.prestart(str(self.root), find_account(None, None)):
+        async with self.analyzer.prestart(str(self.root), find_account(None, None), at_once=True):
             pass
         self.assertRaises(ProcessLookupError, os.kill, self.runner.pid, 0)
 

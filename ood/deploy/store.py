@@ -16,7 +16,7 @@ from collections.abc import (
     Iterable,
     Mapping,
 )
-from contextlib import asynccontextmanager, nullcontext, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -351,11 +351,11 @@ class ReleaseStore(TaskService):
             steps,
             on_resolved=partial(self.on_resolved, name, order),
         )
-        analyzer = self._deps.analyzer.prestart(context.target, account)
+        # A directory is fetched too quickly for a process to get ready, and a package too slowly.
+        is_git = isinstance(source, releases.GitSource)
         try:
             with self._sandboxer.ports.applied_to(self._sandboxer.firewall_subject(name, app)):
-                # A directory is fetched too quickly for that to help, and a package too slowly.
-                async with analyzer if isinstance(source, releases.GitSource) else nullcontext():
+                async with self._deps.analyzer.prestart(context.target, account, at_once=is_git):
                     yield draft
             record = self._files.read(name, release)
             if record is not None and self.others is not None:

@@ -52,7 +52,7 @@ def result_of(coroutine: Coroutine[Any, Any, T]) -> T:
 class InProcessAnalyzer(Analyzer):
     """Unlike the real one, it lets a detector's exception through."""
 
-    def prestart(self, root: str, account: SystemUser) -> Any:
+    def prestart(self, root: str, account: SystemUser, *, at_once: bool) -> Any:
         return nullcontext()
 
     async def analyse(self, request: AnalysisRequest, account: SystemUser) -> Facts:

@@ -187,15 +187,14 @@ class BuildStage:
         if self._frontend is not None:
             await self._build_frontend(self._frontend, runtime)
             steps.context = context
-        async with self._deps.analyzer.prestart(context.target, context.account):
-            self._job = await self._carry_out(self._job, runtime)
-            if self._wraps_neon and not await wrap_neon_driver(steps):  # a build may install, too
-                self._advice.append(unwrapped_neon_step(situation))
-            if connection.address is not None:
-                await api_url_rewrite.rewrite_api_urls(
-                    steps, self.facts.build.directory, connection.address
-                )
-            facts = await self._examine(hidden)
+        self._job = await self._carry_out(self._job, runtime)
+        if self._wraps_neon and not await wrap_neon_driver(steps):  # a build may install, too
+            self._advice.append(unwrapped_neon_step(situation))
+        if connection.address is not None:
+            await api_url_rewrite.rewrite_api_urls(
+                steps, self.facts.build.directory, connection.address
+            )
+        facts = await self._examine(hidden)
         if situation.order.prebuilt and facts.server:
             from ood.deploy.releases.native_modules import check_native_modules  # noqa: PLC0415
 

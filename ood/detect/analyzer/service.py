@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from pathlib import Path
-from select import PIPE_BUF
-from typing import BinaryIO, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
@@ -17,11 +17,11 @@ from twisted.internet.threads import deferToThread
 import ood
 from ood.common import userfiles
 from ood.common.atomic import replace_file
-from ood.common.background import Background, wait_shielded
 from ood.detect.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
 from ood.detect.analyzer.inputs import are_unchanged
+from ood.detect.analyzer.waiting_process import WaitingProcess
 from ood.detect.facts import Facts, Inputs
-from ood.detect.request import RUNNING, SERVED, AnalysisRequest, StartScript
+from ood.detect.request import RUNNING, SERVED, SOURCES, AnalysisRequest, StartScript
 from ood.errors import OodError
 from ood.model.apps.types import STATIC
 from ood.model.deployment.release import FACTS, release_directory
@@ -34,8 +34,6 @@ OWN_DIRECTORY_SECONDS = 5.0
 """Time for which an app without a release is assumed unchanged; then its files are compared."""
 OFTEN_EDITED = ("", "package.json", ".env")
 """A change of these, or of the script, ends it at once."""
-STANDBY_SECONDS = 20.0
-"""Time that a process waits for its request; a longer build has more use for the memory."""
 
 
 class _Remembered(NamedTuple):
@@ -62,29 +60,29 @@ class Analyzer:
         self._runner, self._apps = runner, str(apps)
         self._remembered: dict[str, _Remembered] = {}
         self._turn = DeferredLock()  # after an upgrade of ood, every app needs new facts
-        self._standby: dict[str, tuple[BinaryIO, Deferred[Facts]]] = {}
+        self._waiting: dict[str, WaitingProcess] = {}
 
     def converge(self, document: Document) -> None:
         for name in self._remembered.keys() - document.apps.keys():
             del self._remembered[name]
 
     @asynccontextmanager
-    async def prestart(self, root: str, account: SystemUser) -> AsyncIterator[None]:
-        """Start the block's analysis of ``root`` early: its imports take most of its time."""
-        tasks, (reading, writing) = Background(), os.pipe()
-        with open(writing, "wb", buffering=0) as pipe:
-            answer = tasks.start(self._answer(None, account, reading))
-            os.close(reading)
-            self._standby[root] = pipe, answer
-            expiry = self._runner.clock.callLater(STANDBY_SECONDS, pipe.close)
-            try:
-                yield
-            finally:
-                if expiry.active():
-                    expiry.cancel()
-                self._standby.pop(root, None)
-                _ = answer.addErrback(lambda _: None)  # it had no request, or was awaited
-                await wait_shielded(tasks.stop())
+    async def prestart(
+        self, root: str, account: SystemUser, *, at_once: bool
+    ) -> AsyncIterator[None]:
+        """Have a process ready when the block analyses the build in ``root``.
+
+        :param at_once: whether to have one ready for the sources, too.
+        """
+        waiting = WaitingProcess(partial(self._answer, None, account), self._runner.clock)
+        self._waiting[root] = waiting
+        try:
+            if at_once:
+                waiting.start()
+            yield
+        finally:
+            del self._waiting[root]
+            await waiting.stop()
 
     async def analyse(self, request: AnalysisRequest, account: SystemUser) -> Facts:
         """Return the facts; if that fails, only those that the project declares.
@@ -100,10 +98,13 @@ class Analyzer:
             return replace(declared, failure=error.message)
 
     async def _run(self, request: AnalysisRequest, account: SystemUser) -> Facts:
-        encoded = msgspec.json.encode(request)
-        if (standby := self._standby.pop(request.root, None)) and _sent(standby[0], encoded):
-            return await standby[1]
-        return await self._answer(request, account)
+        waiting = self._waiting.get(request.root)
+        answer = waiting.ask(msgspec.json.encode(request)) if waiting else None
+        if answer is None:
+            answer = Deferred.fromCoroutine(self._answer(request, account))
+        if waiting and request.stage == SOURCES:
+            waiting.start()
+        return await answer
 
     async def _answer(
         self, request: AnalysisRequest | None, account: SystemUser, pipe: int | None = None
@@ -209,16 +210,6 @@ class Analyzer:
         path = Path(release_directory(self._apps, name, release) + FACTS)
         with suppress(OSError):  # they can be found again
             replace_file(path, msgspec.json.encode(_Stored(ood.__version__, start, facts)))
-
-
-def _sent(pipe: BinaryIO, request: bytes) -> bool:
-    """Write a request, unless that could block or its process has expired or died."""
-    if pipe.closed or len(request) > PIPE_BUF:
-        return False
-    with suppress(BrokenPipeError), pipe:
-        pipe.write(request)
-        return True
-    return False
 
 
 def _start(app: App) -> StartScript:
