@@ -134,13 +134,14 @@ class GiteaTests(PreviewCase):
         self.git("push", "origin", "main")
         migrate = ("-s", "releaseCommand", "node migrate.js")
         self.ood("init", self.name, source, "--database", "postgres", *migrate)
+        self.set("default", "true")  # Gitea calls an address, not a name
         self.ood("start", self.name)
         token = gitea.token("write:repository")
         enable = (*OOD, "--json", "preview", "enable", self.name, "--forge-token")
         hook = json.loads(
             subprocess.check_output(enable, input=token, text=True, env=self.service.environment)
         )
-        url = hook["url"].replace(f"{self.name}.localhost", "127.0.0.1")  # it stays the default app
+        url = hook["url"].replace(f"{self.name}.localhost", "127.0.0.1")
         config = {"url": url, "secret": hook["secret"], "content_type": "json"}
         events = ["push", "delete"]
         gitea.ask(f"{repository}/hooks", type="gitea", active=True, events=events, config=config)
