@@ -97,10 +97,11 @@ class DirectoryReader:
         found = await self._withheld(name, app)
 
         def change(document: Document) -> Document:
-            if not _has_same_directory(app, now := document.app(name)):
+            now = document.app(name)
+            if now.closed_paths is None or not _has_same_directory(app, now):
                 return document
             # A file that is missing may be in the midst of an upload, so that opens nothing.
-            closed = {**(now.closed_paths or {}), **found.closed}
+            closed = {**now.closed_paths, **found.closed}
             hidden = tuple(sorted({*now.hidden_files, *found.hidden}))
             if max(len(closed), len(hidden)) > LIST_LENGTH_MAX:
                 return with_withheld(document, name, found)
