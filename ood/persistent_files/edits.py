@@ -185,7 +185,8 @@ class EditCarrier:
         """Complete a release that has its manifest."""
         new, copied = self._new, {}
         for edit in edits:
-            if (edit.place in self._carried or not self._has(edit)) and self._fits(edit):
+            is_due = edit.place in self._carried or not self._has(edit)
+            if (is_due and self._fits(edit)) or self._came_through_link(edit):
                 self._copy(edit)
                 copied[edit.place] = new.tree.version(edit.place) or (0, 0)
         new.handover.edited = {
@@ -199,6 +200,14 @@ class EditCarrier:
             new.tree.sync(copied)
             new.replace_manifest({**new.shipped, **copied})
         new.edits_record.unlink(missing_ok=True)
+
+    def _came_through_link(self, edit: Edit) -> bool:
+        """Whether a file was edited in place after the two releases began to share it."""
+        edited, own = edit.source.status(edit.path), self._new.tree.status(edit.place)
+        if edited is None or own is None or not edit.is_trusted or edit.original is None:
+            return False
+        is_late = edited.st_mtime_ns > build_start_ns(self._new.name)
+        return is_late and os.path.samestat(edited, own) and not self._new.has_handover
 
     def _copy(self, edit: Edit) -> None:
         if digest := copy_into_release(edit.source, edit.path, self._new, edit.place):

@@ -73,6 +73,14 @@ class InventoryTests(SealingCase):
         self.switch(self.number)
         self.assertIn(PACKAGE, f"{self.dropped} {self.notes}")
 
+    def test_late_edit_of_a_file_that_both_releases_share_is_known_to_the_next_update(self) -> None:
+        (shared := self.path(self.number) / "server.js").unlink()
+        shared.hardlink_to(self.old / "server.js")
+        (self.old / "server.js").write_text("edited in place")
+        self.switch(self.number)
+        self.update()
+        self.assertIn("server.js", str(self.dropped))
+
     def test_large_release_gets_one_child_process_for_all_steps(self) -> None:
         self.patch(offloading, "ENTRIES_MAX", 5)
         started, argv = list[str](), child.module_argv
