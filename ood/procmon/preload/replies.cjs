@@ -8,6 +8,7 @@
 const CONVERSATION_BYTES_MAX = 256 * 1024;
 /** A client's first message to PostgreSQL has its length, and then the protocol's major version. */
 const POSTGRES_VERSION = 3;
+const POSTGRES_IDLE = 'Z\0\0\0\x05I';
 
 /**
  * Return the types of PostgreSQL's messages, one letter each; `?` stands for an incomplete one.
@@ -22,7 +23,8 @@ function postgresMessages(bytes) {
 }
 
 /**
- * The server sends ReadyForQuery (Z) after the login (p), and for each Query (Q) and Sync (S).
+ * The server sends ReadyForQuery (Z) after the login (p), and for each Query (Q) and Sync (S). It may hang up on a
+ * session that stays in a transaction, or that has asked for a timeout.
  * @param {Buffer} sent
  * @param {Buffer} received
  */
@@ -30,7 +32,12 @@ function isPostgresIdle(sent, received) {
   const requests = postgresMessages(sent.subarray(sent.readUInt32BE(0)));
   const replies = postgresMessages(received);
   const expected = 1 + requests.replace(/[^QS]/g, '').length;
-  return /(^|[pQS])$/.test(requests) && replies.replace(/[^Z]/g, '').length === expected;
+  const isAnswered =
+    /(^|[pQS])$/.test(requests) && replies.replace(/[^Z]/g, '').length === expected;
+  const isOutsideTransaction = received.toString('latin1').endsWith(POSTGRES_IDLE);
+  return (
+    isAnswered && isOutsideTransaction && !/idle_session_timeout/i.test(sent.toString('latin1'))
+  );
 }
 
 /**

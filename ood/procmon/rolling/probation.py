@@ -52,8 +52,8 @@ async def watch_probation(
     deadline: float,
     has_failed: Callable[[], bool],
     on_started: Callable[[], Awaitable[None]] | None = None,
-) -> None:
-    """Wait until a worker has settled or failed, or until ``deadline``.
+) -> bool:
+    """Wait until a worker has settled or failed, or until ``deadline``; return whether it settled.
 
     :param on_started: called once the work of its start, such as a migration, is seen to be over.
     """
@@ -68,6 +68,7 @@ async def watch_probation(
         process.calls.tell(EndProbation())
     if activity is not Activity.SETTLED:
         await worker.app.changes.until(has_failed, deadline)
+    return activity is Activity.SETTLED
 
 
 async def _until_quiet(

@@ -94,6 +94,7 @@ class RollingRestart:
         self._stopped: WorkerError | None = None
         self._phase = ""
         self._lacks_connections = False
+        self._settles = False  # whether a new worker has ended its probation early
         self.blames_target = True
         self.pending: list[ReplacementWorker] = []
 
@@ -461,7 +462,9 @@ class RollingRestart:
         if probation:
             self._report_progress(f"watching worker {slot.instance} for up to {probation:g} s")
             deadline = self._clock.seconds() + probation
-            await watch_probation(fresh, deadline, lambda: slot.worker is not fresh)
+            self._settles |= await watch_probation(
+                fresh, deadline, lambda: slot.worker is not fresh
+            )
         if slot.worker is not fresh and self._has_slot(slot):
             error = self._died_soon(fresh, math.inf)
             if needs_new_workers(before, target):
@@ -502,7 +505,9 @@ class RollingRestart:
                     )
                 # Without any request: many apps listen before they can survive one.
                 deadline = new.worker.answered + probation
-                await watch_probation(new.worker, deadline, failed, lambda: self._start_others(new))
+                self._settles |= await watch_probation(
+                    new.worker, deadline, failed, lambda: self._start_others(new)
+                )
             if self._verifier.is_active and new.worker is not None and new.is_online:
                 if not quiet:
                     self._report_progress(VERIFYING)
@@ -620,6 +625,8 @@ class RollingRestart:
         """Return how long to watch a new worker; nothing is at risk if no old one is serving."""
         if self._trusted or not any(slot.is_online for slot in self._slots.values()):
             return 0
+        if self._settles:  # then the first worker's probation costs a healthy one nothing
+            min_seconds = FIRST_PROBATION_SECONDS
         seconds = max(self._app.settings.min_uptime / 1000, min_seconds)
         return scaled_wait_seconds(min(seconds, PROBATION_SECONDS_MAX))
 

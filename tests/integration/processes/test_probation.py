@@ -64,6 +64,8 @@ FAILING = {
     "no greeting": talk("", ""),
     "unknown protocol": talk("hello", "hello"),
     "query after a notice": talk(PG_LOGIN + PG_QUERY, PG_READY + PG_NOTICE),
+    "open transaction": talk(PG_LOGIN + PG_QUERY, PG_READY + PG_READY.replace("I", "T")),
+    "session timeout": talk(PG_LOGIN + "Q\0\0\0\x19idle_session_timeout\0", 2 * PG_READY),
     "second of two commands": talk(2 * REDIS_PING, "+PONG\r\n"),
     "half a response": Case(GET, HTTP_HEAD + "o"),
     "dns": Case(
@@ -220,6 +222,13 @@ class ProbationTests(WorkersTestCase):
                 lambda: len(self.node_app.workers) == 2, self.clock.seconds() + PATIENCE_SECONDS
             )
         )
+
+    @run
+    async def test_later_worker_is_watched_as_long_as_a_first_that_has_settled(self) -> None:
+        await self.run_app(instances=2)
+        code = "if (process.env.NODE_APP_INSTANCE === '1') setTimeout(fail, 4 * LATER)"
+        with self.assertRaises(WorkerError):
+            await self.update(Case(code))
 
     @run
     async def test_worker_that_dies_of_its_head_start_is_tried_again_alone(self) -> None:
