@@ -61,14 +61,14 @@ class MigrationTests(GuardCase):
         self.assertEqual(self.users(), ["ada"])
         self.assertNotIn("users.name", self.ood("status", HOST))
 
-    def test_only_a_pending_migration_stops_if_the_snapshot_fails(self) -> None:
+    def test_update_stops_if_the_snapshot_fails(self) -> None:
         obstacle = self.service.home / "copies" / HOST
         obstacle.parent.mkdir(exist_ok=True, mode=0o700)
         obstacle.symlink_to("missing/disk")
         self.addCleanup(obstacle.unlink)
-        self.assertIn(f"the snapshot of {HOST} failed", self.update())
+        self.assertIn("its snapshot failed", self.update(status=1))
         self.write({"migrations/2.sql": "DELETE FROM users WHERE name = 'ada'"})
-        self.assertIn("stopped before its migration", self.update(status=1))
+        self.assertIn("its snapshot failed", self.update(status=1))
         self.assertEqual(self.users(), ["ada"])
         self.ood(
             "run", HOST, "--", "psql", "-Xc", "INSERT INTO users SELECT generate_series(1, 12000)"

@@ -71,7 +71,8 @@ class ProxyTests(PublicCase):
             "web interface", service.run("config", "-a", "shop", "-s", "domains", DOMAIN).stderr
         )
         plain = f"http://127.0.0.1:{service.http_port}/"
-        self.assertEqual(self.curl(plain), (200, "first"))  # still the default app
+        service.ood("config", "-a", "shop", "-s", "default", "true")
+        self.assertEqual(self.curl(plain), (200, "first"))
         reused = self.curl(
             plain, "--next", "--noproxy", "*", "-w", "%{http_code}", "-H", f"Host: {DOMAIN}", plain
         )

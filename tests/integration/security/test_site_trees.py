@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 import random
+import re
 import shutil
 import socket
 import stat
@@ -137,7 +138,10 @@ class SiteTreeTests(SynchronousTestCase):
             ("deploy", "shop", str(site / "swapped")),
             ("config", "-a", "shop"),
         )
-        self.service.ood("deploy", "shop", str(clean))
+        deploy = ("deploy", "shop", str(clean))
+        if asked := re.search(r"--accept-loss \w+", self.service.run(*deploy).stderr):
+            deploy += (*asked[0].split(),)  # the hostile files in the release
+        self.service.ood(*deploy)
         self.assertEqual(get(self.service.http_port, "shop.localhost").body, b"ok")
         grep = ["grep", "-rl", "--devices=skip", SECRET, str(app)]
         found = subprocess.run(grep, check=False, capture_output=True, text=True).stdout

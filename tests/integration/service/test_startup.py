@@ -93,12 +93,7 @@ class Refused(SynchronousTestCase):
             after = os.stat(path)
             self.assertEqual((path.read_text(), after.st_ino), (text, before.st_ino))
             self.assertEqual(after.st_mtime_ns, before.st_mtime_ns)
-            path.unlink()
-            for directory in ("logs", "run"):
-                for file in (self.home / directory).glob("*"):
-                    file.unlink()
-                (self.home / directory).rmdir()
-            self.home.rmdir()
+            shutil.rmtree(self.home)
         # All errors are reported at once.
         self.write_document('{"apps": {"x": {"cwd": 1}}, "settings": {"z": 1}}')
         line = self.refused()
