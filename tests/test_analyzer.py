@@ -66,7 +66,7 @@ class AnalyzerTests(TestCase):
     async def test_sources_and_build_each_find_a_process_waiting(self):
         account = find_account(None, None)
         async with self.analyzer.prestart(str(self.root), account, at_once=True):
-            self.assertEqual(self.runner.started, 1)
+            self.assertEqual(self.runner.started, 2)
             facts = await self.analyse()
             self.assertEqual((facts.build.directory, self.runner.started), ("web", 2))
             built = AnalysisRequest(stage=BUILT, root=str(self.root), app="shop")

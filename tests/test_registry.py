@@ -11,7 +11,8 @@ from types import ModuleType
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import Interface
 
-from ood.common.registry import PluginError, plugin, plugins
+from ood.common.providers import PluginError
+from ood.common.registry import plugin, plugins
 
 
 class IGreeting(Interface):

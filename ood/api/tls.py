@@ -12,8 +12,8 @@ from zope.interface import implementer
 
 from ood.certs.formats import read_certificates, read_key
 from ood.errors import StartupError
-from ood.model.document import HTTPS_PORT
 from ood.model.http.api_tls import ApiTls
+from ood.model.http.ports import HTTPS_PORT
 
 
 @implementer(IOpenSSLContextFactory)

@@ -7,10 +7,9 @@ from functools import cache
 from typing import Any
 
 from msgspec.structs import asdict
-from twisted.plugin import IPlugin
 from zope.interface import classImplements
 
-from ood.common import registry
+from ood.common.providers import providers
 from ood.detect import frameworks
 from ood.detect.building import planning, serving, startquestion
 from ood.detect.building.facts import CONVENTIONS, SCRIPT
@@ -21,9 +20,9 @@ from ood.detect.core.project import Files, Project
 from ood.detect.interfaces import IDetector
 from ood.recipes.shipped import shipped_recipes
 
-classImplements(Framework, IPlugin, IDetector)
-classImplements(Application, IPlugin, IDetector)
-classImplements(AnyApplication, IPlugin, IDetector)
+classImplements(Framework, IDetector)
+classImplements(Application, IDetector)
+classImplements(AnyApplication, IDetector)
 
 
 @cache
@@ -37,7 +36,7 @@ def detectors() -> tuple[IDetector, ...]:
         for recipe in shipped_recipes().values()
         if recipe.detected is not None
     }
-    found |= registry.plugins(IDetector, frameworks)
+    found |= providers(frameworks, IDetector)
     return tuple(sorted(found.values(), key=lambda one: (one.rank, one.name)))
 
 

@@ -16,6 +16,7 @@ import msgspec
 
 from ood.common.ports import first_port_to_try
 from ood.model.apps.types import HTTP_TYPES, LONG_RUNNING, NODE, PROGRAMS, PROXY
+from ood.model.http.ports import HTTP_PORT, HTTPS_PORT
 from ood.model.http.rules import AuthServer, Maintenance, PathRule, auth_server_of, headers_with
 from ood.model.services import Service
 from ood.model.settings.app import AppSettings
@@ -31,9 +32,6 @@ INSPECT = re.compile(r"--inspect(-brk|-wait)?(=|$)")
 
 SCHEMA_VERSION = 1
 """Version of the document's format; newer ones are refused."""
-
-HTTP_PORT, HTTPS_PORT = 80, 443
-"""The default ports of URLs."""
 
 FOUND = "found"
 """Origin of a value that was detected in the release."""

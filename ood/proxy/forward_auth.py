@@ -12,7 +12,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, TimeoutError, gatherResults
 
 from ood.model.access.privacy import STRANGER
-from ood.model.document import HTTPS_PORT
+from ood.model.http.ports import HTTPS_PORT
 from ood.model.http.rules import AuthCheck, AuthServer
 from ood.net.health_probes import is_monitoring_request
 from ood.proxy import limits

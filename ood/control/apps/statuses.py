@@ -21,7 +21,8 @@ from ood.model.access.auth_servers import auth_server_findings
 from ood.model.app_mail import mail_steps, with_mail
 from ood.model.death import DeathList, DeathReport
 from ood.model.deployment.previews import preview_expiry
-from ood.model.document import HTTPS_PORT, App, Document
+from ood.model.document import App, Document
+from ood.model.http.ports import HTTPS_PORT
 from ood.model.monitoring.conditions import DOWN
 from ood.model.monitoring.findings import Finding, app_advice, app_fault
 from ood.model.remarks import NOT_READY

@@ -9,7 +9,8 @@ from twisted.internet.defer import TimeoutError
 
 from ood.errors import Remedy
 from ood.model.access.privacy import STRANGER, is_open_to_strangers
-from ood.model.document import HTTP_PORT, HTTPS_PORT, App, Document
+from ood.model.document import App, Document
+from ood.model.http.ports import HTTP_PORT, HTTPS_PORT
 from ood.model.monitoring.findings import Finding, app_fault
 from ood.model.remarks import NO_PASSWORD
 from ood.net.health_probes import NoAnswerError, Probe, without_query

@@ -19,9 +19,9 @@ from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.detect.analyzer.answer import PROGRAM, SECONDS_MAX, AnalysisError, as_release_errors
 from ood.detect.analyzer.inputs import are_unchanged
-from ood.detect.analyzer.waiting_process import WaitingProcess
+from ood.detect.analyzer.waiting_processes import WaitingProcesses
 from ood.detect.facts import Facts, Inputs
-from ood.detect.request import RUNNING, SERVED, SOURCES, AnalysisRequest, StartScript
+from ood.detect.request import BUILT, RUNNING, SERVED, SOURCES, AnalysisRequest, StartScript
 from ood.errors import OodError
 from ood.model.apps.types import STATIC
 from ood.model.deployment.release import FACTS, release_directory
@@ -60,7 +60,7 @@ class Analyzer:
         self._runner, self._apps = runner, str(apps)
         self._remembered: dict[str, _Remembered] = {}
         self._turn = DeferredLock()  # after an upgrade of ood, every app needs new facts
-        self._waiting: dict[str, WaitingProcess] = {}
+        self._waiting: dict[str, WaitingProcesses] = {}
 
     def converge(self, document: Document) -> None:
         for name in self._remembered.keys() - document.apps.keys():
@@ -72,13 +72,12 @@ class Analyzer:
     ) -> AsyncIterator[None]:
         """Have a process ready when the block analyses the build in ``root``.
 
-        :param at_once: whether to have one ready for the sources, too.
+        :param at_once: whether to start it now, along with one for the sources.
         """
-        waiting = WaitingProcess(partial(self._answer, None, account), self._runner.clock)
+        waiting = WaitingProcesses(partial(self._answer, None, account), self._runner.clock)
         self._waiting[root] = waiting
         try:
-            if at_once:
-                waiting.start()
+            waiting.fill(len((SOURCES, BUILT)) if at_once else 0)
             yield
         finally:
             del self._waiting[root]
@@ -103,7 +102,7 @@ class Analyzer:
         if answer is None:
             answer = Deferred.fromCoroutine(self._answer(request, account))
         if waiting and request.stage == SOURCES:
-            waiting.start()
+            waiting.fill(1)
         return await answer
 
     async def _answer(

@@ -5,7 +5,7 @@ A module contains objects that provide :class:`ood.detect.interfaces.IDetector`;
 additional row in ``tests/detect/test_frameworks.py``.
 """
 
-from twisted.plugin import pluginPackagePaths
+from pkgutil import extend_path  # not Twisted's, whose import takes a fifth of an analysis
 
-__path__.extend(pluginPackagePaths(__name__))  # type: ignore[no-untyped-call]
+__path__ = extend_path(__path__, __name__)
 __all__: list[str] = []

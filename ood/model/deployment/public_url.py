@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TYPE_CHECKING
 
-from ood.model.document import HTTP_PORT, HTTPS_PORT, App
+from ood.model.http.ports import HTTP_PORT, HTTPS_PORT
 
-PublicUrl = Callable[[str, App], str]
+if TYPE_CHECKING:
+    from ood.model.document import App
+
+PublicUrl = Callable[[str, "App"], str]
 USUAL_PORTS = (HTTP_PORT, HTTPS_PORT)
 
 

@@ -14,7 +14,8 @@ from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
 from ood.interfaces import BackendConnection
-from ood.model.document import HTTP_PORT, HTTPS_PORT, App
+from ood.model.document import App
+from ood.model.http.ports import HTTP_PORT, HTTPS_PORT
 from ood.net.health_probes import NoAnswerError, Probe, describe_status, health_request, read_status
 
 REDIRECTS = range(300, 400)

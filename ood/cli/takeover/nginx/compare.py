@@ -15,7 +15,7 @@ from random import shuffle
 from ood.cli.takeover.nginx.core.comparison import CLOSED, MADE_UP, Answer, Probe, difference
 from ood.cli.takeover.systemctl import run_checked
 from ood.errors import StartupError
-from ood.model.document import HTTP_PORT, HTTPS_PORT
+from ood.model.http.ports import HTTP_PORT, HTTPS_PORT
 from ood.net.connect import LOOPBACK
 
 ANSWER_SECONDS = 20.0

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
+from collections import deque
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
 from select import PIPE_BUF
 from typing import Any, BinaryIO, NamedTuple
 
@@ -24,8 +24,8 @@ class _Started(NamedTuple):
     expiry: IDelayedCall
 
 
-class WaitingProcess:
-    """At most one process that waits for a request.
+class WaitingProcesses:
+    """Processes that wait for a request, the oldest first.
 
     :param run: runs an analysis that reads its request from a descriptor.
     """
@@ -33,38 +33,40 @@ class WaitingProcess:
     def __init__(self, run: Callable[[int], Coroutine[Any, Any, Facts]], clock: IReactorTime):
         self._run, self._clock = run, clock
         self._tasks = Background()
-        self._started: _Started | None = None
+        self._started: deque[_Started] = deque()
 
-    def start(self) -> None:
-        self._dismiss()
-        reading, writing = os.pipe()
-        pipe = open(writing, "wb", buffering=0)  # noqa: SIM115 - closed by _dismiss
-        answer = self._tasks.start(self._run(reading))
-        os.close(reading)
-        self._started = _Started(pipe, answer, self._clock.callLater(WAIT_SECONDS, self._dismiss))
+    def fill(self, count: int) -> None:
+        """Start processes until ``count`` are waiting."""
+        while len(self._started) < count:
+            reading, writing = os.pipe()
+            pipe = open(writing, "wb", buffering=0)  # noqa: SIM115 - closed by _take
+            answer = self._tasks.start(self._run(reading))
+            os.close(reading)
+            expiry = self._clock.callLater(WAIT_SECONDS, self._dismiss)
+            self._started.append(_Started(pipe, answer, expiry))
 
     def ask(self, request: bytes) -> Deferred[Facts] | None:
-        """Send a request, unless that could block or the process has expired or died."""
-        if self._started is None or len(request) > PIPE_BUF:
-            return None
-        with suppress(BrokenPipeError):
-            self._started.pipe.write(request)
-            return self._take()
+        """Send a request, unless that could block or all processes have expired or died."""
+        while self._started and len(request) <= PIPE_BUF:
+            try:
+                self._started[0].pipe.write(request)
+            except BrokenPipeError:
+                self._dismiss()
+            else:
+                return self._take()
         return None
 
     async def stop(self) -> None:
-        self._dismiss()
+        while self._started:
+            self._dismiss()
         await wait_shielded(self._tasks.stop())
 
-    def _take(self) -> Deferred[Facts] | None:
-        started, self._started = self._started, None
-        if started is None:
-            return None
+    def _take(self) -> Deferred[Facts]:
+        started = self._started.popleft()
         started.pipe.close()
         if started.expiry.active():
             started.expiry.cancel()
         return started.answer
 
     def _dismiss(self) -> None:
-        if (answer := self._take()) is not None:
-            _ = answer.addErrback(lambda _: None)  # it had no request
+        _ = self._take().addErrback(lambda _: None)  # it had no request

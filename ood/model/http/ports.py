@@ -1,0 +1,3 @@
+"""The default ports of URLs."""
+
+HTTP_PORT, HTTPS_PORT = 80, 443
