@@ -17,7 +17,8 @@ import sys
 from collections.abc import Callable, Collection
 from contextlib import closing, suppress
 from threading import Event, Lock, Thread
-from typing import NoReturn, TypeVar, cast
+from types import MethodType
+from typing import Any, NoReturn, TypeVar, cast
 
 from ood.common.progress import ProgressMeter
 from ood.common.system import SYSTEM_ENVIRONMENT
@@ -58,6 +59,13 @@ def run_in_child(
         return child.run(work, interrupt, meter)
 
 
+class _Pickler(pickle.Pickler):
+    """Pickles methods as Python does. Twisted's way would make the child import Twisted."""
+
+    def reducer_override(self, obj: object) -> Any:
+        return obj.__reduce__() if isinstance(obj, MethodType) else NotImplemented
+
+
 class Child:
     """A child process that runs one piece of work after another, until it is closed.
 
@@ -84,7 +92,7 @@ class Child:
         requests, replies = self._process.stdin, self._process.stdout
         assert requests is not None and replies is not None
         with suppress(EOFError, BrokenPipeError, pickle.UnpicklingError):
-            pickle.dump((work, meter), requests)
+            _Pickler(requests).dump((work, meter))
             requests.flush()
             while isinstance(message := pickle.load(replies), ProgressMeter):  # noqa: S301
                 vars(meter).update(vars(message))
