@@ -1,6 +1,5 @@
 """The source analysis runs once, outside the service, and may fail."""
 
-import contextlib
 import os
 import shutil
 import subprocess
@@ -36,6 +35,7 @@ class CountingRunner(Runner):
             self.started, self.pid = self.started + 1, pid
             if self.started <= self.victims:
                 os.kill(pid, 9)
+                os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
 
         return await super().run(*arguments, on_start=on_start, **options)
 
@@ -75,10 +75,8 @@ class AnalyzerTests(TestCase):
 
     @run
     async def test_process_that_dies_on_standby_is_replaced(self):
-        self.runner.victims = 1
+        self.runner.victims = 2
         async with self.analyzer.prestart(str(self.root), find_account(None, None), at_once=True):
-            with contextlib.suppress(ChildProcessError):
-                os.waitid(os.P_PID, self.runner.pid, os.WEXITED | os.WNOWAIT)
             facts = await self.analyse()
         self.assertEqual((facts.build.directory, facts.failure), ("web", ""))
 

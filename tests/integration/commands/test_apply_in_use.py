@@ -197,7 +197,7 @@ class SettingsTests(InUseCase):
 
 class LossTests(InUseCase):
     def test_script_lifts_an_emergency_rule_only_with_the_option_for_that(self) -> None:
-        self.create("-s", "allow", "127.0.0.0/8")
+        self.create("-s", "allow", "127.0.0.0/8,::1")
         self.file.write_text(self.ood("export"))
         self.set("allow", "192.0.2.1")
         self.assertEqual(self.service.run("apply", "--check", str(self.file)).returncode, 3)
