@@ -141,7 +141,8 @@ class SiteTreeTests(SynchronousTestCase):
         deploy = ("deploy", "shop", str(clean))
         if asked := re.search(r"--accept-loss \w+", self.service.run(*deploy).stderr):
             deploy += (*asked[0].split(),)  # the hostile files in the release
-        self.service.ood(*deploy)
+        self.run_all(deploy)  # its snapshot may not read them
+        self.service.ood(*deploy, "--no-snapshot")
         self.assertEqual(get(self.service.http_port, "shop.localhost").body, b"ok")
         grep = ["grep", "-rl", "--devices=skip", SECRET, str(app)]
         found = subprocess.run(grep, check=False, capture_output=True, text=True).stdout
