@@ -152,17 +152,15 @@ class AppSaver:
         saved += [_login_in(databases.placeholders(name), engine) for engine in elsewhere]
         facts = await self.facts(name, app) if app.is_program else Facts()
         files = await self.files(name, app, excluding=excluding, for_backup=for_backup)
-        served = [*files.served.values()]
-        for other in self._saved_beside(name, app) if for_backup else ():
-            served += (await self.files(other, apps[other], for_backup=True)).served.values()
-        found: Inventory = await self.in_thread(
-            partial(take_inventory, facts=facts.databases, others=others, served=served),
-            self.apps,
-            name,
-            app,
-            own,
-            saved,
+        take = partial(
+            take_inventory, self.apps, name, app, own, saved, facts=facts.databases, others=others
         )
+        served = [*files.served.values()]
+        found: Inventory = await self.in_thread(partial(take, served=served))
+        if for_backup and found.gaps and (neighbours := self._saved_beside(name, app)):
+            for other in neighbours:  # their backups may have what this one lacks
+                served += (await self.files(other, apps[other], for_backup=True)).served.values()
+            found = await self.in_thread(partial(take, served=served))
         return changed(
             found,
             gaps=tuple(dict.fromkeys((*found.gaps, *files.gaps))),
