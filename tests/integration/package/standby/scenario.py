@@ -132,7 +132,7 @@ class Scenario:
         kept = {path.read_text() for path in host.root.glob(f"{unsynced}/files-*/**/uploads/*")}
         assert uploads <= kept, f"{host.name} hasn't kept {uploads - kept}"
         if uploads:
-            host.wait_for(f"ood cluster 2>&1 | grep /{unsynced}")
+            host.wait_for(f"ood problems 2>&1 | grep /{unsynced}")
         host.run(f"rm -rf /{unsynced}/files-*")
 
     # -- failures
