@@ -987,8 +987,11 @@ class KeepingTests(ReleasesCase):
     @run
     async def test_failed_build_is_reported_before_its_files_are_removed(self) -> None:
         self.app = structs.replace(self.app, build_command="false")
+        discard, postponed = self.releases._discard_remains, []
+        self.patch(self.releases, "_discard_remains", postponed.append)  # as on a slow disk
         await self.refused(ReleaseError)
         self.assertEqual(len([*self.apps.glob("app/.*.replaced")]), 1)
+        discard(*postponed)
         while any(self.apps.glob("app/.*.replaced")):
             await deferLater(reactor, 0.01)
 

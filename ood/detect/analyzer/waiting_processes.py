@@ -39,7 +39,7 @@ class WaitingProcesses:
         """Start processes until ``count`` are waiting."""
         while len(self._started) < count:
             reading, writing = os.pipe()
-            pipe = open(writing, "wb", buffering=0)  # noqa: SIM115 - closed by _take
+            pipe = os.fdopen(writing, "wb", buffering=0)
             answer = self._tasks.start(self._run(reading))
             os.close(reading)
             expiry = self._clock.callLater(WAIT_SECONDS, self._dismiss)
