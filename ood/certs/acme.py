@@ -121,6 +121,7 @@ class AcmeIssuer:
             _configured_responders(settings.acme_challenges, available),
             now=context.now,
             journal=journal,
+            key_type=settings.acme_key_type,
             email=settings.acme_email or "",
             profile=settings.acme_profile or "",
             preferred_chain=settings.acme_preferred_chain or "",

@@ -103,6 +103,7 @@ class AcmeIssuingService(Service):
         *,
         now: Callable[[], datetime],
         journal: IssuanceJournal,
+        key_type: str,
         email: str = "",
         panic: Callable[[Failure, str], None] | None = None,
         profile: str = "",
@@ -120,6 +121,7 @@ class AcmeIssuingService(Service):
         self.responders = tuple(responders)
         self._now = now
         self._panic = panic or self._log_panic
+        self._key_type = key_type
         self._profile = profile
         self._preferred_chain = preferred_chain
         self._find_targets = find_targets
@@ -366,7 +368,7 @@ class AcmeIssuingService(Service):
         if wait > 0:
             await deferLater(self._clock, wait)
         order = self.journal.pending_order(name, self.ca_profile)
-        key = order.key.encode() if order else new_key()
+        key = order.key.encode() if order else new_key(self._key_type)
         entry = self.journal.entry(name)
 
         def began(url: str) -> Deferred[None]:

@@ -20,7 +20,7 @@ from ood.certs.core.schedule import LeafInfo
 from ood.certs.errors import CertificateError
 from ood.certs.files import write_private
 from ood.certs.pem import load_pem_objects, load_signer, split_pem
-from ood.common.signing import CA_KEY_USAGE, certificate_builder, key_pem
+from ood.common.signing import CA_KEY_USAGE, SigningKey, certificate_builder, key_pem
 from ood.interfaces import Certificate
 from ood.model.values.hostnames import LOCAL_SUFFIXES
 
@@ -103,7 +103,7 @@ class LocalAuthority:
         self.log.info("created a certificate for {name}", name=name)
         return load_pem_objects(objects, "self-signed")
 
-    def _authority(self) -> tuple[bytes, ec.EllipticCurvePrivateKey]:
+    def _authority(self) -> tuple[bytes, SigningKey]:
         """Return the CA's certificate and key; both are replaced if either is invalid."""
         key_file = self._directory / "ca.key"
         try:

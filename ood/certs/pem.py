@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime, timedelta, timezone
 
 from cryptography import x509
@@ -16,7 +16,7 @@ from cryptography.x509.oid import ExtensionOID, NameOID
 from ood.certs.core.schedule import LeafInfo, Validity
 from ood.certs.errors import CertificateError, KeyMismatchError
 from ood.certs.jose import b64
-from ood.common.signing import certificate_builder, key_pem
+from ood.common.signing import SigningKey, certificate_builder, key_pem
 from ood.interfaces import Certificate
 
 CHALLENGE_DAYS = 7
@@ -31,6 +31,11 @@ CURVES = frozenset({"secp256r1", "secp384r1", "secp521r1"})
 """Curves for which clients offer TLS signatures."""
 
 _LOGGED = ExtensionOID.PRECERT_SIGNED_CERTIFICATE_TIMESTAMPS
+_KEY_TYPES: Mapping[str, Callable[[], SigningKey]] = {
+    "p384": lambda: ec.generate_private_key(ec.SECP384R1()),
+    "p256": lambda: ec.generate_private_key(ec.SECP256R1()),
+    "rsa3072": lambda: rsa.generate_private_key(public_exponent=65537, key_size=3072),
+}
 
 
 def split_pem(data: bytes) -> list[bytes]:
@@ -44,13 +49,13 @@ def to_der(chain: bytes) -> bytes:
     return certificate.public_bytes(serialization.Encoding.DER)
 
 
-def new_key() -> bytes:
-    """Generate a P-256 private key, as PEM."""
-    return key_pem(ec.generate_private_key(ec.SECP256R1()))
+def new_key(key_type: str) -> bytes:
+    """Generate a private key of a type that ``acmeKeyType`` allows, as PEM."""
+    return key_pem(_KEY_TYPES[key_type]())
 
 
-def load_signer(pem: bytes) -> ec.EllipticCurvePrivateKey:
-    """Load an elliptic-curve private key from PEM, as :func:`new_key` returns it.
+def load_signer(pem: bytes) -> SigningKey:
+    """Load a private key from PEM, as :func:`new_key` returns it.
 
     :raises CertificateError: it is damaged.
     """
@@ -58,7 +63,7 @@ def load_signer(pem: bytes) -> ec.EllipticCurvePrivateKey:
         key = serialization.load_pem_private_key(pem, None)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         key = None
-    if not isinstance(key, ec.EllipticCurvePrivateKey):
+    if not isinstance(key, SigningKey):
         raise CertificateError("the private key is damaged")
     return key
 

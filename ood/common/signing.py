@@ -6,8 +6,10 @@ from datetime import datetime, timedelta
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import NameOID
+
+SigningKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 COMMON_NAME_LENGTH_MAX = 64
 """RFC 5280's limit; the alternative names have the full name."""
@@ -27,7 +29,7 @@ CA_KEY_USAGE = x509.KeyUsage(
 """Key usage of a CA."""
 
 
-def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
+def key_pem(key: SigningKey) -> bytes:
     """Serialize a private key as unencrypted PKCS #8 PEM."""
     return key.private_bytes(
         serialization.Encoding.PEM,
@@ -39,7 +41,7 @@ def key_pem(key: ec.EllipticCurvePrivateKey) -> bytes:
 def certificate_builder(
     subject: str,
     issuer: str,
-    key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey,
+    key: SigningKey | ed25519.Ed25519PrivateKey,
     now: datetime,
     lifetime: timedelta,
     *,

@@ -247,6 +247,7 @@ class Machine:
             self.responders,
             now=self.ca.now,
             journal=IssuanceJournal(self.directory),
+            key_type="p384",
             profile=self.profile,
             panic=lambda failure, name: self.panics.append(name),
             find_targets=self.find_targets,

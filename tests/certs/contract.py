@@ -23,7 +23,7 @@ class CaContract:
         """The certificate matches the names and the key, and no challenge is left behind."""
 
         async def work() -> None:
-            key = new_key()
+            key = new_key("p384")
             chain = await self.client().issue(NAMES, key, [self.http])
             certificate, leaf = load_pair(key, b"".join(chain), "acme")
             self.assertEqual(set(certificate.names), set(NAMES))
@@ -36,7 +36,7 @@ class CaContract:
         async def work() -> None:
             self.spoil(NAMES[0])
             with self.assertRaises(AcmeError) as caught:
-                await self.client().issue(NAMES[:1], new_key(), [self.http])
+                await self.client().issue(NAMES[:1], new_key("p384"), [self.http])
             self.assertEqual(caught.exception.kind, "unauthorized")
             self.assertIn("a different server answers", caught.exception.message)
             self.assertEqual(self.http.answers, {})
@@ -47,7 +47,7 @@ class CaContract:
         """An earlier order is resumed, and an order that no longer exists is placed again."""
 
         async def work() -> None:
-            client, key, names = self.client(), new_key(), NAMES[:1]
+            client, key, names = self.client(), new_key("p384"), NAMES[:1]
             orders: list[str] = []
             first = await client.issue(names, key, [self.http], began=orders.append)
             again = await client.issue(names, key, [self.http], order=orders[0])

@@ -46,6 +46,6 @@ class MemoryTests(CaContract, TestCase):
 
         self.patch(self.ca, "_authz", lying)
         with self.assertRaises(AcmeError) as caught:
-            await self.client().issue(NAMES[:1], new_key(), [self.http])
+            await self.client().issue(NAMES[:1], new_key("p384"), [self.http])
         self.assertIn("not ordered", caught.exception.message)
         self.assertEqual(self.ca.chosen, [])

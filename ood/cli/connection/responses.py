@@ -1090,6 +1090,7 @@ if TYPE_CHECKING:
         acmeDnsOptions: dict[str, str]
         acmeDnsHook: list[str]
         acmeProfile: str | None
+        acmeKeyType: NotRequired[str]
         acmePreferredChain: str | None
         acmeEabKid: str | None
         acmeEabKeyFile: str | None

@@ -363,6 +363,15 @@ class ServiceSettings(
             group=Group.CERTIFICATES,
         ),
     ] = None
+    acme_key_type: Annotated[
+        str,
+        Key(
+            kinds.choice("p384", "p256", "rsa3072"),
+            "Key type of certificates, from their next renewal. p256 has the fastest handshakes.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = "p384"
     acme_preferred_chain: Annotated[
         str | None,
         Key(

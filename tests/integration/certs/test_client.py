@@ -79,7 +79,7 @@ class PebbleCase(TestCase):
 
     async def gets(self, names: tuple[str, ...], responder: Any, client: AcmeClient | None = None):
         """Obtain a certificate and check its names and chain."""
-        key = new_key()
+        key = new_key("p384")
         chain = await (client or self.client()).issue(names, key, [responder])
         certificate, leaf = load_pair(key, b"".join(chain), "acme")
         self.assertEqual(set(certificate.names), set(names))
@@ -166,7 +166,7 @@ class ChainTests(PebbleCase):
             for wanted, expected in zip([*roots, "Nobody"], [*roots, roots[0]], strict=True):
                 names = ("shop.ood-test.com",)
                 chain = await self.client().issue(
-                    names, new_key(), [self.http], preferred_chain=wanted
+                    names, new_key("p384"), [self.http], preferred_chain=wanted
                 )
                 self.assertEqual(top_issuer(chain), expected)
 

@@ -7,6 +7,7 @@ import hashlib
 import json
 import socket
 import ssl
+import subprocess
 from collections.abc import Callable
 from datetime import timedelta
 from functools import partial
@@ -192,6 +193,25 @@ class HttpTests(AcmeServiceCase):
         self.assertEqual(after, self.state(SHOP)["fingerprint"])
         refused = self.service.run("cert", "remove", SHOP)
         self.assertIn("in use by shop", refused.stderr)
+
+    def test_key_is_p384_and_changes_its_type_only_at_a_renewal(self) -> None:
+        def served_key() -> str:
+            address = f"127.0.0.1:{self.service.https_port}"
+            command = ["openssl", "s_client", "-connect", address, "-servername", SHOP]
+            return subprocess.run(
+                command, input="", capture_output=True, text=True, check=True
+            ).stdout
+
+        self.service.add("shop", self.site, "--domain", SHOP)
+        self.agree()
+        self.until_valid(SHOP)
+        before = 384
+        for key_type, bits in (("rsa3072", 3072), ("p256", 256)):
+            self.service.ood("config", "-s", "acmeKeyType", key_type)
+            self.assertIn(f"public key is {before} bit", served_key())
+            self.service.ood("cert", "renew", SHOP)
+            self.assertIn(f"public key is {bits} bit", served_key())
+            before = bits
 
     def test_certificate_is_obtained_despite_a_kill_at_every_step(self) -> None:
         """A service killed at every step of an order still obtains and keeps the certificate."""
