@@ -36,13 +36,13 @@ jobs:
         with:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2 # for MongoDB and other programs that Debian lacks
+      - uses: mamba-org/setup-micromamba@v3 # for MongoDB and other programs that Debian lacks
         with:
           init-shell: none
       - run: sh scripts/test --ci
       - name: Check that MongoDB's tests weren't skipped
         run: mongod --version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: results-${{ github.run_attempt }}
@@ -78,7 +78,7 @@ jobs:
         run: |
           apt-get install -y --no-install-recommends ./dist/ood_*.deb
           test "$(ood --version)" = "$(dpkg-deb --field dist/ood_*.deb Version | cut -d '~' -f 1)"
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ood-${{ matrix.os.name }}-${{ matrix.os.release }}-${{ matrix.arch }}
           path: dist/

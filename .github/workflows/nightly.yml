@@ -59,14 +59,14 @@ jobs:
         with:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2 # for MongoDB and other programs that Debian lacks
+      - uses: mamba-org/setup-micromamba@v3 # for MongoDB and other programs that Debian lacks
         with:
           init-shell: none
       - run: sh scripts/test --all ${{ matrix.group }}
       - name: Check that MongoDB's tests weren't skipped
         if: matrix.group == 'databases'
         run: mongod --version
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         if: always()
         with:
           name: results-${{ matrix.group }}-${{ github.run_attempt }}

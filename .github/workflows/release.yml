@@ -30,7 +30,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: ood-ubuntu-24.04-${{ matrix.arch }}
           path: dist
@@ -56,7 +56,7 @@ jobs:
       contents: write # the release, and the list of its packages
     steps:
       - uses: actions/checkout@v5
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: ood-*
           merge-multiple: true
@@ -66,8 +66,15 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          gh release view "$GITHUB_REF_NAME" || gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes
-          gh release upload "$GITHUB_REF_NAME" --clobber dist/release/*
+          # A published release may be immutable, so it stays a draft until it has its files.
+          draft=$(gh release view "$GITHUB_REF_NAME" --json isDraft --jq .isDraft) || {
+            gh release create "$GITHUB_REF_NAME" --draft --verify-tag --generate-notes
+            draft=true
+          }
+          [ "$draft" = false ] || {
+            gh release upload "$GITHUB_REF_NAME" --clobber dist/release/*
+            gh release edit "$GITHUB_REF_NAME" --draft=false
+          }
       - run: sh scripts/release announce dist/release "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - name: Download a package as a server would
         if: ${{ !github.event.repository.private }}
@@ -89,7 +96,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: ood-*
           merge-multiple: true
@@ -105,8 +112,8 @@ jobs:
           printenv APT_SIGNING_KEY | gpg --batch --import
           key=$(gpg --list-secret-keys --with-colons | awk -F : '$1 == "fpr" { print $10; exit }')
           sh scripts/apt-repository "$key" dist/apt dist/ood_*.deb
-      - uses: actions/upload-pages-artifact@v4
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: dist/apt
       - id: pages
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
