@@ -29,6 +29,8 @@ from ood.model.values.node_versions import (
     range_of_majors,
 )
 from ood.problems.sources.core.words import join_names
+from ood.recipes.revisions import newer_recipe
+from ood.recipes.shipped import shipped_settings
 
 KIND = "node"
 CHECK_SECONDS = 6 * 3600.0
@@ -137,14 +139,27 @@ def _choose_line(name: str, major: int) -> Steps:
     return actions.configure(name, {"node": str(major)})
 
 
+def _line_of_recipe(app: App) -> str | None:
+    """Return the Node.js that the newest known recipe of an app asks for."""
+    settings = app.recipe.settings if app.recipe and app.recipe.local else shipped_settings(app)
+    return settings.get("node")
+
+
 def _ending(major: int, apps: Mapping[str, App]) -> Trouble:
     last_day = end_of_life(major) - timedelta(days=1)
     is_over = today() > last_day
     newer = preferred_lts_majors(range_of_majors(major + 1).and_newer(), today())
     successor = min(newer, default=major + 1)
-    steps = []
+    steps: list[Steps] = []
+    held_back = []
     # Companions come last, since they run in another app's new release.
     for name, app in sorted(apps.items(), key=lambda item: item[1].is_companion):
+        if _line_of_recipe(app) == str(major):
+            held_back.append(name)
+            continue
+        if app.recipe and app.recipe.settings.get("node") == app.node and newer_recipe(app):
+            steps.append(actions.apply_recipe(name))
+            continue
         # A new release has native modules for the new line, but an adopted app may have no source.
         rebuilds = app.release and (app.source or not app.is_adopted)
         switch = actions.deploy(name) if rebuilds else actions.restart(name)
@@ -153,6 +168,14 @@ def _ending(major: int, apps: Mapping[str, App]) -> Trouble:
     if is_over:
         users = join_names([*apps])
         cause = f"Node.js {major}, used by {users}, has had no security fixes since {last_day}."
+    remedies = []
+    if steps:
+        remedies.append(Remedy("check with the developer, then upgrade", actions.sequence(*steps)))
+    if held_back:
+        names = join_names(held_back)
+        remedies.append(
+            Remedy(f"{names} may not work on a later line: upgrade ood for a new recipe")
+        )
     return Trouble(
         kind=KIND,
         code="node_end_of_life",
@@ -161,5 +184,5 @@ def _ending(major: int, apps: Mapping[str, App]) -> Trouble:
         topic="end of life",
         apps=tuple(apps),
         cause=cause,
-        remedies=(Remedy("check with the developer, then upgrade", actions.sequence(*steps)),),
+        remedies=tuple(remedies),
     )
