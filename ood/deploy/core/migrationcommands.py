@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from shlex import join, quote
 from zlib import crc32
@@ -9,6 +10,7 @@ from zlib import crc32
 from ood.detect.building.facts import COMMAND_FILE
 from ood.detect.schema.facts import APPLIED, SchemaStep
 from ood.model.data.engines import MARIADB, POSTGRES, SQLITE
+from ood.text.encoding import without_colours
 
 _FILL_SQLITE = (
     "import os, sqlite3, sys; new = sqlite3.connect(':memory:')\n"
@@ -27,20 +29,32 @@ CLIENTS = {
 }
 """Commands that read SQL from their standard input."""
 _FORCING = {"drizzle-kit push": "--force", "db push": "--accept-data-loss"}
+_NAMED_LOSS = re.compile(r"again with --delete (\S+)")
 
 
 def is_push(step: SchemaStep) -> bool:
     return any(words in step.expanded for words in _FORCING)
 
 
-def forced_push(step: SchemaStep) -> str:
-    """Return a push's command with the option that lets it drop data; empty for other steps."""
+def forced_push(step: SchemaStep, refusal: Sequence[str] = ()) -> str:
+    """Return a push's command with the options that let it drop data; empty for other steps.
+
+    :param refusal: its output without them, where Prisma 8 names an option for each loss.
+    """
     last = step.expanded.rpartition("&&")[2]
-    for words, option in _FORCING.items():
+    losses = _NAMED_LOSS.findall(without_colours("\n".join(refusal)))
+    named = " ".join(f"--delete {quote(loss)}" for loss in losses)
+    for words, option in {**_FORCING, "db update": named}.items():
         if words in last and option not in last:
             is_script = words not in step.command
             return f"{step.expanded if is_script else step.command} {option}"
     return ""
+
+
+def refuses_loss(refusal: Sequence[str]) -> bool:
+    """Whether the output of Prisma's push says that it would lose data."""
+    text = without_colours("\n".join(refusal))
+    return _FORCING["db push"] in text or _NAMED_LOSS.search(text) is not None
 
 
 def at_each_start(command: str, migrations: Sequence[str]) -> str:

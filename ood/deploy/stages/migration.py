@@ -16,7 +16,13 @@ from msgspec import structs
 from ood.common.locks import check_locks_held
 from ood.deploy.core import drizzle
 from ood.deploy.core.commanderrors import ErrorLineFinder, FailureKind, failure_kind
-from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start, forced_push
+from ood.deploy.core.migrationcommands import (
+    CLIENTS,
+    at_each_start,
+    at_first_start,
+    forced_push,
+    refuses_loss,
+)
 from ood.deploy.planning import migrationplan, pending_migrations
 from ood.deploy.planning.advice import explain_command_origin, how_to_set
 from ood.deploy.planning.databases import ProvidedDatabases
@@ -319,7 +325,7 @@ class MigrationStage:
         for step in self._decision.steps:
             with explain_command_origin(migrationplan.entry_of(self._situation, step)):
                 recorded = count_applied(self._database.rows)
-                output, printed = await self._execute(self._as_chosen(step))
+                output, printed = await self._execute_as_chosen(step)
                 await self._count()
                 if drizzle.is_push(step.expanded):
                     self._check_push(step, output)
@@ -330,15 +336,22 @@ class MigrationStage:
         models = (digest for each in self._schema.steps for digest in each.inputs.values())
         return SchemaChoice(self._situation, step, [*models])
 
-    def _as_chosen(self, step: SchemaStep) -> SchemaStep:
-        forced = forced_push(step) if self._push_choice(step).applies else ""
-        return structs.replace(step, command=forced or step.command)
+    async def _execute_as_chosen(self, step: SchemaStep) -> tuple[Sequence[str], ErrorLineFinder]:
+        if not self._push_choice(step).applies:
+            return await self._execute(step)
+        if not (forced := forced_push(step)):
+            try:
+                return await self._execute(step)
+            except ReleaseError as error:
+                if not (forced := forced_push(step, error.log)):
+                    raise
+        return await self._execute(structs.replace(step, command=forced))
 
-    def _push_remedies(self, step: SchemaStep) -> tuple[Remedy, ...]:
+    def _push_remedies(self, step: SchemaStep, refusal: Sequence[str] = ()) -> tuple[Remedy, ...]:
         choice = self._push_choice(step)
         if self._situation.is_first:
             return ()
-        can_force = forced_push(step) and not choice.applies
+        can_force = forced_push(step, refusal) and not choice.applies
         return (choice.by_hand(), choice.to_apply()) if can_force else (choice.by_hand(),)
 
     def _prepare(self, step: SchemaStep) -> dict[str, str]:
@@ -469,9 +482,9 @@ class MigrationStage:
     def _explained(self, error: ReleaseError, step: SchemaStep) -> ReleaseError:
         """Add the cause of a command's failure, if the app's databases or variables show it."""
         situation, missing = self._situation, self._provided.missing
-        if forced_push(step) and _shows(error, "--accept-data-loss"):
+        if forced_push(step, error.log) and refuses_loss((error.message, *error.log)):
             message = f"{step.name} did not apply the schema, because it may lose data"
-            return ReleaseError(message, self._push_remedies(step), error.log)
+            return ReleaseError(message, self._push_remedies(step, error.log), error.log)
         if missing:
             hint = f"to create the app's database, add: --database {quote(','.join(missing))}"
             if situation.is_first:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.integration.databases.orms import ORMS, server
+from tests.integration.databases.test_changed_tables import ACCEPT, PSQL
 from tests.integration.databases.test_tables import HOST, OrmCase
 from tests.support.apps import require_node
 from tests.support.prismaengines import NO_COMPILER, EngineMirror
@@ -109,10 +110,9 @@ class ContractTests(OrmCase):
         self.environment = {**self.environment, "PATH": f"{programs}:{os.environ['PATH']}"}
         super().setUp()
 
-    def test_contract_is_emitted_and_migrated(self) -> None:
-        shutil.copytree(
-            Path(__file__).parents[2] / "apps" / "prisma8", self.source, dirs_exist_ok=True
-        )
+    def init_contract(self, *left_out: str) -> str:
+        app, ignore = Path(__file__).parents[2] / "apps/prisma8", shutil.ignore_patterns(*left_out)
+        shutil.copytree(app, self.source, ignore=ignore, dirs_exist_ok=True)
         package = {
             "scripts": {"start": "node server.js"},
             "dependencies": {"@prisma/orm-postgres": "8.0.1"},
@@ -128,7 +128,26 @@ class ContractTests(OrmCase):
             "const add = (name) => users.create({ name }), all = () => users.all();"
         )
         files = {"package.json": package, "server.js": server(store)}
-        output = self.init(files, "--database", "postgres")
+        return self.init(files, "--database", "postgres")
+
+    def test_update_drops_a_column_only_if_that_is_accepted(self) -> None:
+        self.assertIn("prisma db update", self.init_contract("migrations"))
+        self.ood("start", HOST)
+        self.users("ada")
+        before = (self.source / "contract.prisma").read_text()
+        self.write(
+            {"contract.prisma": before.replace(" name ", " shelf String?\n row Int?\n name ")}
+        )
+        self.update()
+        self.write({"contract.prisma": before})
+        output = self.update(status=1)
+        self.assertIn("shelf", self.ood(*PSQL, "TABLE users"))
+        self.follow(output, ACCEPT)
+        self.assertNotIn("shelf", self.ood(*PSQL, "TABLE users"))
+        self.assertEqual(self.users(), ["ada"])
+
+    def test_contract_is_emitted_and_migrated(self) -> None:
+        output = self.init_contract()
         self.assertIn("prisma db migrate", output)
         self.assertIn("created 1 table", output)
         self.ood("start", HOST)
