@@ -14,6 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.runner import results, selection
 from tests.runner.scheduling import Lane, Queue
 from tests.runner.selection import CAPACITY, Group
+from tests.support.cgroup import private_group, systemd_groups
 
 ROOT = Path(__file__).parents[1]
 SAMPLE = """
@@ -48,6 +49,20 @@ class Tests(sample.SynchronousTestCase):
             mark.touch()
             os.kill(os.getppid(), signal.SIGTERM)
             self.fail("interrupted")
+"""
+ABANDONS_GROUP = """
+import os, pathlib, signal, subprocess, unittest
+from tests.support.container import private_groups
+
+class Tests(unittest.TestCase):
+    def test_a(self):
+        with private_groups() as groups:
+            left = subprocess.check_output("sleep 600 >&- 2>&- & echo $!", shell=True)
+            for group in groups.split():
+                pathlib.Path(group, "cgroup.procs").write_bytes(left)
+            pathlib.Path(f"{__file__}.groups").write_text(groups)
+            os.kill(os.getppid(), signal.SIGTERM)
+            signal.pause()
 """
 
 
@@ -135,6 +150,16 @@ class RunTests(SynchronousTestCase):
             text=True,
             check=False,
         )
+
+    def test_interrupted_run_leaves_no_control_group(self):
+        if not (own := systemd_groups()) or not all(os.access(group, os.W_OK) for group in own):
+            self.skipTest("no control group can be made here")
+        (self.directory / "abandons.py").write_text(ABANDONS_GROUP)
+        with private_group(own[0]) as in_use:
+            self.runner("run", "abandons")
+            self.assertTrue(in_use.exists())
+        groups = (self.directory / "abandons.py.groups").read_text().split()
+        self.assertEqual([*map(os.path.exists, groups)], [False] * len(own))
 
     def test_report_names_failures_unlisted_skips_and_retries(self):
         (self.directory / "sample.py").write_text(SAMPLE)

@@ -8,10 +8,12 @@ import os
 import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from unittest import TestCase, TestSuite
 
 import click
+import psutil
 from twisted.internet.task import react
 from twisted.trial.runner import ErrorHolder, TestLoader
 
@@ -20,10 +22,13 @@ from tests.runner.results import FAILED, FLAKY, NOT_RUN, PASSED, SKIPPED, Result
 from tests.runner.retries import may_retry
 from tests.runner.scheduling import Lane
 from tests.runner.workers import run_lanes
+from tests.support.cgroup import remove_abandoned_groups
 from tests.support.forks import FORK_ANALYSES
 
 RETRIES_MAX = 5
 """More failures are never chance."""
+CLEANUP_SECONDS = 5
+"""Time for processes to end, thrice within the 20 s that ``scripts/test`` allows."""
 results_file = click.argument("path", type=click.Path(path_type=Path))
 
 
@@ -94,7 +99,22 @@ def run(path: Path, names: tuple[str, ...], jobs: int | None, strict: bool) -> N
         for name, tests in chosen.items()
     ]
     os.environ[FORK_ANALYSES] = "1"
-    react(_run, (lanes, known, path, strict))
+    try:
+        react(_run, (lanes, known, path, strict))
+    finally:
+        _end_descendants()
+        remove_abandoned_groups()
+
+
+def _end_descendants() -> None:
+    """End what an interrupted run leaves. After Ctrl-C, the workers are already cleaning up."""
+    left = psutil.Process().children(recursive=True)
+    for number in (signal.SIGTERM, signal.SIGKILL):
+        _, left = psutil.wait_procs(left, CLEANUP_SECONDS)
+        for process in left:
+            with suppress(psutil.NoSuchProcess):
+                process.send_signal(number)
+    psutil.wait_procs(left, CLEANUP_SECONDS)
 
 
 async def _run(

@@ -1,62 +1,105 @@
-"""A control group with a memory limit."""
+"""Control groups of tests, which outlive neither their test nor an interrupted run."""
 
 from __future__ import annotations
 
+import fcntl
 import os
 import re
-from contextlib import suppress
+import signal
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
+from tests.support.ood import wait_until
+
 ROOT = Path("/sys/fs/cgroup")
 OWN = Path("/proc/self/cgroup")
+PREFIX = "ood-test-group-"
 
 
-def _ways() -> tuple[tuple[Path, str, str], ...]:
-    """Return the parent directory and limit file names for cgroup v1 and v2.
+def systemd_groups() -> list[Path]:
+    """Return this process's control group in each hierarchy that systemd manages."""
+    found = []
+    for line in OWN.read_text().splitlines():
+        _, controllers, own = line.split(":", 2)
+        names = {"": ("unified", "."), "name=systemd": ("systemd",)}.get(controllers, ())
+        places = (ROOT / name / own.lstrip("/") for name in names)
+        found += [one for one in places if (one / "cgroup.procs").exists()][:1]
+    return found
+
+
+@contextmanager
+def private_group(parent: Path) -> Iterator[Path]:
+    """Create a group, and remove it with its processes. A lock on it shows that its test lives."""
+    with ExitStack() as stack:
+        with _locked(parent):
+            group = Path(tempfile.mkdtemp(prefix=PREFIX, dir=parent))
+            group.chmod(0o755)
+            stack.enter_context(_locked(group))
+        stack.callback(_remove, group)
+        _remove_abandoned(parent)
+        yield group
+
+
+def remove_abandoned_groups() -> None:
+    for parent in (*systemd_groups(), ROOT / "memory"):
+        if os.access(parent, os.W_OK):
+            _remove_abandoned(parent)
+
+
+def _remove_abandoned(parent: Path) -> None:
+    with _locked(parent):
+        for group in parent.glob(f"{PREFIX}*"):
+            with suppress(BlockingIOError, FileNotFoundError), _locked(group, fcntl.LOCK_NB):
+                _remove(group)
+
+
+@contextmanager
+def _locked(directory: Path, flags: int = 0) -> Iterator[None]:
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | flags)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def _remove(group: Path) -> None:
+    def is_removed() -> bool:
+        for path, _, _ in os.walk(group, topdown=False):
+            with suppress(OSError):  # a process or group has just gone, or is yet to go
+                # Processes of other PID namespaces are listed as 0.
+                for pid in filter(None, map(int, Path(path, "cgroup.procs").read_text().split())):
+                    os.kill(pid, signal.SIGKILL)
+                os.rmdir(path)
+        return not group.exists()
+
+    wait_until(is_removed, f"{group} is removed")
+
+
+@contextmanager
+def memory_limit(count: int) -> Iterator[Path]:
+    """Create a group with a memory limit, in cgroup v1 or v2; yield its list of processes.
 
     In v2 the group must be below the tests' own: OOM kills in other groups are not counted there.
+
+    :raises SkipTest: no such group can be created here.
     """
     found = re.search(r"^0::/(.*)$", OWN.read_text(), re.MULTILINE) if OWN.exists() else None
-    return (
-        (ROOT / "memory", "memory.limit_in_bytes", "memory.memsw.limit_in_bytes"),
-        (ROOT / (found[1] if found else ""), "memory.max", "memory.swap.max"),
-    )
-
-
-class MemoryLimit:
-    """A memory cgroup for one test.
-
-    :raises SkipTest: no cgroup can be created here.
-    """
-
-    def __init__(self, count: int) -> None:
-        for parent, limit, swap in _ways():
-            self._path = parent / f"ood-test-{os.getpid()}"
-            if self._made(limit, swap, count):
+    for parent, limit, swap, swap_count in (
+        (ROOT / "memory", "memory.limit_in_bytes", "memory.memsw.limit_in_bytes", count),
+        (ROOT / (found[1] if found else ""), "memory.max", "memory.swap.max", 0),
+    ):
+        if not os.access(parent / "cgroup.procs", os.W_OK):
+            continue
+        with private_group(parent) as group:
+            if (group / limit).exists():
+                (group / limit).write_text(str(count))
+                with suppress(OSError):  # a kernel without swap accounting
+                    (group / swap).write_text(str(swap_count))
+                yield group / "cgroup.procs"
                 return
-        raise SkipTest("no control group for memory can be made here")
-
-    def _made(self, limit: str, swap: str, count: int) -> bool:
-        try:
-            self._path.mkdir()
-        except OSError:
-            return False
-        try:
-            (self._path / limit).write_text(str(count))
-        except OSError:
-            self.remove()
-            return False
-        with suppress(OSError):  # a kernel without swap accounting
-            (self._path / swap).write_text("0" if swap == "memory.swap.max" else str(count))
-        return True
-
-    def add(self, pid: int) -> None:
-        """Move a process into the group."""
-        (self._path / "cgroup.procs").write_text(str(pid))
-
-    def remove(self) -> None:
-        """Remove the group, which must be empty."""
-        with suppress(OSError):
-            self._path.rmdir()
+    raise SkipTest("no control group for memory can be made here")

@@ -8,9 +8,10 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from tests.support.cgroup import private_group, systemd_groups
 from tests.support.ood import PROGRAMS
 
 ROOT = Path(__file__).parents[2]
@@ -89,7 +90,7 @@ def lacks() -> str:
     if os.geteuid() != 0 or shutil.which("systemd-nspawn") is None:
         return "this needs root and systemd-nspawn (apt install systemd-container)"
     probe = subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False)
-    if probe.returncode != 0 or not all(os.access(group, os.W_OK) for group in _own_groups()):
+    if probe.returncode != 0 or not all(os.access(group, os.W_OK) for group in systemd_groups()):
         return "this needs namespaces and control groups (docker run --privileged)"
     return ""
 
@@ -139,28 +140,10 @@ def boot_command(name: str = "ood-test") -> list[str]:
 
 
 @contextmanager
-def private_groups(name: str = "ood-test") -> Iterator[str]:
+def private_groups() -> Iterator[str]:
     """Create control groups for a container; yield their paths, separated by spaces."""
-    groups = [path / f"{name}-{os.getpid()}" for path in _own_groups()]
-    try:
-        for group in groups:
-            group.mkdir()
-        yield " ".join(map(str, groups))
-    finally:
-        for group in groups:
-            for path, _, _ in os.walk(group, topdown=False):
-                os.rmdir(path)
-
-
-def _own_groups() -> list[Path]:
-    """Return this process's control group in each hierarchy that systemd manages."""
-    found = []
-    for line in Path("/proc/self/cgroup").read_text().splitlines():
-        _, controllers, own = line.split(":", 2)
-        names = {"": ("unified", "."), "name=systemd": ("systemd",)}.get(controllers, ())
-        places = (Path("/sys/fs/cgroup", name, own.lstrip("/")) for name in names)
-        found += [one for one in places if (one / "cgroup.procs").exists()][:1]
-    return found
+    with ExitStack() as stack:
+        yield " ".join(str(stack.enter_context(private_group(own))) for own in systemd_groups())
 
 
 def _write_units(directory: Path, module: str, units: dict[str, str]) -> None:

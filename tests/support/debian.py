@@ -99,7 +99,7 @@ class Debian:
         addresses = {host: socket.gethostbyname(host) for host in (str(mirror), *hosts)}
         known = "".join(f"{address} {host}\n" for host, address in addresses.items())
         self.write("/etc/hosts", f"127.0.0.1 localhost {self.name}\n{known}")
-        groups = self._running.enter_context(container.private_groups(self.name))
+        groups = self._running.enter_context(container.private_groups())
         boot = [*container.boot_command(self.name), "--resolv-conf=off", f"--directory={self.root}"]
         boot.append("--system-call-filter=@memlock")  # for MongoDB
         boot.append(f"--system-call-filter={LANDLOCK_CALLS}")

@@ -7,6 +7,7 @@ import os
 import signal
 import socket
 import sys
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from ood.procmon.crashes.history import CrashHistory
 from ood.system.machine import KernelOomCounter
 from tests.integration.processes.workers import WorkersTestCase, run
 from tests.procmon.support import Client, in_thread, node_runtimes, until
-from tests.support.cgroup import MemoryLimit
+from tests.support.cgroup import memory_limit
 from tests.support.ports import free_port
 
 MEMORY_BYTES = 200 << 20
@@ -142,12 +143,13 @@ class CrashTests(WhyTestCase):
     async def test_oom_kill_is_reported_as_such(self) -> None:
         """A kill by the kernel's OOM killer is reported as such."""
         self.context.oom = KernelOomCounter()
-        group = MemoryLimit(MEMORY_BYTES)
-        self.addCleanup(group.remove)
+        stack = ExitStack()
+        self.addCleanup(stack.close)
+        members = stack.enter_context(memory_limit(MEMORY_BYTES))
         await self.run_app()
         (worker,) = self.node_app.launcher.workers
         assert worker.pid is not None
-        group.add(worker.pid)
+        members.write_text(str(worker.pid))
         self.send("/grow")
         death = await self.died()
         self.assertEqual((death.cause, death.signal), ("oom-kill", "SIGKILL"))
