@@ -16,9 +16,11 @@ from typing import NamedTuple
 import psutil
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 from loads import VISITOR, Ports
 
+from ood.certs.pem import load_signer, new_key
+from ood.common.signing import certificate_builder
+from ood.model.document import Settings
 from tests import FOR_REGISTRY
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
@@ -30,6 +32,8 @@ WORKERS = 2
 STOP_SECONDS = 10
 INSTALL_SECONDS = 300
 HTTP_PROXY = "http-proxy-3@1"
+HOST = "bench.localhost"
+KEY = new_key(os.environ.get("OOD_KEY_TYPE") or Settings().acme_key_type)
 
 
 class NodeApp(NamedTuple):
@@ -57,6 +61,21 @@ def cpu_seconds(processes: list[psutil.Process]) -> float:
         with contextlib.suppress(psutil.NoSuchProcess):  # nginx's cache loader ends after a minute
             times.append(process.cpu_times())
     return sum(one.user + one.system for one in times)
+
+
+def write_certificate(directory: Path) -> tuple[Path, Path]:
+    """Write a self-signed certificate with the key that all sides use; return both paths."""
+    signer = load_signer(KEY)
+    builder = certificate_builder(
+        HOST, HOST, signer, datetime.now(timezone.utc), timedelta(days=90)
+    )
+    builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(HOST)]), False)
+    paths = directory / "certificate.pem", directory / "certificate.pem.key"
+    paths[0].write_bytes(
+        builder.sign(signer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
+    )
+    paths[1].write_bytes(KEY)
+    return paths
 
 
 def answers(port: int) -> bool:
@@ -92,6 +111,8 @@ class OodSide:
             directory = shutil.copytree(directory, self._site, dirs_exist_ok=True)
         self._service.start()
         self._service.add("bench", directory, "--instances", str(self._app.workers), "--default")
+        self._service.ood("config", "-a", "bench", "-s", "domains", HOST)
+        self._service.ood("cert", "add", *map(str, write_certificate(self._service.directory)))
         if self._setting:
             self._service.ood("config", "-a", "bench", "-s", *self._setting)
         wait_until(lambda: answers(self.ports.http), "ood answers")
@@ -172,7 +193,7 @@ class RivalSide(ABC):
 
     def configured(self, name: str, servers: str) -> str:
         """Render a configuration template and return the file's path."""
-        certificate, key = self._certificate()
+        certificate, key = write_certificate(self.directory)
         text = (CONFIG / name).read_text()
         path = self.directory / name
         path.write_text(
@@ -190,33 +211,6 @@ class RivalSide(ABC):
             )
         )
         return str(path)
-
-    def _certificate(self) -> tuple[Path, Path]:
-        """Create a self-signed certificate of the same kind as ood's."""
-        key = ec.generate_private_key(ec.SECP256R1())
-        name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "bench.localhost")])
-        now = datetime.now(timezone.utc)
-        certificate = (
-            x509.CertificateBuilder()
-            .subject_name(name)
-            .issuer_name(name)
-            .public_key(key.public_key())
-            .serial_number(x509.random_serial_number())
-            .not_valid_before(now)
-            .not_valid_after(now + timedelta(days=1))
-            .add_extension(x509.SubjectAlternativeName([x509.DNSName("bench.localhost")]), False)
-            .sign(key, hashes.SHA256())
-        )
-        paths = self.directory / "certificate.pem", self.directory / "certificate.pem.key"
-        paths[0].write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
-        paths[1].write_bytes(
-            key.private_bytes(
-                serialization.Encoding.PEM,
-                serialization.PrivateFormat.PKCS8,
-                serialization.NoEncryption(),
-            )
-        )
-        return paths
 
     def _run(
         self, command: list[str], environment: dict[str, str], cwd: Path
