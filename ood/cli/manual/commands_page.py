@@ -105,7 +105,7 @@ class MarkdownFormatter(click.HelpFormatter):
     def write_usage(self, prog: str, args: str = "", prefix: str | None = None) -> None:
         arguments = args.replace("[OPTIONS]", "").strip()  # every command has some
         if arguments not in {"", "[command]"}:  # or else the heading says it all
-            self.buffer.append(f"\n```text\n{prefix or ''}{prog} {arguments}\n```\n")
+            self.buffer.append(f"\n`{prefix or ''}{prog} {arguments}`\n")
 
     def write_heading(self, heading: str) -> None:
         self._heading = "" if heading == "Options" else heading  # that list explains itself

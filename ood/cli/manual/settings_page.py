@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 
 import msgspec
@@ -24,8 +25,8 @@ HEAD = """\
 # Settings
 
 `ood config` changes the server's settings, or with `-a APP` an app's. If one value is invalid,
-nothing is changed. `--unset KEY` restores a default. The same keys are used in
-`config.json`, which you can also [edit by hand](service.md#editing-the-configuration-by-hand).
+nothing is changed. `--unset KEY` restores the default, which this page gives in parentheses. You
+can also [edit `config.json`](service.md#editing-the-configuration-by-hand), which has these keys.
 
 | Value | Examples |
 |---|---|
@@ -41,10 +42,12 @@ nothing is changed. `--unset KEY` restores a default. The same keys are used in
 EXPLAINED_KINDS = {
     kinds.DURATION.allowed: "a duration",
     kinds.SIZE.allowed: f"a size from {format_size_bytes(kinds.SIZE_BYTES_MIN)}",
-    kinds.BOOLEAN.allowed: "boolean",
+    kinds.BOOLEAN.allowed: "a boolean",
     NETWORKS.allowed: "addresses",
 }
 """Short names for the kinds of values that the table above explains."""
+OBVIOUS_KINDS = (kinds.DURATION.allowed, kinds.BOOLEAN.allowed)
+"""Kinds that a default such as ``15m`` or ``true`` already shows."""
 
 LIMITS = f"""
 A duration below one second needs its unit, except as a number in the API or `config.json`.
@@ -106,8 +109,26 @@ def _default(value: object, entry: Key) -> str:
     return f"`{msgspec.json.encode(value).decode()}`".replace('"', "")
 
 
-def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
-    """Yield the lines of one table for each subject."""
+def _words(text: str) -> set[str]:
+    return set(re.findall(r"\w+", text))
+
+
+def _entry(name: str, key: Key, default: str) -> str:
+    """Return a setting's list item, with its allowed values unless the rest already shows them."""
+    allowed = EXPLAINED_KINDS.get(key.kind.allowed, key.kind.allowed)
+    allowed = allowed.removeprefix("a whole number from ")  # as LIMITS says
+    is_shown = (
+        key.kind.allowed == kinds.TEXT.allowed
+        or (key.kind.allowed in OBVIOUS_KINDS and bool(default))
+        or _words(allowed) <= _words(key.doc)
+    )
+    term = f"`{name}` ({default})" if default else f"`{name}`"
+    values = "" if is_shown else f" Takes {escape_markdown(allowed)}."
+    return f"- {term}: {escape_markdown(key.doc)}{values}"
+
+
+def _sections(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
+    """Yield the lines of one list for each subject."""
     defaults = values_with_defaults(kind(), keys)
     for group in Group:
         listed = {
@@ -115,24 +136,16 @@ def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str
         }
         if listed:
             yield f"\n### {group.value}\n"
-            yield "| Key | Meaning | Allowed | Default |"
-            yield "|---|---|---|---|"
         for name, key in listed.items():
-            default = _default(defaults[name], key)
-            allowed = EXPLAINED_KINDS.get(key.kind.allowed, key.kind.allowed)
-            allowed = allowed.removeprefix("a whole number from ")  # as LIMITS says
-            yield (
-                f"| `{name}` | {escape_markdown(key.doc)} | "
-                f"{escape_markdown(allowed)} | {default} |"
-            )
+            yield _entry(name, key, _default(defaults[name], key))
 
 
 def generate_page() -> str:
     """Return the manual's settings reference as Markdown."""
     lines = [
         (HEAD + LIMITS + APP_HEAD).rstrip(),
-        *_tables(APP_KEYS, App),
+        *_sections(APP_KEYS, App),
         (APP_NOTE + SETTINGS_HEAD + CLUSTER_NOTE).rstrip(),
-        *_tables(SETTINGS_KEYS, Settings),
+        *_sections(SETTINGS_KEYS, Settings),
     ]
     return "\n".join(lines) + "\n"
